@@ -1,17 +1,16 @@
 //! Selecting and describing outbox records.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
 
 use crate::{
+    commands::dlq::retention::RETENTION,
     exit::Exit,
     failure::{Failure, Result},
     store::{Store, age},
 };
 
-/// How long an idempotency store keeps a key by default.
-const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 /// Entries include their bodies, so few are read at a time.
 pub(super) const ENTRIES_PER_READ: usize = 50;
 

@@ -1,6 +1,6 @@
 //! A message read from the input.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use acemq::{Headers, SendMessage};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -10,7 +10,7 @@ use serde_json::{Map, Value, value::RawValue};
 
 use super::TraceArguments;
 use crate::{
-    commands::dlq::home_of,
+    commands::dlq::{home_of, retention},
     failure::{Failure, Result},
     input,
     outgoing::{Target, headers},
@@ -29,6 +29,8 @@ pub(super) struct Draft {
     pub(super) target: Option<Target>,
     /// Whether `target` leads back to the dead-letter queue that the message was read from.
     pub(super) is_dead_letter: bool,
+    /// Whether receivers may have seen its id and forgotten it.
+    pub(super) may_be_forgotten: bool,
     pub(super) content_type: String,
     pub(super) body: Bytes,
     pub(super) fields: Fields,
@@ -131,7 +133,7 @@ pub(super) struct Given {
     error: Option<IgnoredAny>,
     attempt: Option<u32>,
     failed_at: Option<IgnoredAny>,
-    first_seen: Option<IgnoredAny>,
+    first_seen: Option<Value>,
     origin: Option<IgnoredAny>,
     original_exchange: Option<String>,
     original_routing_key: Option<String>,
@@ -161,6 +163,16 @@ impl Given {
             ("x-acemq-* headers", self.headers.keys().any(|name| name.starts_with("x-acemq-"))),
         ];
         fields.into_iter().filter_map(|(name, is_dropped)| is_dropped.then_some(name)).collect()
+    }
+
+    fn may_be_forgotten(&self) -> bool {
+        let first_seen = self.first_seen.as_ref().and_then(Value::as_str);
+        let published = first_seen
+            .and_then(|text| humantime::parse_rfc3339(text).ok())
+            .or_else(|| UNIX_EPOCH.checked_add(Duration::from_secs(self.properties.timestamp?)));
+        // Input without a time or a source queue is a new message.
+        let was_sent = published.is_some() || self.first_seen.is_some() || self.queue.is_some();
+        self.id.is_some() && was_sent && retention::may_be_forgotten(published)
     }
 
     fn is_dead_letter(&self) -> bool {
@@ -225,6 +237,7 @@ impl Draft {
     pub(super) fn new(given: Given, place: String, arguments: &TraceArguments) -> Result<Self> {
         let refused = |why: String| Failure::usage(format!("{place}: {why}")).help(FORMAT);
         let (is_dead_letter, dropped) = (given.is_dead_letter(), given.dropped());
+        let may_be_forgotten = given.may_be_forgotten();
         let (content_type, body) = match (given.body, given.body_text, given.body_base64) {
             (Some(json), None, None) => (input::JSON, String::from(Box::<str>::from(json)).into()),
             (None, Some(text), None) => (input::TEXT, text.into()),
@@ -258,6 +271,15 @@ impl Draft {
             routing_key,
         });
         let content_type = given.content_type.unwrap_or_else(|| content_type.to_owned());
-        Ok(Self { place: Some(place), target, is_dead_letter, content_type, body, fields, dropped })
+        Ok(Self {
+            place: Some(place),
+            target,
+            is_dead_letter,
+            may_be_forgotten,
+            content_type,
+            body,
+            fields,
+            dropped,
+        })
     }
 }

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{draft::Draft, source::Source};
 use crate::{
+    commands::dlq::retention,
     connect::BrokerArguments,
     context::Context,
     failure::{Failure, Result, ignore_broken_pipe},
@@ -99,6 +100,8 @@ Examples:
 #[derive(Default)]
 struct Outcome {
     published: u64,
+    /// How many of them receivers may no longer recognize as duplicates.
+    forgotten: u64,
     failure: Option<Failure>,
 }
 
@@ -161,20 +164,22 @@ impl Publish {
                 async move { (draft, room.await.ok()) }
             })
             .map(|(draft, room)| {
+                let may_be_forgotten = draft.as_ref().is_ok_and(|draft| draft.may_be_forgotten);
                 let ready_to_send = draft.and_then(|draft| Ok((publishers.of(&draft)?, draft)));
                 let sent = self.send(ready_to_send);
                 async move {
                     let sent = sent.await;
                     drop(room);
-                    sent
+                    (sent, may_be_forgotten)
                 }
             })
             .buffered(IN_FLIGHT);
         tokio::pin!(sends);
         let mut outcome = Outcome::default();
-        while let Some(sent) = sends.next().await {
+        while let Some((sent, may_be_forgotten)) = sends.next().await {
             let printed = sent.and_then(|(receipt, target)| {
                 outcome.published += 1;
+                outcome.forgotten += u64::from(may_be_forgotten);
                 progress.add(1);
                 ignore_broken_pipe(self.print(&receipt, &target, context))
             });
@@ -235,8 +240,11 @@ impl Publish {
     }
 
     fn report(&self, outcome: Outcome, context: &Context) -> Result {
-        let Outcome { published, failure } = outcome;
+        let Outcome { published, forgotten, failure } = outcome;
         let output = &context.output;
+        if let Some(warning) = retention::warning(forgotten) {
+            output.warn(warning);
+        }
         let failure =
             failure.or_else(|| context.interrupt.is_requested().then(Failure::interrupted));
         if !self.is_one() {

@@ -91,6 +91,7 @@ impl Source {
             place,
             target: None,
             is_dead_letter: false,
+            may_be_forgotten: false,
             content_type,
             body,
             fields,

@@ -59,6 +59,30 @@ async fn import_and_replay_warn_about_messages_past_the_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn publish_envelopes_warns_about_messages_past_the_retention() {
+    on_every_site(async |site| {
+        let ago = |hours: u64| {
+            let sent = SystemTime::now() - Duration::from_secs(hours * 3_600);
+            humantime::format_rfc3339_millis(sent).to_string()
+        };
+        for (message, warns) in [
+            (json!({ "body": 1, "id": "old", "first_seen": ago(25) }), true),
+            (json!({ "body": 1, "id": "foreign", "properties": { "timestamp": 1 } }), true),
+            (json!({ "body": 1, "id": "undated", "queue": "q" }), true),
+            (json!({ "body": 1, "id": "recent", "queue": "q", "first_seen": ago(23) }), false),
+            (json!({ "body": 1, "id": "new" }), false),
+            (json!({ "body": 1, "first_seen": ago(25) }), false),
+        ] {
+            let mut publish = site.command("publish --envelopes --queue QUEUE");
+            let stderr = publish.fed(message.to_string()).done().stderr;
+            let warning = "1 message may be older than receivers remember";
+            assert_eq!(stderr.contains(warning), warns, "{message}: {stderr}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_quorum_dlq_warns_about_order() {
     on_every_site(async |site| {
         for (form, warnings) in [(Queue::classic as fn(_) -> _, 0), (|quorum| quorum, 1)] {
