@@ -1,11 +1,16 @@
 //! The faults injected into a node and its network connections.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use acemq::ConnectionState;
 use testkit::{Direction, OwnBroker, Proxy};
 
-use crate::{alarms::Alarm, line::Connections, load::Load, node::SOON};
+use crate::{
+    alarms::Alarm,
+    line::Connections,
+    load::Load,
+    node::{HEARTBEAT, SOON},
+};
 
 /// A fault to inject.
 #[derive(Clone, Copy, Debug)]
@@ -106,14 +111,22 @@ impl Fault {
                 broker.resume();
             }
             Self::LongPause => {
+                let paused = Instant::now();
                 broker.pause();
                 load.is_lost().await;
+                // Two heartbeats, and a moment for a busy machine.
+                assert!(paused.elapsed() < HEARTBEAT * 8, "noticed after {:?}", paused.elapsed());
                 broker.resume();
             }
             Self::Kill => {
-                broker.kill();
+                let ambiguous = load.ambiguous();
+                // The pause ensures that publishes are in flight when the node dies.
+                broker.pause();
                 tokio::time::sleep(moment).await;
+                broker.kill();
+                load.is_lost().await;
                 broker.restart().await;
+                assert!(load.ambiguous() > ambiguous, "no publish was reported as ambiguous");
             }
             Self::Restart => broker.restart().await,
             Self::Alarm(alarm) => {

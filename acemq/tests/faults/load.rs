@@ -142,6 +142,11 @@ impl Load {
         self.publishing.iter().chain(self.consuming.iter().map(|(connections, _)| connections))
     }
 
+    /// How many messages may or may not have been published.
+    pub(crate) fn ambiguous(&self) -> usize {
+        self.ledger.accounts().values().filter(|account| account.told == Told::Ambiguous).count()
+    }
+
     /// Resets the record of connection state changes.
     pub(crate) fn watch(&self) {
         self.connections().for_each(Connections::watch);

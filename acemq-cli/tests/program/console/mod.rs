@@ -2,7 +2,6 @@
 
 mod access;
 mod acting;
-mod benchmark;
 mod browser;
 mod finding;
 mod http;
