@@ -97,6 +97,7 @@ async fn team_signs_in_and_acts_through_nginx() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "binds 127.0.0.2")]
 async fn user_header_counts_only_from_the_trusted_proxy() {
     let file = token_file(TOKEN);
     let console = team_console(&file).await;
