@@ -18,7 +18,8 @@ prepare_nextest() {
     ! has_nextest || return 0
     say nextest "installing $nextest_version from conda-forge into $nextest_home"
     mkdir -p "$cache"
-    conda_install "$nextest_home" "cargo-nextest==$nextest_version"
+    (conda_install "$nextest_home" "cargo-nextest==$nextest_version") ||
+        fail "cannot install nextest; run cargo install --locked cargo-nextest@$nextest_version"
     PATH=$nextest_home/bin:$PATH
 }
 
@@ -43,14 +44,14 @@ list_tests() {
 
 # Runs a tier, or its tests whose ID contains a name: run_tests PROFILE TIMES [NAME…]
 run_tests() {
-    local options=(--profile "$1" --test-threads "$RUST_TEST_THREADS") name filters status=0
+    local options=(--profile "$1" --test-threads "$RUST_TEST_THREADS") name filter status=0
     if [ -n "$2" ] || [ $# -gt 2 ]; then options+=(--status-level pass); fi
     [ $# -eq 2 ] || list_tests >"$scratch/tests" || return
     for name in "${@:3}"; do
         [ "$name" != doctests ] || continue
-        mapfile -t filters < <(name=$name awk 'index($1, ENVIRON["name"]) { print "-E" $2 }' "$scratch/tests")
-        [ ${#filters[@]} -gt 0 ] || fail "no test matches $name"
-        options+=("${filters[@]}")
+        name=$name awk 'index($1, ENVIRON["name"]) { print $2 }' "$scratch/tests" >"$scratch/filters"
+        [ -s "$scratch/filters" ] || fail "no test matches $name"
+        while read -r filter; do options+=("-E$filter"); done <"$scratch/filters"
     done
 
     # A test without its server returns early, which nextest counts as a pass.
@@ -59,7 +60,7 @@ run_tests() {
     ACEMQ_TEST_EXAMPLES_BUILT=1 ACEMQ_TEST_LEFT_OUT=$left_out nextest run "${options[@]}" 2>&1 || status=$?
     if [ -s "$left_out" ]; then
         [ "$tier" = quick ] || sort -u "$left_out"
-        echo "$(cut -d' ' -f3 "$left_out" | sort -u | wc -l) of the passed tests lacked a server and did not run."
+        echo "$(cut -d' ' -f3 "$left_out" | sort -u | grep -c .) of the passed tests lacked a server and did not run."
     fi
     return $status
 }

@@ -3,6 +3,8 @@
 #
 # A server that answers on its usual port is used. What this script installs and starts
 # from the distribution keeps running; RabbitMQ 4 is stopped by the last run that uses it.
+#
+# For ./test --quick on macOS, bash 3.2 must be able to parse this file and those that it sources.
 
 cache=${ACEMQ_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/acemq}
 scripts=$(dirname "${BASH_SOURCE[0]}")
@@ -30,6 +32,19 @@ say() { printf '%-12s %s\n' "$1" "$2"; }
 fail() {
     echo "$1" >&2
     exit 1
+}
+
+# Fails with a list of what to install. Without `timeout`, running servers would look stopped.
+require_gnu_tools() {
+    local lacking='' tool
+    ((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 404)) || lacking=', bash 4.4 or newer'
+    mv --version >/dev/null 2>&1 || lacking+=', GNU mv'
+    for tool in timeout flock setsid; do
+        command -v "$tool" >/dev/null || lacking+=", $tool"
+    done
+    [ -z "$lacking" ] || fail "These tools are missing: ${lacking#, }.
+On macOS, run brew install bash coreutils util-linux, and put bash, coreutils' libexec/gnubin and
+util-linux's bin first on PATH. ./test --quick needs none of them."
 }
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
@@ -109,6 +124,7 @@ mariadb_answers() {
 # Exports the variable of every server, after making sure that it answers.
 start_shared_servers() {
     local missing name
+    require_gnu_tools
     find_missing
     if can_install; then
         install_packages_for "${missing[@]}"
@@ -131,7 +147,7 @@ start_shared_servers() {
 }
 
 # Whether this is ./test --ci or --all. Only these run the checks and the console's browser tests.
-runs_checks() { [[ ${tier:-} == @(ci|all) ]]; }
+runs_checks() { [[ ${tier:-} == ci || ${tier:-} == all ]]; }
 
 # The same, plus the tools that only the tests need.
 start_servers() {
