@@ -57,14 +57,6 @@ example!(shared_state, "guide_consuming", 1, |mq| {
     ensure!(total.load(Ordering::Relaxed) == 42);
 });
 
-example!(router, "guide_consuming", 3, |mq| {
-    mq.declare_queue(&Queue::new("receipts")).await?;
-    mq.send_to_queue("orders", &42).message_type("order.placed").await?;
-    mq.send_to_queue("orders", "o-1").message_type("order.cancelled").await?;
-    acknowledges(&start(&mq).await?, 2).await;
-    holds(&mq, "receipts", 1).await;
-});
-
 example!(typed_events, "guide_events", 1, |mq| {
     let billing = start_billing(&mq).await?;
     place_order(&mq).await?;
@@ -77,7 +69,7 @@ example!(flow_control, "guide_flow_control", 1, |mq| {
     acknowledges(&start(&mq).await?, 1).await;
 });
 
-example!(message_types, "guide_consuming", 4, |mq| {
+example!(message_types, "guide_consuming", 3, |mq| {
     mq.send_to_queue("orders", &42).message_type("order.placed").await?;
     mq.send_to_queue("orders", &4_200).message_type("order.placed").version(2).await?;
     mq.send_to_queue("orders", "o-1").message_type("order.cancelled").await?;
@@ -143,7 +135,7 @@ example!(ordering, "guide_ordering", 1, |mq| {
     ensure!(state == "paid");
 });
 
-example!(partitions, "guide_ordering", 3, |mq| {
+example!(partitions, "guide_ordering", 2, |mq| {
     let consumer = start(&mq).await?;
     eventually("all are handled", DEADLINE, async || consumer.counters().acknowledged == 3).await;
 });
@@ -207,7 +199,7 @@ example!(cancellable_timeout, "guide_recipes", 1, |mq| {
     ensure!(statuses == ["paid", "cancelled"], "{statuses:?}");
 });
 
-example!(recurring_job, "guide_recipes", 2, |mq| {
+example!(recurring_job, "guide_scheduling", 2, |mq| {
     use acemq::OutboxStore;
     let (pool, outbox) = database().await?;
     sqlx::query("CREATE TABLE subscriptions AS SELECT 0 AS ends_at").execute(&pool).await?;
@@ -222,14 +214,7 @@ example!(recurring_job, "guide_recipes", 2, |mq| {
     ensure!(ends_at == 30 * 86_400);
 });
 
-example!(fan_out, "guide_recipes", 3, |mq| {
-    let (mail, analytics) = (subscribe(&mq, "mail").await?, subscribe(&mq, "analytics").await?);
-    announce(&mq, "o-1").await?;
-    acknowledges(&mail, 1).await;
-    acknowledges(&analytics, 1).await;
-});
-
-example!(process_manager, "guide_recipes", 4, |mq| {
+example!(process_manager, "guide_recipes", 2, |mq| {
     let (pool, outbox) = database().await?;
     let table = include_str!(concat!(env!("OUT_DIR"), "/guide_recipes-1.sql"));
     sqlx::raw_sql(table).execute(&pool).await?;
@@ -254,7 +239,7 @@ example!(process_manager, "guide_recipes", 4, |mq| {
     ensure!(ready == [r#""o-1""#, r#""o-2""#], "{ready:?}");
 });
 
-example!(saga_replies, "guide_recipes", 5, |mq| {
+example!(saga_replies, "guide_recipes", 3, |mq| {
     use acemq::{Envelope, OutboxStore, Saga};
     let (pool, outbox) = database().await?;
     let store = SqliteSagaStore::new(pool);
