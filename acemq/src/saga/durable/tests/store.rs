@@ -55,6 +55,10 @@ impl Spy {
         self.calls.lock().unwrap().clone()
     }
 
+    pub(crate) fn count_calls(&self, method: &str) -> usize {
+        self.calls.lock().unwrap().iter().filter(|call| **call == method).count()
+    }
+
     pub(crate) fn is(&self, down: Down) {
         *self.is_down.lock().unwrap() = down;
     }
@@ -166,6 +170,10 @@ impl SagaStore for Spy {
     ) -> Result<Vec<StoredSaga>> {
         self.faulty("with_other_steps", saga, None).await?;
         self.ask("with_other_steps", self.inner.with_other_steps(saga, steps, most)).await
+    }
+
+    async fn check(&self) -> Result<()> {
+        self.faulty("check", "", None).await
     }
 
     fn sends(&self) -> bool {
