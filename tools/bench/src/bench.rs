@@ -114,7 +114,7 @@ impl Bench {
 
 /// Declares a new queue, so that earlier readings cannot affect this one.
 pub(crate) async fn declare(mq: &Client, kind: QueueKind) -> Result<String> {
-    let name = format!("acemq-bench-{}", uuid::Uuid::new_v4());
+    let name = queue_name();
     let queue = Queue::new(&name);
     mq.declare_queue(&match kind {
         QueueKind::Classic => queue.classic(),
@@ -122,6 +122,17 @@ pub(crate) async fn declare(mq: &Client, kind: QueueKind) -> Result<String> {
     })
     .await?;
     Ok(name)
+}
+
+pub(crate) fn queue_name() -> String {
+    format!("acemq-bench-{}", uuid::Uuid::new_v4())
+}
+
+pub(crate) async fn delete_with_dead_letters(mq: &Client, queue: &str) -> Result<()> {
+    for suffix in ["", ".dlq", ".parked"] {
+        mq.delete_queue(&format!("{queue}{suffix}")).await?;
+    }
+    Ok(())
 }
 
 /// Returns a unique table name, because the server is shared.

@@ -22,10 +22,24 @@ const ENTITIES: u64 = 1_000;
 /// The prefetch of the consumer that verifies a queue.
 const PREFETCH: u16 = 1_000;
 
-/// Assigns events to entities pseudo-randomly. With round-robin, a batch of up to 1,000 would never
-/// hold two events of one entity.
-fn entity(event: usize) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(event) % ENTITIES
+/// The distribution of events over entities.
+#[derive(Clone, Copy)]
+pub(crate) enum Keys {
+    Even,
+    /// One entity has a fifth of the events.
+    OneHot,
+}
+
+impl Keys {
+    /// Assigns events to entities pseudo-randomly. With round-robin, a batch of up to 1,000 would
+    /// never hold two events of one entity.
+    fn entity(self, event: usize) -> u64 {
+        let entity = BuildHasherDefault::<DefaultHasher>::default().hash_one(event) % ENTITIES;
+        match self {
+            Self::OneHot if entity < ENTITIES / 5 => 0,
+            _ => entity,
+        }
+    }
 }
 
 /// Reads an event's number from its body.
@@ -39,11 +53,12 @@ pub(crate) async fn fill(
     mq: &Client,
     queue: &str,
     events: usize,
+    keys: Keys,
 ) -> Result<()> {
     let (publisher, size) = (publisher(mq, queue.to_owned()), body().len());
     let record = async |event: usize| {
         let body = Bytes::from(format!("{event:.<size$}"));
-        publisher.record(&body).ordering_key(entity(event).to_string()).await
+        publisher.record(&body).ordering_key(keys.entity(event).to_string()).await
     };
     outbox.fill_with(events, record).await
 }
@@ -53,6 +68,7 @@ pub(crate) async fn verify_queue(
     bench: &Bench,
     queue: &str,
     events: usize,
+    keys: Keys,
     order: RelayOrder,
 ) -> Result<()> {
     wait_for_depth(&bench.mq, queue, events).await?;
@@ -61,15 +77,20 @@ pub(crate) async fn verify_queue(
         ready(number(&delivery.data).map(|event| received.borrow_mut().push(event)))
     })
     .await?;
-    verify(received.into_inner(), events, order)
+    verify(received.into_inner(), events, keys, order)
 }
 
 /// Checks that every event arrived once and, unless the order is relaxed, in order per entity.
-pub(crate) fn verify(mut received: Vec<usize>, events: usize, order: RelayOrder) -> Result<()> {
+pub(crate) fn verify(
+    mut received: Vec<usize>,
+    events: usize,
+    keys: Keys,
+    order: RelayOrder,
+) -> Result<()> {
     if order != RelayOrder::Relaxed {
         let mut latest = HashMap::new();
         for &event in &received {
-            if let Some(previous) = latest.insert(entity(event), event) {
+            if let Some(previous) = latest.insert(keys.entity(event), event) {
                 ensure!(previous < event, "event {event} arrived after its successor {previous}");
             }
         }
@@ -85,13 +106,16 @@ mod tests {
 
     #[test]
     fn swap_is_rejected_only_within_one_entity() {
+        let entity = |event| Keys::Even.entity(event);
         let swapped = |same_entity: bool| {
             let other = (1..).find(|&event| (entity(event) == entity(0)) == same_entity).unwrap();
             let mut received: Vec<_> = (0..=other).collect();
             received.rotate_right(1);
             received
         };
-        let check = |received: Vec<usize>, order| verify(received.clone(), received.len(), order);
+        let check = |received: Vec<usize>, order| {
+            verify(received.clone(), received.len(), Keys::Even, order)
+        };
         assert!(check(swapped(true), RelayOrder::PerOrderingKey).is_err());
         assert!(check(swapped(true), RelayOrder::Relaxed).is_ok());
         assert!(check(swapped(false), RelayOrder::PerOrderingKey).is_ok());
@@ -100,7 +124,7 @@ mod tests {
     #[test]
     fn lost_or_duplicated_event_is_rejected() {
         for received in [vec![0, 1], vec![0, 1, 1], vec![0, 1, 2, 2]] {
-            assert!(verify(received, 3, RelayOrder::Relaxed).is_err());
+            assert!(verify(received, 3, Keys::Even, RelayOrder::Relaxed).is_err());
         }
     }
 }

@@ -10,6 +10,8 @@ mod program;
 mod recovery;
 mod relay_memory;
 mod replay;
+mod republish_memory;
+mod round_trip;
 mod scheduled_claim;
 mod scheduler_memory;
 mod snapshot;
@@ -58,6 +60,9 @@ impl Figure {
 /// The slowest come last.
 pub(crate) fn all() -> Vec<Row> {
     vec![
+        row("distance/round-trip", round_trip::ABOUT, round_trip::FIGURES, round_trip::run)
+            .rounds(101)
+            .at_distance(),
         row("program/start", program::START, program::START_FIGURES, program::start).rounds(25),
         row("program/dlq-list", program::LIST, program::LIST_FIGURES, program::list)
             .messages(10_000),
@@ -71,7 +76,7 @@ pub(crate) fn all() -> Vec<Row> {
         .rounds(3)
         .messages(200),
         row("process/batch", batch_memory::ABOUT, batch_memory::FIGURES, batch_memory::run)
-            .rounds(3)
+            .rounds(1)
             .messages(100_000),
         row(
             "claim/scheduled",
@@ -79,10 +84,9 @@ pub(crate) fn all() -> Vec<Row> {
             scheduled_claim::FIGURES,
             scheduled_claim::run,
         )
-        .rounds(9)
         .messages(1_000_000),
         row("relay/snapshot", snapshot::ABOUT, snapshot::FIGURES, snapshot::run)
-            .rounds(2)
+            .rounds(1)
             .messages(10_000),
         row(
             "relay/ordered/memory",
@@ -92,16 +96,15 @@ pub(crate) fn all() -> Vec<Row> {
         )
         .rounds(1)
         .messages(150_000),
-        row("process/idle", idle::ABOUT, idle::FIGURES, idle::run).rounds(1),
-        row("recovery/restart", recovery::ABOUT, recovery::FIGURES, recovery::run).messages(20),
         row(
-            "scheduler/memory",
-            scheduler_memory::ABOUT,
-            scheduler_memory::FIGURES,
-            scheduler_memory::run,
+            "republish/memory",
+            republish_memory::ABOUT,
+            republish_memory::FIGURES,
+            republish_memory::run,
         )
         .rounds(1)
         .messages(100_000),
+        row("recovery/restart", recovery::ABOUT, recovery::FIGURES, recovery::run).messages(20),
         row("replay/growth", replay::ABOUT, replay::FIGURES, replay::run).messages(200_000),
         row("console/search", console_search::ABOUT, console_search::FIGURES, console_search::run)
             .rounds(9)
@@ -109,9 +112,21 @@ pub(crate) fn all() -> Vec<Row> {
         row("console/memory", console_memory::ABOUT, console_memory::FIGURES, console_memory::run)
             .rounds(1)
             .messages(3_000),
+        row("process/idle", idle::ABOUT, idle::FIGURES, idle::run).rounds(1),
+        // It mostly waits for its messages to become due.
+        row(
+            "scheduler/memory",
+            scheduler_memory::ABOUT,
+            scheduler_memory::FIGURES,
+            scheduler_memory::run,
+        )
+        .rounds(1)
+        .messages(100_000)
+        .overlapping(),
         row("relay/memory", relay_memory::ABOUT, relay_memory::FIGURES, relay_memory::run)
             .rounds(1)
-            .messages(1_000_000),
+            .messages(1_000_000)
+            .overlapping(),
         row("program/memory", program::MEMORY, program::MEMORY_FIGURES, program::memory)
             .rounds(1)
             .messages(1_000_000),
@@ -123,7 +138,7 @@ fn row(
     name: &str,
     about: &str,
     figures: &'static [Figure],
-    rounds: impl AsyncFn(&Bench) -> Result<Rounds> + 'static,
+    rounds: impl AsyncFn(&Bench) -> Result<Rounds> + Send + Sync + 'static,
 ) -> Row {
     Row::new(name, about, async move |bench| {
         let rounds = rounds(bench).await?;
@@ -131,6 +146,20 @@ fn row(
             |place| rounds.iter().filter_map(|round| round.get(place).copied()).collect();
         figures.iter().enumerate().map(|(place, figure)| figure.of(readings(place))).collect()
     })
+}
+
+/// Returns each round's peak memory, and its ratio to the peak at a tenth of the messages.
+async fn peak_and_growth(
+    bench: &Bench,
+    peak: impl AsyncFn(&Bench, usize) -> Result<f64>,
+) -> Result<Rounds> {
+    let mut rounds = Vec::with_capacity(bench.rounds);
+    for _ in 0..bench.rounds {
+        let small = peak(bench, bench.messages.div_ceil(10)).await?;
+        let large = peak(bench, bench.messages).await?;
+        rounds.push(vec![large, large / small]);
+    }
+    Ok(rounds)
 }
 
 /// Runs a [`measured_process`], and returns the JSON that it prints.
@@ -152,6 +181,9 @@ pub(crate) fn measured_process(options: &Options) -> Option<LocalBoxFuture<'_, R
         Options { drain: Some(table), .. } => Box::pin(relay_memory::drain(options, table)),
         Options { drain_ordered: Some(table), .. } => {
             Box::pin(ordered_memory::drain(options, table))
+        }
+        Options { republish: Some(table), .. } => {
+            Box::pin(republish_memory::republish(options, table))
         }
         Options { schedule: Some(queue), .. } => {
             Box::pin(scheduler_memory::schedule(options, queue))

@@ -4,6 +4,7 @@
 
 mod bench;
 mod countdown;
+mod distance;
 mod events;
 mod figures;
 mod finding;
@@ -21,9 +22,9 @@ mod rows;
 mod stats;
 mod usage;
 
-use std::time::Instant;
+use std::{thread, time::Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Parser as _;
 use tokio::runtime::Runtime;
 
@@ -33,6 +34,9 @@ use self::{
     report::{Entry, Origin, Report},
     row::Row,
 };
+
+/// As on the main thread: the futures of some rows are large.
+const STACK_BYTES: usize = 8 << 20;
 
 /// The rows in run and report order, with the slowest last.
 fn all_rows() -> Vec<Row> {
@@ -68,23 +72,14 @@ fn measure(options: &Options, all: &[Row], selected: &[&Row]) -> Result<()> {
     let origin = Runtime::new()?.block_on(Origin::current(options))?;
     let order: Vec<_> = all.iter().map(|row| row.name.as_str()).collect();
     let mut failed = Vec::new();
-    for row in selected {
-        let (started, (rounds, messages)) = (Instant::now(), options.size_of(row));
-        let findings = row.run(options).unwrap_or_else(|error| {
-            failed.push(row.name.as_str());
-            vec![Finding::Failure(format!("{error:#}"))]
-        });
-        let entry = Entry {
-            row: row.name.clone(),
-            about: row.about.clone(),
-            rounds,
-            messages,
-            seconds: started.elapsed().as_secs_f64(),
-            origin: origin.clone(),
-            findings,
-        };
-        print!("{entry}");
-        report.put(entry, &order);
+    for group in selected.chunk_by(|row, next| row.overlaps && next.overlaps) {
+        for entry in run_together(options, &origin, group)? {
+            if matches!(entry.findings[..], [Finding::Failure(_)]) {
+                failed.push(entry.row.clone());
+            }
+            print!("{entry}");
+            report.put(entry, &order);
+        }
         // After every row, so that an interrupted run keeps its results.
         if let Some(file) = file {
             report.write(file)?;
@@ -92,4 +87,31 @@ fn measure(options: &Options, all: &[Row], selected: &[&Row]) -> Result<()> {
     }
     ensure!(failed.is_empty(), "these rows failed: {}", failed.join(", "));
     Ok(())
+}
+
+fn run_together(options: &Options, origin: &Origin, rows: &[&Row]) -> Result<Vec<Entry>> {
+    thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for row in rows {
+            let thread = thread::Builder::new().stack_size(STACK_BYTES);
+            threads.push(thread.spawn_scoped(scope, || run(options, origin, row))?);
+        }
+        threads.into_iter().map(|thread| thread.join().ok().context("a row panicked")).collect()
+    })
+}
+
+fn run(options: &Options, origin: &Origin, row: &Row) -> Entry {
+    let started = Instant::now();
+    let (rounds, messages) = options.size_of(row);
+    let findings =
+        row.run(options).unwrap_or_else(|error| vec![Finding::Failure(format!("{error:#}"))]);
+    Entry {
+        row: row.name.clone(),
+        about: row.about.clone(),
+        rounds,
+        messages,
+        seconds: started.elapsed().as_secs_f64(),
+        origin: origin.clone(),
+        findings,
+    }
 }

@@ -53,6 +53,9 @@ pub(crate) struct Options {
     /// memory.
     #[arg(long, value_name = "TABLE", hide = true)]
     pub(crate) drain_ordered: Option<String>,
+    /// The child process of `republish/memory`: republishes a table and prints its peak memory.
+    #[arg(long, value_name = "TABLE", hide = true)]
+    pub(crate) republish: Option<String>,
     /// The child process of `scheduler/memory`: schedules messages and prints their memory use.
     #[arg(long, value_name = "QUEUE", hide = true)]
     pub(crate) schedule: Option<String>,

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use acemq::{Client, OutboxRecord, OutboxRelayBuilder, OutboxStore as _};
+use acemq::{Client, OutboxRecord, OutboxRelayBuilder, OutboxStore as _, Publisher, RawBytes};
 use acemq_sql::{SqlDatabase, SqlOutbox};
 use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
 use sqlx::{
     AssertSqlSafe, MySql, MySqlPool, Pool, Postgres, Sqlite,
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqliteSynchronous},
@@ -25,6 +26,31 @@ pub(crate) struct Outbox<DB: SqlDatabase> {
     pub(crate) pool: Pool<DB>,
     pub(crate) table: String,
     pub(crate) store: SqlOutbox<DB>,
+}
+
+/// The quickest way to put a backlog in a database.
+pub(crate) trait Fill: SqlDatabase {
+    async fn fill(
+        outbox: &Outbox<Self>,
+        to: Publisher<Bytes, RawBytes>,
+        records: usize,
+    ) -> Result<()> {
+        outbox.fill_with(records, async |_| to.record(&body()).await).await
+    }
+}
+
+impl Fill for MySql {}
+
+impl Fill for Sqlite {}
+
+impl Fill for Postgres {
+    async fn fill(
+        outbox: &Outbox<Self>,
+        to: Publisher<Bytes, RawBytes>,
+        records: usize,
+    ) -> Result<()> {
+        outbox.fill_copies(&to.record(&body()).await?, records).await
+    }
 }
 
 /// Runs a relay until it has published `records` records.
@@ -112,9 +138,11 @@ impl<DB: SqlDatabase> Outbox<DB> {
     }
 
     /// Adds `records` records for a queue, in one transaction.
-    pub(crate) async fn fill(&self, mq: &Client, queue: &str, records: usize) -> Result<()> {
-        let (publisher, body) = (publisher(mq, queue.to_owned()), body());
-        self.fill_with(records, async |_| publisher.record(&body).await).await
+    pub(crate) async fn fill(&self, mq: &Client, queue: &str, records: usize) -> Result<()>
+    where
+        DB: Fill,
+    {
+        DB::fill(self, publisher(mq, queue.to_owned()), records).await
     }
 
     /// Like [`fill`](Self::fill), with each record built from its index.
@@ -144,6 +172,24 @@ impl Outbox<Postgres> {
     /// Opens the same table without sharing the wake signal, as another process would.
     pub(crate) fn reopen(&self) -> Result<SqlOutbox<Postgres>> {
         Ok(SqlOutbox::new(self.pool.clone()).table(&self.table)?)
+    }
+
+    /// Adds `first`, and has the server copy it under random ids until there are `records`.
+    pub(crate) async fn fill_copies(&self, first: &OutboxRecord, records: usize) -> Result<()> {
+        let table = &self.table;
+        let same = "exchange_name, routing_key, body, body_encoding, content_type";
+        let copy = format!(
+            "INSERT INTO {table} (id, headers, created_at, {same}) \
+             SELECT new_id, replace(headers, id, new_id), \
+             created_at + n * INTERVAL '1 microsecond', {same} FROM {table}, \
+             (SELECT n, gen_random_uuid()::text AS new_id FROM generate_series(2, $2) AS n) AS ids \
+             WHERE id = $1"
+        );
+        let copy = sqlx::query(AssertSqlSafe(copy)).bind(first.id()).bind(i64::try_from(records)?);
+        let mut transaction = self.pool.begin().await?;
+        self.store.add(&mut transaction, first).await?;
+        copy.execute(&mut *transaction).await?;
+        Ok(transaction.commit().await?)
     }
 
     /// Adds records that were published an hour ago, with bodies of `size` bytes.
@@ -183,12 +229,17 @@ impl Outbox<Postgres> {
              headers, {columns}) \
              SELECT lpad(to_hex(n * (4294967295 / $1)), 8, '0') || $2, \
              '', 'nowhere', repeat('.', {size}), 'utf-8', \
-             'text/plain', '{{}}', {values} FROM generate_series(1, $1) AS n",
+             'text/plain', '{{}}', {values} FROM generate_series($3, $4) AS n",
             self.table
         );
         let records = i64::try_from(records)?;
         let rest_of_id = uuid::Uuid::new_v4().to_string().split_off(8);
-        sqlx::query(AssertSqlSafe(sql)).bind(records).bind(rest_of_id).execute(&self.pool).await?;
+        let insert = |first: i64, last: i64| {
+            let insert = sqlx::query(AssertSqlSafe(sql.as_str())).bind(records).bind(&rest_of_id);
+            insert.bind(first).bind(last).execute(&self.pool)
+        };
+        // One statement uses only one core.
+        tokio::try_join!(insert(1, records / 2), insert(records / 2 + 1, records))?;
         self.vacuum().await
     }
 

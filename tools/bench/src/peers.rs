@@ -22,7 +22,7 @@ pub(crate) use self::{
     section::{cells, columns, section},
 };
 use self::{
-    contestants::{CONTESTANTS, EXACTLY_ONCE},
+    contestants::{CONTESTANTS, Contestant, EXACTLY_ONCE, SAME_WORKERS},
     runner::Runner,
 };
 use crate::{bench::Bench, finding::Finding, row::Row};
@@ -47,26 +47,39 @@ const LATENCY: &str = "as `peers/exactly-once/throughput`, with one writer at 20
     one commit";
 
 pub(crate) fn all() -> Vec<Row> {
-    let row = |name: &str, about: &str, kind, window| {
-        Row::new(name, about, async move |bench| compete(bench, kind, window).await)
+    let among = |contestants: &'static [Contestant]| {
+        move |name: &str, about: &str, kind, window| {
+            Row::new(name, about, async move |bench| {
+                compete(bench, kind, window, contestants).await
+            })
+        }
     };
+    let [row, effects, matched] = [CONTESTANTS, EXACTLY_ONCE, SAME_WORKERS].map(among);
     vec![
-        row("peers/publish/serial", SERIAL, Kind::Publish, 1).messages(300),
-        row("peers/publish/pipelined", PIPELINED, Kind::Publish, 1_000).messages(5_000),
-        row("peers/consume", CONSUME, Kind::Consume, 200).rounds(9).messages(10_000),
-        row("peers/request", REQUEST, Kind::Request, 20).messages(300),
-        row("peers/retry", RETRY, Kind::Retry, 200).messages(3_000),
-        row("peers/outbox/add", ADD, Kind::Add, 1).messages(500),
-        row("peers/outbox/relay", RELAY, Kind::Relay, 1_000).messages(10_000),
-        row("peers/exactly-once/throughput", THROUGHPUT, Kind::ExactlyOnce, 8).messages(1_200),
-        row("peers/exactly-once/latency", LATENCY, Kind::Latency, 1).messages(250),
+        row("peers/publish/serial", SERIAL, Kind::Publish, 1).messages(200),
+        row("peers/publish/pipelined", PIPELINED, Kind::Publish, 1_000).messages(3_000),
+        row("peers/consume", CONSUME, Kind::Consume, 200).messages(4_000),
+        row("peers/request", REQUEST, Kind::Request, 20).messages(150),
+        row("peers/retry", RETRY, Kind::Retry, 200).messages(1_500),
+        row("peers/outbox/add", ADD, Kind::Add, 1).messages(300),
+        row("peers/outbox/relay", RELAY, Kind::Relay, 1_000).messages(6_000),
+        effects("peers/exactly-once/throughput", THROUGHPUT, Kind::ExactlyOnce, 8).messages(800),
+        effects("peers/exactly-once/latency", LATENCY, Kind::Latency, 1).messages(150),
+        matched("peers/exactly-once/distance", THROUGHPUT, Kind::ExactlyOnce, 8)
+            .messages(400)
+            .at_distance(),
     ]
 }
 
 /// Runs every contestant once per round, in rotating order. The first round is a warm-up.
-async fn compete(bench: &Bench, kind: Kind, window: u16) -> Result<Vec<Finding>> {
+async fn compete(
+    bench: &Bench,
+    kind: Kind,
+    window: u16,
+    contestants: &'static [Contestant],
+) -> Result<Vec<Finding>> {
     let mut runners = Vec::new();
-    for contestant in CONTESTANTS.iter().chain(EXACTLY_ONCE) {
+    for contestant in contestants {
         runners.extend(Runner::open(contestant, kind).await);
     }
     for round in 0..=bench.rounds {

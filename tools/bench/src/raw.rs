@@ -119,8 +119,8 @@ pub(crate) async fn publish_many(
     Ok(())
 }
 
-/// Consumes and acknowledges each message by channel and tag, without awaiting each ack. The broker
-/// has them all when this returns.
+/// Consumes messages, and acknowledges all that have arrived with one unawaited frame. The broker has
+/// every ack when this returns.
 pub(crate) async fn consume(
     channel: Channel,
     queue: String,
@@ -142,15 +142,19 @@ pub(crate) async fn consume_bodies(
     let options = BasicConsumeOptions::default();
     let mut consumer =
         channel.basic_consume(queue.into(), "".into(), options, FieldTable::default()).await?;
-    for _ in 0..messages {
-        let delivery = consumer.next().await.context("the consumer ended")??;
-        ensure!(delivery.data.len() == size, "a body of {} bytes", delivery.data.len());
-        // The first poll queues the frame.
-        if let Some(acked) =
-            channel.basic_ack(delivery.delivery_tag, BasicAckOptions::default()).now_or_never()
-        {
-            acked?;
+    let mut arrivals = consumer.by_ref().take(messages).ready_chunks(prefetch.into());
+    while let Some(deliveries) = arrivals.next().await {
+        let mut last_tag = 0;
+        for delivery in deliveries {
+            let delivery = delivery?;
+            ensure!(delivery.data.len() == size, "a body of {} bytes", delivery.data.len());
+            last_tag = delivery.delivery_tag;
         }
+        // The first poll queues the frame.
+        channel
+            .basic_ack(last_tag, BasicAckOptions { multiple: true })
+            .now_or_never()
+            .transpose()?;
     }
     channel.basic_cancel(consumer.tag(), BasicCancelOptions::default()).await?;
     channel.basic_qos(prefetch, BasicQosOptions::default()).await?;

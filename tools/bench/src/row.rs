@@ -2,7 +2,7 @@
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    rc::Rc,
+    sync::Arc,
     time::Duration,
 };
 
@@ -13,6 +13,7 @@ use tokio::{runtime::Runtime, time::timeout};
 use crate::{
     Options,
     bench::Bench,
+    distance,
     finding::{Comparison, Finding, Measure},
     pairs::Pair,
 };
@@ -22,7 +23,7 @@ pub(crate) const FEW_ROUNDS: u16 = 6;
 /// A row that takes longer than this per round is stuck.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(600);
 
-type Method = dyn for<'a> Fn(&'a Bench) -> LocalBoxFuture<'a, Result<Vec<Finding>>>;
+type Method = dyn for<'a> Fn(&'a Bench) -> LocalBoxFuture<'a, Result<Vec<Finding>>> + Send + Sync;
 
 /// The unit that `--only` selects and `--update` replaces.
 pub(crate) struct Row {
@@ -32,6 +33,9 @@ pub(crate) struct Row {
     /// The default number of measured rounds, and of messages per reading.
     pub(crate) rounds: u16,
     pub(crate) messages: usize,
+    /// Whether it runs at the same time as its neighbours that also overlap.
+    pub(crate) overlaps: bool,
+    is_distant: bool,
     method: Box<Method>,
 }
 
@@ -39,16 +43,18 @@ impl Row {
     pub(crate) fn new(
         name: impl Into<String>,
         about: impl Into<String>,
-        method: impl AsyncFn(&Bench) -> Result<Vec<Finding>> + 'static,
+        method: impl AsyncFn(&Bench) -> Result<Vec<Finding>> + Send + Sync + 'static,
     ) -> Self {
-        let method = Rc::new(method);
+        let method = Arc::new(method);
         Self {
             name: name.into(),
             about: about.into(),
             rounds: FEW_ROUNDS,
             messages: 0,
+            overlaps: false,
+            is_distant: false,
             method: Box::new(move |bench| {
-                let method = Rc::clone(&method);
+                let method = Arc::clone(&method);
                 Box::pin(async move { method(bench).await })
             }),
         }
@@ -59,7 +65,7 @@ impl Row {
         name: impl Into<String>,
         about: &str,
         measure: Measure,
-        pairs: impl AsyncFn(&Bench) -> Result<Vec<Pair>> + 'static,
+        pairs: impl AsyncFn(&Bench) -> Result<Vec<Pair>> + Send + Sync + 'static,
     ) -> Self {
         Self::new(name, about, async move |bench| {
             let comparison = Comparison::of(measure, bench.messages, pairs(bench).await?)?;
@@ -75,12 +81,28 @@ impl Row {
         Self { messages, ..self }
     }
 
+    /// Reaches RabbitMQ and PostgreSQL through [proxies](distance).
+    pub(crate) fn at_distance(self) -> Self {
+        let about = format!("at 2 ms from the servers: {}", self.about);
+        Self { about, is_distant: true, ..self }
+    }
+
+    /// Only for rows that time nothing and measure a child process.
+    pub(crate) fn overlapping(self) -> Self {
+        Self { overlaps: true, ..self }
+    }
+
     /// Measures on a new runtime, so that a failed row's tasks cannot disturb the next.
     pub(crate) fn run(&self, options: &Options) -> Result<Vec<Finding>> {
         let (rounds, messages) = options.size_of(self);
         let limit = ROUND_TIMEOUT * u32::from(rounds);
         let measure = async {
-            let bench = Bench::prepare(options, rounds, messages).await?;
+            let mut options = options.clone();
+            if self.is_distant {
+                options.broker = distance::proxy(&options.broker).await?;
+                options.postgres = distance::proxy(&options.postgres).await?;
+            }
+            let bench = Bench::prepare(&options, rounds, messages).await?;
             let findings = timeout(limit, (self.method)(&bench)).await;
             let closed = bench.close().await;
             let findings = findings.with_context(|| format!("not done within {limit:?}"))??;

@@ -3,25 +3,25 @@
 mod add;
 mod batch;
 mod claim;
-mod claim_check;
 mod coalesced;
-mod codec;
 mod commit_to_broker;
 mod consume;
 mod growth;
 mod idempotency;
-mod memory;
 mod ordered;
+mod ordered_latency;
 mod ordering_key;
+mod partitions;
 mod pipeline;
 mod program_relay;
 mod publish_pipelined;
 mod publish_serial;
+mod redelivered;
 mod relay;
 mod request;
 mod retry;
 mod scheduler;
-mod telemetry;
+mod timer;
 mod transactional;
 
 pub(crate) use self::{
@@ -35,12 +35,15 @@ pub(crate) fn all() -> Vec<Row> {
         publish_serial::rows(),
         publish_pipelined::rows(),
         consume::rows(),
+        redelivered::rows(),
         ordered::rows(),
+        partitions::rows(),
         retry::rows(),
         request::rows(),
         pipeline::rows(),
         scheduler::rows(),
         add::rows(),
+        timer::rows(),
         relay::rows(),
         commit_to_broker::rows(),
         program_relay::rows(),
@@ -50,10 +53,7 @@ pub(crate) fn all() -> Vec<Row> {
         transactional::rows(),
         batch::rows(),
         ordering_key::rows(),
-        claim_check::rows(),
-        codec::rows(),
-        telemetry::rows(),
-        memory::rows(),
+        ordered_latency::rows(),
         growth::rows(),
     ];
     groups.into_iter().flatten().collect()

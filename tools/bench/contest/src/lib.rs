@@ -29,6 +29,8 @@ pub const PLACE_ORDER_RETURNING_ID: &str =
 pub const APPLY_EFFECT: &str = "INSERT INTO effects (order_id) VALUES ($1)";
 /// The size of the pool that the writers and handlers of those jobs share.
 pub const CONNECTIONS: u32 = 20;
+/// The number of concurrent handlers in those jobs, where the contestants have the same.
+pub const HANDLERS: usize = 8;
 
 /// The interval between the orders of [`Kind::Latency`].
 const ORDER_INTERVAL: Duration = Duration::from_millis(5);

@@ -20,13 +20,7 @@ pub(super) const FIGURES: &[Figure] =
 const HANDLERS: usize = 2;
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
-    let mut rounds = Vec::with_capacity(bench.rounds);
-    for _ in 0..bench.rounds {
-        let small = peak(bench, bench.messages.div_ceil(10)).await?;
-        let large = peak(bench, bench.messages).await?;
-        rounds.push(vec![large, large / small]);
-    }
-    Ok(rounds)
+    super::peak_and_growth(bench, peak).await
 }
 
 async fn peak(bench: &Bench, messages: usize) -> Result<f64> {

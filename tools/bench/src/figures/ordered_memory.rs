@@ -12,7 +12,8 @@ use super::{
 use crate::{
     Options,
     bench::{Bench, QueueKind::Quorum, declare},
-    events, outbox,
+    events::{self, Keys},
+    outbox,
 };
 
 pub(super) const ABOUT: &str = "peak memory of a process that runs the ordered relay of \
@@ -24,26 +25,20 @@ pub(super) const FIGURES: &[Figure] =
 const ORDER: RelayOrder = RelayOrder::PerOrderingKey;
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
-    let mut rounds = Vec::with_capacity(bench.rounds);
-    for _ in 0..bench.rounds {
-        let small = peak(bench, bench.messages.div_ceil(10)).await?;
-        let large = peak(bench, bench.messages).await?;
-        rounds.push(vec![large, large / small]);
-    }
-    Ok(rounds)
+    super::peak_and_growth(bench, peak).await
 }
 
 async fn peak(bench: &Bench, records: usize) -> Result<f64> {
     let queue = declare(&bench.mq, Quorum).await?;
     let peak = outbox::in_postgres(bench, async |outbox| {
-        events::fill(outbox, &bench.mq, &queue, records).await?;
+        events::fill(outbox, &bench.mq, &queue, records, Keys::Even).await?;
         let arguments = ["--drain-ordered", &outbox.table, "--messages", &records.to_string()];
         let peak = in_child(bench, &arguments).await?;
         outbox.check_drained().await?;
         Ok(peak)
     })
     .await?;
-    events::verify_queue(bench, &queue, records, ORDER).await?;
+    events::verify_queue(bench, &queue, records, Keys::Even, ORDER).await?;
     delete(&bench.mq, &queue).await?;
     Ok(peak)
 }

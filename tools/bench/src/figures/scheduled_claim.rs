@@ -9,7 +9,7 @@ use sqlx::Postgres;
 use super::{Figure, Rounds, figure};
 use crate::{
     bench::Bench,
-    events,
+    events::{self, Keys},
     outbox::{self, Outbox},
 };
 
@@ -55,7 +55,7 @@ async fn compare(bench: &Bench, outboxes: [&Outbox<Postgres>; 2]) -> Result<Roun
     let (mut rounds, mut added) = (vec![Vec::new(); bench.rounds], 0);
     for due in DUE {
         for outbox in outboxes {
-            events::fill(outbox, &bench.mq, QUEUE, due - added).await?;
+            events::fill(outbox, &bench.mq, QUEUE, due - added, Keys::Even).await?;
             outbox.vacuum().await?;
         }
         added = due;

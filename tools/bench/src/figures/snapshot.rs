@@ -16,8 +16,8 @@ pub(super) const ABOUT: &str = "a default relay's cost for a backlog after six e
     the table and index pages that PostgreSQL accessed; a quorum queue";
 
 pub(super) const FIGURES: &[Figure] = &[
-    figure("buffers / buffers without a snapshot", "", Some(2.0)),
-    figure("time / time without a snapshot", "", Some(2.0)),
+    figure("buffers / buffers without a snapshot", "", None),
+    figure("time / time without a snapshot", "", None),
     figure("buffers per record", "", None),
 ];
 

@@ -185,17 +185,31 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
     },
 ];
 
+const CONCURRENT_ACEMQ: Contestant = Contestant {
+    name: ACEMQ,
+    program: Program::BuiltIn(BuiltIn::AcemqConcurrent),
+    packages: &["acemq", "acemq-sql"],
+    capabilities: &[
+        supports(ExactlyOnce).remark("8 handlers, one transaction per event"),
+        supports(Latency).remark("8 handlers; the writer calls `wake()` after its commit"),
+    ],
+};
+
+const TUNED_RIVER: Contestant = Contestant {
+    name: "River",
+    program: Program::River(&[]),
+    packages: &["riverqueue"],
+    capabilities: &[
+        supports(ExactlyOnce)
+            .remark("needs no broker; 200 workers, fetch cooldown 2 ms, poll interval 20 ms"),
+        supports(Latency)
+            .remark("needs no broker; 200 workers, fetch cooldown 1 ms, poll interval 20 ms"),
+    ],
+};
+
 /// The contestants from an order's commit to its exactly-once effect.
 pub(super) const EXACTLY_ONCE: &[Contestant] = &[
-    Contestant {
-        name: ACEMQ,
-        program: Program::BuiltIn(BuiltIn::AcemqConcurrent),
-        packages: &["acemq", "acemq-sql"],
-        capabilities: &[
-            supports(ExactlyOnce).remark("8 handlers, one transaction per event"),
-            supports(Latency).remark("8 handlers; the writer calls `wake()` after its commit"),
-        ],
-    },
+    CONCURRENT_ACEMQ,
     Contestant {
         name: "acemq with batches",
         program: Program::BuiltIn(BuiltIn::AcemqBatches),
@@ -213,17 +227,7 @@ pub(super) const EXACTLY_ONCE: &[Contestant] = &[
             supports(Latency).remark("one handler"),
         ],
     },
-    Contestant {
-        name: "River",
-        program: Program::River(&[]),
-        packages: &["riverqueue"],
-        capabilities: &[
-            supports(ExactlyOnce)
-                .remark("needs no broker; 200 workers, fetch cooldown 2 ms, poll interval 20 ms"),
-            supports(Latency)
-                .remark("needs no broker; 200 workers, fetch cooldown 1 ms, poll interval 20 ms"),
-        ],
-    },
+    TUNED_RIVER,
     Contestant {
         name: "River with defaults",
         program: Program::River(&["--defaults"]),
@@ -233,6 +237,19 @@ pub(super) const EXACTLY_ONCE: &[Contestant] = &[
             supports(Latency).remark(RIVER_DEFAULTS),
         ],
     },
+];
+
+/// acemq and River with the same number of workers, and River with more.
+pub(super) const SAME_WORKERS: &[Contestant] = &[
+    CONCURRENT_ACEMQ,
+    Contestant {
+        name: "River with 8 workers",
+        program: Program::River(&["--same-workers"]),
+        packages: &["riverqueue"],
+        capabilities: &[supports(ExactlyOnce)
+            .remark("needs no broker; fetch cooldown 2 ms, poll interval 20 ms")],
+    },
+    TUNED_RIVER,
 ];
 
 impl BuiltIn {

@@ -5,13 +5,12 @@ use std::time::Duration;
 use acemq::{HandlerError, Message, OutboxRelay};
 use acemq_sql::{HandlerTransaction, PostgresIdempotency};
 use anyhow::Result;
-use contest::{APPLY_EFFECT, CONNECTIONS, Job, Kind, PLACE_ORDER_RETURNING_ID, measured};
+use contest::{APPLY_EFFECT, CONNECTIONS, HANDLERS, Job, Kind, PLACE_ORDER_RETURNING_ID, measured};
 use serde::{Deserialize, Serialize};
 use sqlx::{Postgres, postgres::PgPoolOptions};
 
 use super::tables::outbox;
 
-const HANDLERS: usize = 8;
 const BATCH_HANDLERS: usize = 2;
 const BATCH: u16 = 100;
 const BATCH_WAIT: Duration = Duration::from_millis(10);

@@ -76,7 +76,8 @@ fn summary(page: &mut Page, report: &Report) {
             false => format!("{count} ({})", rows.join(", ")),
         }
     });
-    page.block(&format!("Limits: {}.", counts.join(", ")));
+    let causes = "See the [known causes](README.md#limits-that-are-missed-or-close).";
+    page.block(&format!("Limits: {}. {causes}", counts.join(", ")));
 }
 
 fn failures(page: &mut Page, report: &Report) {

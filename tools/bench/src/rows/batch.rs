@@ -51,13 +51,12 @@ pub(super) fn rows() -> Vec<Row> {
         Row::compare(name, about, at_least(limit), async move |bench| run(bench, reference).await)
     };
     vec![
-        row("exactly-once/batch", OVER_SINGLE, 5.0, Reference::Single).rounds(9).messages(4_000),
+        row("exactly-once/batch", OVER_SINGLE, 5.0, Reference::Single).messages(3_000),
         row("exactly-once/batch/by-hand", BASELINE, 0.95, Reference::Baseline)
-            .rounds(17)
+            .rounds(9)
             .messages(6_000),
         Row::compare("exactly-once/end-to-end", END_TO_END, at_least(3.0), end_to_end)
-            .rounds(9)
-            .messages(4_000),
+            .messages(3_000),
     ]
 }
 

@@ -16,13 +16,13 @@ use crate::{
 };
 
 const ABOUT: &str = "a consumer of bytes with prefetch 200 and 200 counting handlers, against \
-    lapin with prefetch 200 and one unawaited ack per message; from subscribing until the broker \
+    lapin with prefetch 200 and merged, unawaited acks; from subscribing until the broker \
     has every ack; both consume messages that acemq published";
-const IN_ORDER: &str = "as `consume`, with one handler at a time, which keeps the order";
+const IN_ORDER: &str = "as `consume/quorum`, with one handler at a time, which keeps the order";
 const DEFAULTS: &str = "as `consume/quorum`, with default settings (prefetch 20, one handler), \
     against lapin with the same prefetch";
 
-const DEFAULT_PREFETCH: u16 = 20;
+pub(super) const DEFAULT_PREFETCH: u16 = 20;
 pub(super) const PREFETCH: u16 = 200;
 pub(super) const MANY_HANDLERS: usize = 200;
 const ONE_HANDLER: usize = 1;
@@ -31,18 +31,20 @@ pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::throughput_at_least(0.95);
     let concurrent = QueueKind::BOTH.map(|kind| {
         let pairs = async move |bench: &Bench| run(bench, kind, MANY_HANDLERS).await;
-        Row::compare(format!("consume/{kind}"), ABOUT, limit, pairs).rounds(17).messages(8_000)
+        Row::compare(format!("consume/{kind}"), ABOUT, limit, pairs).rounds(9).messages(6_000)
     });
-    let in_order = QueueKind::BOTH.map(|kind| {
-        let pairs = async move |bench: &Bench| run(bench, kind, ONE_HANDLER).await;
-        Row::compare(format!("consume/in-order/{kind}"), IN_ORDER, Measure::FOR_INFORMATION, pairs)
-            .messages(4_000)
-    });
-    let defaults =
+    let in_order = async |bench: &Bench| run(bench, QueueKind::Quorum, ONE_HANDLER).await;
+    let others = [
+        Row::compare("consume/in-order/quorum", IN_ORDER, Measure::FOR_INFORMATION, in_order)
+            .messages(6_000),
         Row::compare("consume/defaults", DEFAULTS, Measure::throughput_at_least(1.10), defaults)
-            .rounds(17)
-            .messages(3_000);
-    [concurrent, in_order].into_iter().flatten().chain([defaults]).collect()
+            .rounds(9)
+            .messages(3_000),
+        Row::compare("distance/consume", DEFAULTS, Measure::FOR_INFORMATION, defaults)
+            .messages(2_000)
+            .at_distance(),
+    ];
+    concurrent.into_iter().chain(others).collect()
 }
 
 async fn run(bench: &Bench, kind: QueueKind, handlers: usize) -> Result<Vec<Pair>> {
@@ -80,12 +82,7 @@ async fn defaults(bench: &Bench) -> Result<Vec<Pair>> {
     .await
 }
 
-pub(super) async fn consume(
-    mq: Client,
-    queue: String,
-    messages: usize,
-    handlers: usize,
-) -> Result<()> {
+async fn consume(mq: Client, queue: String, messages: usize, handlers: usize) -> Result<()> {
     handle_all(consumer(&mq, &queue, handlers), messages, body().len()).await
 }
 

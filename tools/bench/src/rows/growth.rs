@@ -37,10 +37,10 @@ const MAX_BYTES: usize = 40_000_000;
 
 pub(super) fn rows() -> Vec<Row> {
     vec![
-        Row::new("growth/queues", QUEUES, queues).messages(4_000),
-        Row::new("growth/publishers", PUBLISHERS, publishers).messages(1_280),
-        Row::new("growth/bodies", BODIES, bodies).rounds(9).messages(2_000),
-        Row::new("growth/table", TABLE, table).messages(8_000),
+        Row::new("growth/queues", QUEUES, queues).messages(3_000),
+        Row::new("growth/publishers", PUBLISHERS, publishers).messages(640),
+        Row::new("growth/bodies", BODIES, bodies).messages(2_000),
+        Row::new("growth/table", TABLE, table).messages(4_000),
     ]
 }
 
@@ -85,7 +85,7 @@ async fn publishers(bench: &Bench) -> Result<Vec<Finding>> {
 async fn table(bench: &Bench) -> Result<Vec<Finding>> {
     outbox::in_postgres(bench, async |outbox| {
         let mut filled = 0;
-        over("rows in the table", powers_of_ten(3, 7), async |rows| {
+        over("rows in the table", powers_of_ten(3, 7).step_by(2), async |rows| {
             outbox.fill_published(rows - filled, 0).await?;
             filled = rows;
             compare(bench, bench.messages, async |side| {

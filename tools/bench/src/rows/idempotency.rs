@@ -30,7 +30,7 @@ pub(super) fn rows() -> Vec<Row> {
             run(bench, MANY_TASKS).await
         })
         .rounds(15)
-        .messages(800),
+        .messages(400),
         Row::compare("idempotency/1-task", SINGLE_TASK, limit, async |bench| {
             run(bench, ONE_TASK).await
         })

@@ -5,7 +5,7 @@ use anyhow::Result;
 
 use super::consume::{MANY_HANDLERS, consumer, handle_all};
 use crate::{
-    bench::{Bench, QueueKind, body, declare, publisher, wait_for_depth},
+    bench::{Bench, QueueKind::Quorum, body, declare, publisher, wait_for_depth},
     finding::Measure,
     pairs::{Pair, Reading, alternate, timed},
     row::Row,
@@ -21,27 +21,23 @@ const KEY: &str = "x-key";
 const CONCURRENT_SENDS: usize = 500;
 
 pub(super) fn rows() -> Vec<Row> {
-    QueueKind::BOTH
-        .map(|kind| {
-            let pairs = async move |bench: &Bench| run(bench, kind).await;
-            Row::compare(format!("consume/by-key/{kind}"), ABOUT, Measure::FOR_INFORMATION, pairs)
-                .messages(4_000)
-        })
-        .into()
+    vec![
+        Row::compare("consume/by-key/quorum", ABOUT, Measure::FOR_INFORMATION, run).messages(4_000),
+    ]
 }
 
-async fn run(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
+async fn run(bench: &Bench) -> Result<Vec<Pair>> {
     alternate(
         bench.rounds,
-        async || reading(bench, kind, false).await,
-        async || reading(bench, kind, true).await,
+        async || reading(bench, false).await,
+        async || reading(bench, true).await,
     )
     .await
 }
 
-async fn reading(bench: &Bench, kind: QueueKind, ordered: bool) -> Result<Reading> {
+async fn reading(bench: &Bench, ordered: bool) -> Result<Reading> {
     let (mq, messages) = (&bench.mq, bench.messages);
-    let queue = declare(mq, kind).await?;
+    let queue = declare(mq, Quorum).await?;
     send_keyed(mq, &queue, messages).await?;
     let consumer = consumer(mq, &queue, MANY_HANDLERS);
     let consumer = if ordered { consumer.ordered_by_header(KEY) } else { consumer };

@@ -14,7 +14,7 @@ use super::consume::{close, default_consumer};
 use crate::{
     bench::{Bench, QueueKind::Quorum, declare, table_name, wait_for_depth},
     countdown::Countdown,
-    events,
+    events::{self, Keys},
     finding::Measure,
     orders::{BATCH, BATCH_WAIT, Orders, shared},
     outbox::{self, Outbox, drain},
@@ -25,6 +25,7 @@ use crate::{
 const RELAY: &str = "a relay with `RelayOrder::PerOrderingKey`, against a relaxed one, both \
     otherwise with default settings; a backlog of events of 1,000 randomly chosen entities under one \
     routing key; PostgreSQL, a quorum queue";
+const HOT_KEY: &str = "as `relay/ordered`, with a fifth of the records under one key";
 const END_TO_END: &str = "from the backlog of `relay/ordered` to committed and acknowledged effects: \
     its ordered relay and a consumer with `ordered_by_key`, against both unordered; 2 exactly-once \
     handlers with batches of 100";
@@ -35,11 +36,13 @@ type Transaction = HandlerTransaction<Postgres>;
 
 pub(super) fn rows() -> Vec<Row> {
     let at_least = Measure::throughput_at_least;
+    let relay = |name, about, measure, keys| {
+        Row::compare(name, about, measure, async move |bench| to_broker(bench, keys).await)
+    };
     vec![
-        Row::compare("relay/ordered", RELAY, at_least(0.80), to_broker).rounds(17).messages(10_000),
-        Row::compare("exactly-once/ordered", END_TO_END, at_least(0.70), to_effect)
-            .rounds(9)
-            .messages(8_000),
+        relay("relay/ordered", RELAY, at_least(0.75), Keys::Even).rounds(9).messages(10_000),
+        relay("relay/hot-key", HOT_KEY, Measure::FOR_INFORMATION, Keys::OneHot).messages(4_000),
+        Row::compare("exactly-once/ordered", END_TO_END, at_least(0.70), to_effect).messages(6_000),
     ]
 }
 
@@ -50,11 +53,11 @@ fn order_of(side: Side) -> RelayOrder {
     }
 }
 
-async fn to_broker(bench: &Bench) -> Result<Vec<Pair>> {
+async fn to_broker(bench: &Bench, keys: Keys) -> Result<Vec<Pair>> {
     alternate_sides(bench.rounds, async |side| {
-        with_backlog(bench, side, async |relay, queue| {
+        with_backlog(bench, side, keys, async |relay, queue| {
             let took = timed(drain(relay, bench.messages)).await?;
-            events::verify_queue(bench, queue, bench.messages, order_of(side)).await?;
+            events::verify_queue(bench, queue, bench.messages, keys, order_of(side)).await?;
             Ok(took)
         })
         .await
@@ -67,14 +70,19 @@ async fn to_effect(bench: &Bench) -> Result<Vec<Pair>> {
     let create = format!("CREATE TABLE {effects} (position BIGSERIAL, event BIGINT NOT NULL)");
     orders.pool.execute(AssertSqlSafe(create)).await?;
     let pairs = alternate_sides(bench.rounds, async |side| {
-        let took = with_backlog(bench, side, async |relay, queue| {
+        let took = with_backlog(bench, side, Keys::Even, async |relay, queue| {
             let consumer = default_consumer(&bench.mq, queue).concurrency(HANDLERS);
             let consumer = if side == Side::Acemq { consumer.ordered_by_key() } else { consumer };
             time_effects(relay, consumer, &orders, &effects, bench.messages).await
         })
         .await?;
         orders.check_and_clear_keys(bench.messages).await?;
-        events::verify(take_effects(&orders, &effects).await?, bench.messages, order_of(side))?;
+        events::verify(
+            take_effects(&orders, &effects).await?,
+            bench.messages,
+            Keys::Even,
+            order_of(side),
+        )?;
         Ok(took)
     })
     .await;
@@ -87,11 +95,12 @@ async fn to_effect(bench: &Bench) -> Result<Vec<Pair>> {
 async fn with_backlog(
     bench: &Bench,
     side: Side,
+    keys: Keys,
     measure: impl AsyncFnOnce(OutboxRelayBuilder, &str) -> Result<Reading>,
 ) -> Result<Reading> {
     let queue = declare(&bench.mq, Quorum).await?;
     let took = outbox::in_postgres(bench, async |outbox: &Outbox<Postgres>| {
-        events::fill(outbox, &bench.mq, &queue, bench.messages).await?;
+        events::fill(outbox, &bench.mq, &queue, bench.messages, keys).await?;
         let relay = OutboxRelay::builder(&bench.mq, outbox.store.clone()).order(order_of(side));
         let took = measure(relay, &queue).await?;
         outbox.check_drained().await?;

@@ -18,8 +18,6 @@ const SEND_ALL: &str = "`send_all` with 1,000 confirms in flight, against lapin 
     messages and window, without awaiting each write; persistent and mandatory";
 const TASKS: &str = "1,000 tasks that each call `send().await` serially, against one lapin task \
     with 1,000 confirms in flight that does not await each write; persistent and mandatory";
-const ENVELOPE: &str = "the cost of the wire format: lapin publishing with acemq's headers, id and \
-    content type, against lapin publishing bare bodies; both with 1,000 confirms in flight";
 
 /// The default number of confirms that `send_all` has in flight.
 const IN_FLIGHT: usize = 1_000;
@@ -29,21 +27,17 @@ pub(super) fn rows() -> Vec<Row> {
     let send_all = QueueKind::BOTH.map(|kind| {
         let pairs = async move |bench: &Bench| send_all(bench, kind).await;
         Row::compare(format!("publish/send_all/{kind}"), SEND_ALL, limit, pairs)
-            .rounds(25)
+            .rounds(9)
             .messages(8_000)
     });
     let tasks = QueueKind::BOTH.map(|kind| {
         let pairs = async move |bench: &Bench| tasks(bench, kind).await;
-        Row::compare(format!("publish/tasks/{kind}"), TASKS, limit, pairs)
-            .rounds(17)
-            .messages(8_000)
+        Row::compare(format!("publish/tasks/{kind}"), TASKS, limit, pairs).rounds(9).messages(8_000)
     });
-    let envelope = QueueKind::BOTH.map(|kind| {
-        let pairs = async move |bench: &Bench| envelope(bench, kind).await;
-        Row::compare(format!("publish/envelope/{kind}"), ENVELOPE, Measure::FOR_INFORMATION, pairs)
-            .messages(4_000)
-    });
-    [send_all, tasks, envelope].into_iter().flatten().collect()
+    let quorum = async |bench: &Bench| self::send_all(bench, QueueKind::Quorum).await;
+    let distant =
+        Row::compare("distance/publish/send_all", SEND_ALL, Measure::FOR_INFORMATION, quorum);
+    [send_all, tasks].into_iter().flatten().chain([distant.messages(6_000).at_distance()]).collect()
 }
 
 async fn send_all(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
@@ -52,15 +46,6 @@ async fn send_all(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
 
 async fn tasks(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
     against_raw(bench, kind, send_from_tasks).await
-}
-
-async fn envelope(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
-    alternate(
-        bench.rounds,
-        async || publish_raw(bench, kind, Content::Bare).await,
-        async || publish_raw(bench, kind, Content::SameAsAcemq).await,
-    )
-    .await
 }
 
 async fn against_raw<W>(
@@ -74,16 +59,16 @@ where
     let (mq, messages) = (&bench.mq, bench.messages);
     alternate(
         bench.rounds,
-        async || publish_raw(bench, kind, Content::SameAsAcemq).await,
+        async || publish_raw(bench, kind).await,
         async || bench.time_publishing(mq, kind, |queue| send(mq.clone(), queue, messages)).await,
     )
     .await
 }
 
-async fn publish_raw(bench: &Bench, kind: QueueKind, content: Content) -> Result<Reading> {
+async fn publish_raw(bench: &Bench, kind: QueueKind) -> Result<Reading> {
     let work = |queue| {
         let channel = Arc::clone(&bench.raw.publishing);
-        raw::publish_many(channel, queue, content, bench.messages, IN_FLIGHT)
+        raw::publish_many(channel, queue, Content::SameAsAcemq, bench.messages, IN_FLIGHT)
     };
     bench.time_publishing(&bench.mq, kind, work).await
 }

@@ -18,19 +18,16 @@ const ABOUT: &str = "serial `send().await`, against lapin awaiting each publish 
     persistent and mandatory";
 
 pub(super) fn rows() -> Vec<Row> {
-    QueueKind::BOTH
-        .map(|kind| {
-            let pairs = async move |bench: &Bench| run(bench, kind).await;
-            Row::compare(
-                format!("publish/serial/{kind}"),
-                ABOUT,
-                Measure::time_at_most(1.03),
-                pairs,
-            )
-            .rounds(31)
+    let loopback = QueueKind::BOTH.map(|kind| {
+        let pairs = async move |bench: &Bench| run(bench, kind).await;
+        Row::compare(format!("publish/serial/{kind}"), ABOUT, Measure::time_at_most(1.03), pairs)
+            .rounds(15)
             .messages(200)
-        })
-        .into()
+    });
+    let quorum = async |bench: &Bench| run(bench, QueueKind::Quorum).await;
+    let distant =
+        Row::compare("distance/publish/serial", ABOUT, Measure::Time { at_most: None }, quorum);
+    loopback.into_iter().chain([distant.messages(50).at_distance()]).collect()
 }
 
 async fn run(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {

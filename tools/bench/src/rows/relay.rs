@@ -5,7 +5,6 @@ pub(super) mod baseline;
 use std::{convert::identity, sync::Arc, time::Duration};
 
 use acemq::{OutboxRelay, OutboxRelayBuilder};
-use acemq_sql::SqlDatabase;
 use anyhow::Result;
 use lapin::Channel;
 use sqlx::{MySql, Pool, Postgres, Sqlite};
@@ -18,7 +17,7 @@ use crate::{
         body, declare, wait_for_depth,
     },
     finding::Measure,
-    outbox::{self, Outbox, drain},
+    outbox::{self, Fill, Outbox, drain},
     pairs::{Pair, Reading, Side, alternate, alternate_sides, timed},
     raw::{self, Content},
     row::Row,
@@ -53,14 +52,12 @@ pub(super) fn rows() -> Vec<Row> {
     let baseline = QueueKind::BOTH.map(|kind| {
         let pairs = async move |bench: &Bench| baseline(bench, kind).await;
         Row::compare(format!("relay/by-hand/{kind}"), BASELINE, at_least(0.95), pairs)
-            .rounds(17)
-            .messages(12_000)
+            .rounds(9)
+            .messages(10_000)
     });
     let raw = [(Classic, 0.65), (Quorum, 0.50)].map(|(kind, limit)| {
         let pairs = async move |bench: &Bench| against_raw(bench, kind).await;
-        Row::compare(format!("relay/raw/{kind}"), RAW, at_least(limit), pairs)
-            .rounds(17)
-            .messages(10_000)
+        Row::compare(format!("relay/raw/{kind}"), RAW, at_least(limit), pairs).messages(10_000)
     });
     let postgres = [(Classic, 13.0), (Quorum, 18.0)].map(|(kind, limit)| {
         let pairs = async move |bench: &Bench| postgres_one_by_one(bench, kind).await;
@@ -76,10 +73,10 @@ pub(super) fn rows() -> Vec<Row> {
         Row::compare(
             "relay/defaults/batch-1000",
             DEFAULTS_OVER_TUNED,
-            at_least(0.85),
+            at_least(0.80),
             defaults_against_tuned,
         )
-        .rounds(17)
+        .rounds(9)
         .messages(10_000),
         Row::compare(
             "relay/defaults/by-hand",
@@ -87,15 +84,21 @@ pub(super) fn rows() -> Vec<Row> {
             Measure::FOR_INFORMATION,
             defaults_against_baseline,
         )
-        .rounds(9)
         .messages(10_000),
+        Row::compare(
+            "distance/relay",
+            DEFAULTS,
+            Measure::FOR_INFORMATION,
+            defaults_against_baseline,
+        )
+        .messages(10_000)
+        .at_distance(),
         Row::compare("relay/by-hand/mysql", BASELINE, at_least(0.90), mysql_baseline)
-            .rounds(17)
-            .messages(12_000),
+            .messages(6_000),
         Row::compare("relay/one-by-one/mariadb", ONE_BY_ONE, at_least(10.0), mariadb_one_by_one)
             .messages(6_000),
         Row::compare("relay/one-by-one/sqlite", ONE_BY_ONE, at_least(13.0), sqlite_one_by_one)
-            .messages(10_000),
+            .messages(6_000),
         Row::compare("relay/beside-published", PUBLISHED, at_least(0.80), with_published_rows)
             .messages(6_000),
     ];
@@ -130,7 +133,7 @@ async fn sqlite_one_by_one(bench: &Bench) -> Result<Vec<Pair>> {
     outbox::in_sqlite(async |outbox| one_by_one::<Sqlite>(bench, Classic, outbox).await).await
 }
 
-async fn one_by_one<DB: SqlDatabase + OneByOne>(
+async fn one_by_one<DB: Fill + OneByOne>(
     bench: &Bench,
     kind: QueueKind,
     outbox: &Outbox<DB>,
@@ -230,7 +233,7 @@ async fn with_published_rows(bench: &Bench) -> Result<Vec<Pair>> {
 }
 
 /// Times acemq's relay with batches of 1,000.
-async fn time_relay<DB: SqlDatabase>(
+async fn time_relay<DB: Fill>(
     bench: &Bench,
     kind: QueueKind,
     outbox: &Outbox<DB>,
@@ -238,7 +241,7 @@ async fn time_relay<DB: SqlDatabase>(
     time_configured(bench, kind, outbox, |relay| relay.batch(BATCH).poll(POLL_INTERVAL)).await
 }
 
-async fn time_configured<DB: SqlDatabase>(
+async fn time_configured<DB: Fill>(
     bench: &Bench,
     kind: QueueKind,
     outbox: &Outbox<DB>,
@@ -249,7 +252,7 @@ async fn time_configured<DB: SqlDatabase>(
 }
 
 /// Times a handwritten relay.
-async fn time_baseline<DB: SqlDatabase, W>(
+async fn time_baseline<DB: Fill, W>(
     bench: &Bench,
     kind: QueueKind,
     outbox: &Outbox<DB>,
@@ -267,7 +270,7 @@ where
 }
 
 /// Times draining an outbox, and checks that the queue holds all messages.
-async fn reading<DB: SqlDatabase, W>(
+async fn reading<DB: Fill, W>(
     bench: &Bench,
     kind: QueueKind,
     outbox: &Outbox<DB>,

@@ -16,11 +16,11 @@ use crate::{
 };
 
 const ABOUT: &str = "`start_in_transaction` with a handler that inserts an order, against the same \
-    statements on lapin and sqlx: begin, the key with a bounded wait for its lock, the order, a \
-    savepoint that shows the transaction to be alive, commit, then the ack; PostgreSQL, a classic \
-    queue, prefetch 200";
+    guarantees on lapin and sqlx: the pool's ping, begin, the key with a bounded wait for its \
+    lock, the order, a savepoint that shows the transaction to be alive, commit, then the ack; \
+    PostgreSQL, a classic queue, prefetch 200";
 const UNGUARDED: &str = "as `exactly-once/8-handlers`, against a reference that neither bounds its \
-    wait for the lock nor checks that the transaction is alive: what these two guards cost";
+    wait for the lock nor checks that the transaction is alive";
 
 /// The statements that the reference runs.
 #[derive(Clone, Copy, PartialEq)]
@@ -43,10 +43,19 @@ pub(super) fn rows() -> Vec<Row> {
         })
     };
     let (limit, none) = (Measure::throughput_at_least(0.90), Measure::FOR_INFORMATION);
+    let distant = Measure::throughput_at_least(1.2);
     vec![
-        row("exactly-once/8-handlers", ABOUT, limit, 8, Statements::Same).rounds(25).messages(600),
-        row("exactly-once/1-handler", ABOUT, limit, 1, Statements::Same).rounds(25).messages(200),
-        row("exactly-once/unguarded", UNGUARDED, none, 8, Statements::Unguarded).messages(600),
+        row("exactly-once/8-handlers", ABOUT, limit, 8, Statements::Same).rounds(12).messages(600),
+        row("exactly-once/1-handler", ABOUT, limit, 1, Statements::Same).rounds(12).messages(200),
+        row("distance/exactly-once/8-handlers", ABOUT, distant, 8, Statements::Same)
+            .messages(320)
+            .at_distance(),
+        row("distance/exactly-once/1-handler", ABOUT, distant, 1, Statements::Same)
+            .messages(50)
+            .at_distance(),
+        row("distance/exactly-once/unguarded", UNGUARDED, none, 8, Statements::Unguarded)
+            .messages(320)
+            .at_distance(),
     ]
 }
 

@@ -2,11 +2,12 @@
 //!
 //! This follows the crate's `transactions` example: a job is inserted in the order's transaction,
 //! and completed in the transaction of its effect. With `--defaults`, fetching is not tuned.
+//! With `--same-workers`, it has as many workers as acemq has handlers.
 
 use std::time::Duration;
 
 use anyhow::Result;
-use contest::{APPLY_EFFECT, CONNECTIONS, Job, Kind, PLACE_ORDER_RETURNING_ID, measured};
+use contest::{APPLY_EFFECT, CONNECTIONS, HANDLERS, Job, Kind, PLACE_ORDER_RETURNING_ID, measured};
 use riverqueue::{
     Client, FETCH_COOLDOWN_MIN, JobArgs, QUEUE_DEFAULT, QueueConfig, WorkContext, WorkOutcome,
     Workers,
@@ -31,15 +32,17 @@ struct OrderPlaced {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let is_tuned = !std::env::args().any(|argument| argument == "--defaults");
-    contest::serve(|job| work(job, is_tuned)).await
+    let has_flag = |flag| std::env::args().any(|argument| argument == flag);
+    let is_tuned = !has_flag("--defaults");
+    let concurrency = if has_flag("--same-workers") { HANDLERS } else { WORKERS };
+    contest::serve(|job| work(job, concurrency, is_tuned)).await
 }
 
-async fn work(job: Job, is_tuned: bool) -> Result<()> {
+async fn work(job: Job, concurrency: usize, is_tuned: bool) -> Result<()> {
     let pool = PgPoolOptions::new().min_connections(CONNECTIONS).max_connections(CONNECTIONS);
     let pool = pool.connect(&job.postgres).await?;
     PostgresMigrator::new(pool.clone()).migrate_up().await?;
-    let (client, text) = (client(&pool, job.kind, is_tuned)?, job.text()?);
+    let (client, text) = (client(&pool, job.kind, concurrency, is_tuned)?, job.text()?);
     let mut running = client.start()?;
     running.wait_ready().await?;
     measured(job.for_each_order(|| async {
@@ -55,10 +58,10 @@ async fn work(job: Job, is_tuned: bool) -> Result<()> {
     Ok(())
 }
 
-fn client(pool: &PgPool, kind: Kind, is_tuned: bool) -> Result<Client> {
+fn client(pool: &PgPool, kind: Kind, concurrency: usize, is_tuned: bool) -> Result<Client> {
     let (mut workers, effects) = (Workers::new(), pool.clone());
     workers.add_fn(move |context, job| apply(effects.clone(), context, job))?;
-    let (client, queue) = (Client::builder(pool.clone()), QueueConfig::new(WORKERS));
+    let (client, queue) = (Client::builder(pool.clone()), QueueConfig::new(concurrency));
     let polling = queue.clone().with_fetch_poll_interval(POLL_INTERVAL);
     // The client's cooldown also paces insert notifications. Frequent ones lower the latency, but
     // PostgreSQL commits notifying transactions one at a time.
