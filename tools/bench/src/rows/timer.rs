@@ -22,7 +22,7 @@ const WAITING: usize = 1_000_000;
 const DELAY: Duration = Duration::from_secs(3_600);
 
 pub(super) fn rows() -> Vec<Row> {
-    vec![Row::compare("timer/set", ABOUT, Measure::time_at_most(1.5), run).rounds(9).messages(200)]
+    vec![Row::compare("timer/set", ABOUT, Measure::time_at_most(1.5), run).rounds(17).messages(200)]
 }
 
 async fn run(bench: &Bench) -> Result<Vec<Pair>> {
