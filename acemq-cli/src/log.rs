@@ -9,10 +9,10 @@ use crate::output::escape;
 const FILTER: &str = "ACEMQ_LOG";
 
 /// Starts logging with the filter in `ACEMQ_LOG`, or else by the number of `-v` flags. By default
-/// only errors are logged, since commands report their own failures.
+/// only errors and threats to order are logged, since commands report their own failures.
 pub(crate) fn start(verbose: u8) {
     let level = match verbose {
-        0 => "acemq=error",
+        0 => "acemq=error,acemq::outbox::relay::order=warn",
         1 => "acemq=info,acemq_sql=info",
         2 => "acemq=debug,acemq_sql=debug",
         _ => "trace",

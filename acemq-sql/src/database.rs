@@ -11,6 +11,7 @@ use std::{
 };
 
 use acemq::{OutboxSignal, RelayLock};
+use futures_util::{TryStreamExt as _, stream::BoxStream};
 use serde_json::json;
 use sqlx::Pool;
 use tokio::sync::Mutex;
@@ -21,7 +22,7 @@ use crate::{
     outbox::sql::OutboxSyntax,
     saga::sql::SagaSyntax,
     schemas::sql::SchemasSyntax,
-    statement::{Statement, Value},
+    statement::{Parameters, Statement, Value},
     table::{Layout, Table},
     transaction::dialect::TransactionDialect,
 };
@@ -54,7 +55,7 @@ impl<S> StoreSyntax for S where
 }
 
 /// The behaviour that differs between databases.
-pub trait Dialect<DB: sqlx::Database> {
+pub trait Dialect<DB: sqlx::Database>: Parameters {
     /// Whether a transaction may fail to write after it has read. The store must then write first
     /// in the caller's transaction, and inspect the table afterwards.
     const WRITES_BEFORE_READING: bool;
@@ -121,14 +122,6 @@ pub trait Dialect<DB: sqlx::Database> {
         false
     }
 
-    /// Formats a time as a statement parameter.
-    fn time(time: SystemTime) -> String;
-
-    /// The size of a parameter on the wire.
-    fn sent_bytes(value: &str) -> u64 {
-        value.len() as u64
-    }
-
     /// The parameters of the statement that marks records as failed.
     fn failures(failures: Vec<Failure>) -> Vec<Value> {
         let list = failures.into_iter().map(|failure| {
@@ -149,10 +142,23 @@ pub trait Dialect<DB: sqlx::Database> {
         statement: Statement,
     ) -> impl Future<Output = sqlx::Result<u64>> + Send;
 
+    /// Visits each row as it arrives.
+    fn for_each(
+        connection: &mut DB::Connection,
+        statement: Statement,
+        visit: Visit<'_, DB::Row>,
+    ) -> impl Future<Output = sqlx::Result<()>> + Send;
+
     fn fetch(
         connection: &mut DB::Connection,
         statement: Statement,
-    ) -> impl Future<Output = sqlx::Result<Vec<DB::Row>>> + Send;
+    ) -> impl Future<Output = sqlx::Result<Vec<DB::Row>>> + Send {
+        async move {
+            let mut rows = Vec::new();
+            Self::for_each(connection, statement, &mut |row| rows.push(row)).await?;
+            Ok(rows)
+        }
+    }
 
     /// A column's raw bytes, regardless of its type.
     fn bytes(row: &DB::Row, column: usize) -> Option<Vec<u8>>;
@@ -164,6 +170,18 @@ pub trait Dialect<DB: sqlx::Database> {
     }
 }
 
+pub(crate) type Visit<'a, Row> = &'a mut (dyn FnMut(Row) + Send);
+
+pub(crate) async fn visit_rows<Row>(
+    mut rows: BoxStream<'_, sqlx::Result<Row>>,
+    visit: Visit<'_, Row>,
+) -> sqlx::Result<()> {
+    while let Some(row) = rows.try_next().await? {
+        visit(row);
+    }
+    Ok(())
+}
+
 /// A failed record, with its retry delay in microseconds as `wait`.
 #[derive(Debug)]
 pub struct Failure {
@@ -171,55 +189,6 @@ pub struct Failure {
     pub(crate) token: String,
     pub(crate) reason: String,
     pub(crate) wait: i64,
-}
-
-/// A statement that changes a limited number of rows.
-#[derive(Debug)]
-pub struct Batch {
-    pick: Option<Arc<str>>,
-    change: Arc<str>,
-}
-
-impl Batch {
-    /// A single statement, whose `$1` is the row limit.
-    #[cfg(any(feature = "postgres", feature = "sqlite"))]
-    pub(crate) fn at_once(change: String) -> Self {
-        Self { pick: None, change: change.into() }
-    }
-
-    /// Two statements, for a database on which a single one would wait for row locks. `pick`
-    /// selects up to `$1` ids, and `change` takes them as its `$1`.
-    #[cfg(feature = "mysql")]
-    pub(crate) fn picked(pick: String, change: String) -> Self {
-        Self { pick: Some(pick.into()), change: change.into() }
-    }
-
-    pub(crate) fn pick(&self, limit: i64) -> Option<Statement> {
-        let pick = self.pick.as_ref()?;
-        Some(Statement::new(pick).inlined().integer(limit))
-    }
-
-    pub(crate) fn change(&self, target: Value) -> Statement {
-        Statement::new(&self.change).inlined().value(target)
-    }
-}
-
-/// A claim in a single statement, or a query for the ids that a second statement leases.
-#[derive(Debug)]
-pub enum Claim {
-    #[cfg(feature = "postgres")]
-    AtOnce(Arc<str>),
-    Picked(Arc<str>),
-}
-
-/// The outbox options that affect its SQL.
-#[derive(Clone, Debug)]
-pub struct OutboxOptions {
-    pub(crate) max_attempts: u32,
-    /// Whether the DDL includes an index on exchange and routing key.
-    pub(crate) indexed_by_key: bool,
-    /// Whether an insert notifies relays in other processes.
-    pub(crate) notify: bool,
 }
 
 /// Binds a statement's values. A macro, because sqlx's bounds cannot be met generically.

@@ -11,8 +11,7 @@ use uuid::Uuid;
 
 use crate::{
     body,
-    database::{Dialect, DialectOf, SqlDatabase},
-    statement::Statement,
+    statement::{Parameters, Statement},
     syntax::Syntax,
     table::{Kind, Layout},
     time::{micros, not_before},
@@ -186,15 +185,15 @@ impl Insert {
     }
 
     /// The insert of one record for another client. It ignores a known id.
-    pub(crate) fn one<DB: SqlDatabase>(&self, record: &OutboxRecord) -> Result<(String, Values)> {
-        let values = values::<DB>(record);
-        self.check::<DB>(record, &values)?;
+    pub(crate) fn one<P: Parameters>(&self, record: &OutboxRecord) -> Result<(String, Values)> {
+        let values = values::<P>(record);
+        self.check::<P>(record, &values)?;
         let one = &self.template(record).one;
         Ok((format!("{one}{}", self.ignore_duplicates.unwrap_or_default()), values))
     }
 
     /// Groups records into inserts. Validates all of them before any is sent.
-    pub(crate) fn batches<'r, DB: SqlDatabase>(
+    pub(crate) fn batches<'r, P: Parameters>(
         &self,
         records: &'r [OutboxRecord],
     ) -> Result<Vec<(&'r [OutboxRecord], Statement)>> {
@@ -203,8 +202,8 @@ impl Insert {
         let limit = limit.min(MAX_BYTES);
         let (mut first, mut rows, mut bytes) = (0, Vec::new(), 0);
         for (n, record) in records.iter().enumerate() {
-            let values = values::<DB>(record);
-            let more = self.check::<DB>(record, &values)?;
+            let values = values::<P>(record);
+            let more = self.check::<P>(record, &values)?;
             let is_alike = record.due().is_some() == records[first].due().is_some();
             if rows.len() == MAX_ROWS || (bytes + more > limit && n > first) || !is_alike {
                 let statement = self.template(&records[first]).statement(std::mem::take(&mut rows));
@@ -231,7 +230,7 @@ impl Insert {
 
     /// Returns the record's size on the wire, or rejects it if it exceeds a limit. The database
     /// might otherwise truncate it, abort the transaction or close the connection.
-    fn check<DB: SqlDatabase>(&self, record: &OutboxRecord, values: &[String]) -> Result<u64> {
+    fn check<P: Parameters>(&self, record: &OutboxRecord, values: &[String]) -> Result<u64> {
         let too_large = |fault: String| {
             let context = format!("cannot add record {} to the outbox", record.id());
             Error::new(ErrorKind::TooLarge, format!("{context}: {fault}"))
@@ -262,7 +261,7 @@ impl Insert {
                 )));
             }
         }
-        let sent = values.iter().map(|value| DialectOf::<DB>::sent_bytes(value)).sum::<u64>();
+        let sent = values.iter().map(|value| P::sent_bytes(value)).sum::<u64>();
         match self.max_statement {
             Some(max_statement) if sent + STATEMENT_OVERHEAD > max_statement => {
                 Err(too_large(format!(
@@ -275,7 +274,7 @@ impl Insert {
     }
 }
 
-fn values<DB: SqlDatabase>(record: &OutboxRecord) -> Values {
+fn values<P: Parameters>(record: &OutboxRecord) -> Values {
     let (body, encoding) = body::write(record.body());
     let mut values = vec![
         record.id().to_owned(),
@@ -285,14 +284,14 @@ fn values<DB: SqlDatabase>(record: &OutboxRecord) -> Values {
         encoding.to_owned(),
         record.content_type().to_owned(),
         record.headers_json(),
-        record.explicit_time().map(DialectOf::<DB>::time).unwrap_or_default(),
+        record.explicit_time().map(P::time).unwrap_or_default(),
     ];
     if let Some(due) = record.due() {
         let (time, delay) = match due {
             Due::At(time) => (time, Duration::ZERO),
             Due::After(delay) => (UNIX_EPOCH, delay),
         };
-        let (time, delay) = (DialectOf::<DB>::time(not_before(time)), micros(delay).to_string());
+        let (time, delay) = (P::time(not_before(time)), micros(delay).to_string());
         values.splice(TIME.., [time.clone(), delay.clone(), time, delay]);
     }
     values

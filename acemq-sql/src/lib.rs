@@ -51,6 +51,8 @@ mod statement;
 mod store_table;
 mod syntax;
 mod table;
+#[cfg(test)]
+mod tests;
 mod time;
 mod transaction;
 

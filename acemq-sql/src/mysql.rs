@@ -36,10 +36,10 @@ use tokio::sync::Mutex;
 
 use self::text::{literal, literal_size, with_question_marks, with_values};
 use crate::{
-    database::{Dialect, Failure, SqlDatabase, StoreSyntax, read_rows},
+    database::{Dialect, Failure, SqlDatabase, StoreSyntax, Visit, read_rows, visit_rows},
     leader_lock,
     logging::without_logging,
-    statement::{Statement, Value},
+    statement::{Parameters, Statement, Value},
     table::{Layout, Table},
     time,
 };
@@ -64,6 +64,16 @@ impl SqlDatabase for MySql {
 #[derive(Debug)]
 pub struct MySqlDialect;
 
+impl Parameters for MySqlDialect {
+    fn time(time: SystemTime) -> String {
+        time::text(time)
+    }
+
+    fn sent_bytes(value: &str) -> u64 {
+        literal_size(value) as u64
+    }
+}
+
 impl Dialect<MySql> for MySqlDialect {
     const WRITES_BEFORE_READING: bool = false;
     // `READ_COMMITTED` stays pending if the statement after it never runs.
@@ -85,14 +95,7 @@ impl Dialect<MySql> for MySqlDialect {
     }
 
     async fn in_transaction(connection: &mut MySqlConnection) -> sqlx::Result<bool> {
-        // Outside a transaction, the savepoint is gone before it is released.
-        let savepoint = "SAVEPOINT acemq_in_transaction; RELEASE SAVEPOINT acemq_in_transaction";
-        match Self::run(connection, Statement::new(&savepoint.into())).await {
-            Ok(_) => Ok(true),
-            // ER_SP_DOES_NOT_EXIST
-            Err(error) if number(&error) == Some(1305) => Ok(false),
-            Err(error) => Err(error),
-        }
+        run_if_in_transaction(connection, Vec::new()).await
     }
 
     // MySQL has no CREATE INDEX IF NOT EXISTS.
@@ -124,14 +127,6 @@ impl Dialect<MySql> for MySqlDialect {
         leader_lock::acquire::<MySql>(pool, sql, wait).await
     }
 
-    fn time(time: SystemTime) -> String {
-        time::text(time)
-    }
-
-    fn sent_bytes(value: &str) -> u64 {
-        literal_size(value) as u64
-    }
-
     fn failures(failures: Vec<Failure>) -> Vec<Value> {
         let (mut ids, mut tokens, mut reasons, mut waits) = (vec![], vec![], vec![], vec![]);
         for Failure { id, token, reason, wait } in failures {
@@ -152,12 +147,13 @@ impl Dialect<MySql> for MySqlDialect {
         Ok(without_logging(connection.execute(sqlx::raw_sql(sql))).await?.rows_affected())
     }
 
-    async fn fetch(
+    async fn for_each(
         connection: &mut MySqlConnection,
         statement: Statement,
-    ) -> sqlx::Result<Vec<MySqlRow>> {
+        visit: Visit<'_, MySqlRow>,
+    ) -> sqlx::Result<()> {
         let sql = AssertSqlSafe(with_values(&statement));
-        without_logging(connection.fetch_all(sqlx::raw_sql(sql))).await
+        without_logging(visit_rows(connection.fetch(sqlx::raw_sql(sql)), visit)).await
     }
 
     fn read_time(row: &MySqlRow, column: usize) -> Option<SystemTime> {
@@ -165,6 +161,30 @@ impl Dialect<MySql> for MySqlDialect {
     }
 
     read_rows!(MySql);
+}
+
+/// Runs the statements in one round trip, if there are any. The first error skips the rest.
+async fn run_all(connection: &mut MySqlConnection, sql: &[String]) -> sqlx::Result<()> {
+    if !sql.is_empty() {
+        MySqlDialect::run(connection, Statement::new(&sql.join("; ").into())).await?;
+    }
+    Ok(())
+}
+
+/// Runs the statements only in an open transaction, and returns whether there was one.
+async fn run_if_in_transaction(
+    connection: &mut MySqlConnection,
+    mut sql: Vec<String>,
+) -> sqlx::Result<bool> {
+    // Outside a transaction, the savepoint is gone before it is released.
+    let savepoint = "SAVEPOINT acemq_in_transaction; RELEASE SAVEPOINT acemq_in_transaction";
+    sql.insert(0, savepoint.to_owned());
+    match run_all(connection, &sql).await {
+        Ok(()) => Ok(true),
+        // ER_SP_DOES_NOT_EXIST
+        Err(error) if number(&error) == Some(1305) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 fn number(error: &sqlx::Error) -> Option<u16> {
@@ -183,11 +203,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        database::{Claim, OutboxOptions},
         outbox::{
-            sql::{OutboxSql, OutboxSyntax},
+            sql::{OutboxOptions, OutboxSql, OutboxSyntax},
             variant::ADDING,
         },
+        statement::Claim,
     };
 
     async fn run(connection: &mut MySqlConnection, sql: &str) {
@@ -201,9 +221,12 @@ mod tests {
         let (scan, first) = first.split_at(first.find("FOR */ ").map_or(0, |at| at + 7));
         let explain = format!("{scan}EXPLAIN /*!80000 FORMAT=TRADITIONAL */ {first}").into();
         let rows = MySqlDialect::fetch(connection, Statement { sql: explain, ..statement }).await;
-        let row = rows.unwrap().remove(0);
-        let text = |name| MySqlDialect::text(&row, row.column(name).ordinal()).unwrap_or_default();
-        (text("key"), text("Extra"))
+        let text = |row: &MySqlRow, name| {
+            MySqlDialect::text(row, row.column(name).ordinal()).unwrap_or_default()
+        };
+        let row = rows.unwrap().into_iter().find(|row| !text(row, "table").starts_with("<derived"));
+        let row = row.unwrap();
+        (text(&row, "key"), text(&row, "Extra"))
     }
 
     #[tokio::test]
@@ -248,14 +271,17 @@ mod tests {
             let sql = OutboxSql::build(&MySqlDialect::syntax(&table, &layout), &layout, 10);
 
             let Claim::Picked(pick) = &sql.claim else { panic!("MySQL picks first") };
-            for (in_order, index) in [
-                (pick, index),
-                (&sql.by_age, "o_pending"),
-                (&sql.with_headers, "o_pending"),
-                (&sql.by_key, "o_key"),
-                (&sql.after_key, "o_key"),
+            let count = |sql| Statement::new(sql).integer(100).text("a").text("b");
+            let scan = |sql| Statement::new(sql).list(vec!["k".to_owned()]).text("t").integer(100);
+            for (select, index) in [
+                (count(pick), index),
+                (count(&sql.by_age), "o_pending"),
+                (scan(&sql.with_headers), "o_pending"),
+                (scan(&sql.without_keys), "o_pending"),
+                (count(&sql.by_key), "o_key"),
+                (count(&sql.after_key), "o_key"),
             ] {
-                let select = Statement::new(in_order).integer(100).text("a").text("b");
+                let in_order = select.sql.to_string();
                 let (key, extra) = plan(&mut connection, select).await;
                 assert_eq!(key, index, "{in_order}");
                 assert!(!extra.contains("filesort"), "the backlog is sorted: {extra}");

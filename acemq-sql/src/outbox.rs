@@ -11,6 +11,7 @@ mod recurring;
 pub(crate) mod republish;
 mod row;
 mod sample;
+mod sample_sql;
 pub(crate) mod sql;
 mod store;
 pub(crate) mod terms;
@@ -30,17 +31,18 @@ use sqlx::Pool;
 use tokio::sync::Mutex;
 
 use self::{
-    claim::{LastKey, LastScan},
+    claim::LastClaim,
     local_leases::LocalLeases,
     sql::{OutboxSql, OutboxSyntax},
     variant::Variant,
 };
 pub use self::{entries::OutboxEntry, inspection::OutboxInspection, operations::RecordState};
 use crate::{
-    database::{Dialect, DialectOf, OutboxOptions, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
     insert::Insert,
     name::HolderName,
+    outbox::sql::OutboxOptions,
     store_table::{StoreSql, StoreTable},
     table::{Layout, Shape, Table},
     transaction::OpenTransaction,
@@ -89,10 +91,7 @@ pub struct SqlOutbox<DB: SqlDatabase> {
     adding: StoreTable<DB, Insert>,
     name: HolderName,
     signal: OutboxSignal,
-    last_key: LastKey,
-    last_scan: LastScan,
-    #[cfg(feature = "postgres")]
-    cursor: claim::Cursor,
+    last_claim: LastClaim,
     local_leases: LocalLeases,
     /// The leader lock of a relaxed relay on a table without leases.
     lock: Mutex<Option<RelayLock>>,
@@ -121,10 +120,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             adding: StoreTable::new(pool),
             name: HolderName::new(),
             signal: OutboxSignal::new(),
-            last_key: LastKey::default(),
-            last_scan: LastScan::default(),
-            #[cfg(feature = "postgres")]
-            cursor: claim::Cursor::default(),
+            last_claim: LastClaim::default(),
             local_leases: LocalLeases::default(),
             lock: Mutex::default(),
             warned: Once::new(),
@@ -286,7 +282,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             Some(sql) => sql,
             None => self.adding.inspected("inspect the table").await?,
         };
-        let (sql, values) = sql.one::<DB>(record)?;
+        let (sql, values) = sql.one::<DB::Dialect>(record)?;
         self.announce(record);
         Ok(RecordStatement { sql: DialectOf::<DB>::placeholders(&sql).into_owned(), values })
     }
@@ -404,10 +400,7 @@ impl<DB: SqlDatabase> Clone for SqlOutbox<DB> {
             // Relays on different clones must be distinguishable.
             name: HolderName::new(),
             signal: self.signal.clone(),
-            last_key: LastKey::default(),
-            last_scan: LastScan::default(),
-            #[cfg(feature = "postgres")]
-            cursor: claim::Cursor::default(),
+            last_claim: LastClaim::default(),
             local_leases: LocalLeases::default(),
             lock: Mutex::default(),
             warned: Once::new(),

@@ -31,9 +31,9 @@ use sqlx::{
 use tokio::sync::Mutex;
 
 use crate::{
-    database::{Dialect, SqlDatabase, StoreSyntax, bound},
+    database::{Dialect, SqlDatabase, StoreSyntax, Visit, bound, visit_rows},
     logging::without_logging,
-    statement::{Planned, Statement},
+    statement::{Parameters, Planned, Statement},
     table::{Layout, Table, Times},
     time,
 };
@@ -44,6 +44,12 @@ impl SqlDatabase for Postgres {
 
 #[derive(Debug)]
 pub struct PostgresDialect;
+
+impl Parameters for PostgresDialect {
+    fn time(time: SystemTime) -> String {
+        format!("{}+00", time::text(time))
+    }
+}
 
 impl Dialect<Postgres> for PostgresDialect {
     const WRITES_BEFORE_READING: bool = false;
@@ -65,16 +71,7 @@ impl Dialect<Postgres> for PostgresDialect {
     }
 
     async fn in_transaction(connection: &mut PgConnection) -> sqlx::Result<bool> {
-        // A savepoint fails outside a transaction and is harmless inside one. Both statements are
-        // sent together, so that cancellation cannot separate them.
-        let savepoint = "SAVEPOINT acemq_in_transaction; RELEASE SAVEPOINT acemq_in_transaction";
-        match sqlx::raw_sql(savepoint).execute(connection).await {
-            Ok(_) => Ok(true),
-            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("25P01") => {
-                Ok(false)
-            }
-            Err(error) => Err(error),
-        }
+        run_if_in_transaction(connection, "").await
     }
 
     // IF NOT EXISTS does not see what a concurrent session is creating. The statement waits for
@@ -103,10 +100,6 @@ impl Dialect<Postgres> for PostgresDialect {
         notify::listen(pool, table, signal).await;
     }
 
-    fn time(time: SystemTime) -> String {
-        format!("{}+00", time::text(time))
-    }
-
     fn read_time(row: &PgRow, column: usize) -> Option<SystemTime> {
         time::from_micros(Self::integer(row, column)?)
     }
@@ -122,16 +115,17 @@ impl Dialect<Postgres> for PostgresDialect {
         Ok(query.execute(connection).await?.rows_affected())
     }
 
-    async fn fetch(
+    async fn for_each(
         connection: &mut PgConnection,
         statement: Statement,
-    ) -> sqlx::Result<Vec<PgRow>> {
+        visit: Visit<'_, PgRow>,
+    ) -> sqlx::Result<()> {
         if statement.planned == Planned::Inlined {
             let sql = AssertSqlSafe(text::with_values(&statement));
-            return without_logging(connection.fetch_all(sqlx::raw_sql(sql))).await;
+            return without_logging(visit_rows(connection.fetch(sqlx::raw_sql(sql)), visit)).await;
         }
         let query = bound!(Postgres, statement, |list: Vec<String>| list);
-        query.fetch_all(connection).await
+        visit_rows(query.fetch(connection), visit).await
     }
 
     fn bytes(row: &PgRow, column: usize) -> Option<Vec<u8>> {
@@ -141,6 +135,18 @@ impl Dialect<Postgres> for PostgresDialect {
 
     fn integer(row: &PgRow, column: usize) -> Option<i64> {
         row.try_get_unchecked(column).ok().flatten()
+    }
+}
+
+/// Runs `sql` only in an open transaction, and returns whether there was one.
+async fn run_if_in_transaction(connection: &mut PgConnection, sql: &str) -> sqlx::Result<bool> {
+    // A savepoint fails outside a transaction and is harmless inside one. The statements are sent
+    // together, so that cancellation cannot separate them, and the first error skips the rest.
+    let sql = format!("SAVEPOINT acemq_in_transaction; RELEASE acemq_in_transaction; {sql}");
+    match connection.execute(sqlx::raw_sql(AssertSqlSafe(sql))).await {
+        Ok(_) => Ok(true),
+        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("25P01") => Ok(false),
+        Err(error) => Err(error),
     }
 }
 
@@ -179,9 +185,9 @@ mod tests {
         *,
     };
     use crate::{
-        database::{Claim, Failure, OutboxOptions},
-        outbox::sql::{OutboxSql, OutboxSyntax},
-        statement::Value,
+        database::Failure,
+        outbox::sql::{OutboxOptions, OutboxSql, OutboxSyntax},
+        statement::{Claim, Value},
     };
 
     async fn run(connection: &mut PgConnection, sql: &str) {
@@ -222,18 +228,14 @@ mod tests {
         let layout = PostgresDialect::introspect(&mut connection, &table).await.unwrap();
         let sql = OutboxSql::build(&PostgresDialect::syntax(&table, &layout), &layout, 10);
 
-        let within = sql.claim_within.as_ref().unwrap();
         let Claim::AtOnce(from_start) = &sql.claim else { panic!("a claim is one statement") };
         let count = |sql| Statement::new(sql).integer(500);
         let claim = |sql| count(sql).text("t").integer(1).integer(1);
+        let scan = |sql| Statement::new(sql).list(vec!["k".to_owned()]).text("t").integer(500);
         for (ordered, index) in [
             (claim(from_start), "o_due"),
-            (claim(within).text("2020-01-01").text("infinity"), "o_due"),
-            (count(&sql.with_headers), "o_pending"),
-            (
-                count(&sql.with_headers_after).text("2020-01-01").text("a").text("infinity"),
-                "o_pending",
-            ),
+            (scan(&sql.with_headers), "o_pending"),
+            (scan(&sql.without_keys), "o_pending"),
             (count(&sql.sample), "o_pending"),
             (count(&sql.by_age), "o_pending"),
             (count(&sql.by_key), "o_key"),

@@ -6,9 +6,9 @@ use acemq::Result;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    database::{Batch, SqlDatabase},
+    database::SqlDatabase,
     failure::failed,
-    statement::Statement,
+    statement::{Batch, Statement},
     store_table::{StoreSql, StoreTable},
     time::micros,
 };

@@ -17,7 +17,7 @@ use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     name::HolderName,
     outbox::SqlOutbox,
-    statement::Statement,
+    statement::{Parameters, Statement},
     store_table::{StoreSql, StoreTable, table_methods},
     table::{self, Layout, Shape, Table},
     time::micros,

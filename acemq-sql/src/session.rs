@@ -50,12 +50,25 @@ impl<DB: SqlDatabase> Session<DB> {
     }
 
     pub(crate) async fn fetch(&mut self, statement: Statement) -> sqlx::Result<Vec<DB::Row>> {
+        self.fold(statement, Vec::new, Vec::push).await
+    }
+
+    /// Adds each row to a value as it arrives. A rerun starts with a new value.
+    pub(crate) async fn fold<T: Send>(
+        &mut self,
+        statement: Statement,
+        start: impl Fn() -> T + Send,
+        mut add: impl FnMut(&mut T, DB::Row) + Send,
+    ) -> sqlx::Result<T> {
         let mut reruns = 0..RERUNS;
         loop {
             self.clean = false;
-            let result = DialectOf::<DB>::fetch(self.connection().await?, statement.clone()).await;
+            let connection = self.connection().await?;
+            let mut value = start();
+            let mut visit = |row| add(&mut value, row);
+            let result = DialectOf::<DB>::for_each(connection, statement.clone(), &mut visit).await;
             if !self.prepare_rerun(&result) || reruns.next().is_none() {
-                return result;
+                return result.map(|()| value);
             }
         }
     }

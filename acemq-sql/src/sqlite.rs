@@ -24,8 +24,8 @@ use sqlx::{Sqlite, SqliteConnection, SqlitePool, sqlite::SqliteRow};
 use tokio::sync::Mutex;
 
 use crate::{
-    database::{Dialect, SqlDatabase, StoreSyntax, bound, read_rows},
-    statement::Statement,
+    database::{Dialect, SqlDatabase, StoreSyntax, Visit, bound, read_rows, visit_rows},
+    statement::{Parameters, Statement},
     table::{Layout, Table},
     time,
 };
@@ -39,6 +39,12 @@ impl SqlDatabase for Sqlite {
 
 #[derive(Debug)]
 pub struct SqliteDialect;
+
+impl Parameters for SqliteDialect {
+    fn time(time: SystemTime) -> String {
+        time::text(time)
+    }
+}
 
 impl Dialect<Sqlite> for SqliteDialect {
     // A deferred transaction that has read cannot always write, whatever the busy timeout.
@@ -73,10 +79,6 @@ impl Dialect<Sqlite> for SqliteDialect {
         leader_lock::acquire(pool, table, local_lock, wait).await
     }
 
-    fn time(time: SystemTime) -> String {
-        time::text(time)
-    }
-
     fn read_time(row: &SqliteRow, column: usize) -> Option<SystemTime> {
         time::parse(&Self::text(row, column)?)
     }
@@ -85,11 +87,12 @@ impl Dialect<Sqlite> for SqliteDialect {
         Ok(bound!(Sqlite, statement, json).execute(connection).await?.rows_affected())
     }
 
-    async fn fetch(
+    async fn for_each(
         connection: &mut SqliteConnection,
         statement: Statement,
-    ) -> sqlx::Result<Vec<SqliteRow>> {
-        bound!(Sqlite, statement, json).fetch_all(connection).await
+        visit: Visit<'_, SqliteRow>,
+    ) -> sqlx::Result<()> {
+        visit_rows(bound!(Sqlite, statement, json).fetch(connection), visit).await
     }
 
     read_rows!(Sqlite);
@@ -114,9 +117,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        database::{Claim, OutboxOptions},
-        outbox::sql::{OutboxSql, OutboxSyntax},
-        statement::Statement,
+        outbox::sql::{OutboxOptions, OutboxSql, OutboxSyntax},
+        statement::{Claim, Statement},
     };
 
     async fn plan(connection: &mut SqliteConnection, sql: &str) -> String {
@@ -151,7 +153,7 @@ mod tests {
         }
         let record = OutboxRecord::new("", "k", "text/plain", "", &Envelope::new("t")).unwrap();
         let insert = SqliteDialect::syntax(&table, &layout).insert(&options);
-        let adding = plan(&mut connection, &insert.one::<Sqlite>(&record).unwrap().0).await;
+        let adding = plan(&mut connection, &insert.one::<SqliteDialect>(&record).unwrap().0).await;
         assert!(adding.contains("(published_at=? AND created_at>? AND created_at<?)"), "{adding}");
         for by_id in [
             &sql.take,

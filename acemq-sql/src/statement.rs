@@ -1,6 +1,17 @@
 //! SQL statements and their parameters.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::SystemTime};
+
+/// The encoding of parameters on one database.
+pub trait Parameters {
+    /// Formats a time as a statement parameter.
+    fn time(time: SystemTime) -> String;
+
+    /// The size of a parameter on the wire.
+    fn sent_bytes(value: &str) -> u64 {
+        value.len() as u64
+    }
+}
 
 #[derive(Clone, Debug)]
 pub enum Value {
@@ -72,7 +83,47 @@ impl Statement {
     }
 }
 
-/// Replaces each `$1`, `$2`, … with the text that `put` appends for its number.
+/// A statement that changes a limited number of rows.
+#[derive(Debug)]
+pub struct Batch {
+    pick: Option<Arc<str>>,
+    change: Arc<str>,
+}
+
+impl Batch {
+    /// A single statement, whose `$1` is the row limit.
+    #[cfg(any(feature = "postgres", feature = "sqlite"))]
+    pub(crate) fn at_once(change: String) -> Self {
+        Self { pick: None, change: change.into() }
+    }
+
+    /// Two statements, for a database on which a single one would wait for row locks. `pick`
+    /// selects up to `$1` ids, and `change` takes them as its `$1`.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn picked(pick: String, change: String) -> Self {
+        Self { pick: Some(pick.into()), change: change.into() }
+    }
+
+    pub(crate) fn pick(&self, limit: i64) -> Option<Statement> {
+        let pick = self.pick.as_ref()?;
+        Some(Statement::new(pick).inlined().integer(limit))
+    }
+
+    pub(crate) fn change(&self, target: Value) -> Statement {
+        Statement::new(&self.change).inlined().value(target)
+    }
+}
+
+/// A claim in a single statement, or a query for the ids that a second statement leases.
+#[derive(Debug)]
+pub enum Claim {
+    #[cfg(feature = "postgres")]
+    AtOnce(Arc<str>),
+    Picked(Arc<str>),
+}
+
+/// Replaces each `$1`, `$2`, … with the text that `put` appends for its number. The `$` of a JSON
+/// path stays.
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(crate) fn fill(sql: &str, mut put: impl FnMut(usize, &mut String)) -> String {
     let mut parts = sql.split('$');
@@ -80,7 +131,10 @@ pub(crate) fn fill(sql: &str, mut put: impl FnMut(usize, &mut String)) -> String
     for part in parts {
         let digits = part.bytes().take_while(u8::is_ascii_digit).count();
         let (number, rest) = part.split_at(digits);
-        put(number.parse().unwrap_or_default(), &mut filled);
+        match number.parse() {
+            Ok(number) => put(number, &mut filled),
+            Err(_) => filled.push('$'),
+        }
         filled.push_str(rest);
     }
     filled

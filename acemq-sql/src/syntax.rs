@@ -1,12 +1,12 @@
 //! The SQL expressions that differ between databases.
 
-use crate::database::Batch;
+use crate::statement::Batch;
 
 /// Builds expressions for one table. Spans are in microseconds.
 pub trait Syntax {
     /// Quotes an identifier.
     const QUOTE: char = '"';
-    /// Sent before a write outside a transaction, to avoid gap locks.
+    /// Sent before a statement outside a transaction, to avoid gap locks and dirty reads.
     const ISOLATION: &'static str = "";
     /// Sent before an outbox read that must follow an index.
     const SCAN: &'static str = "";

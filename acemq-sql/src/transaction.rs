@@ -5,6 +5,7 @@
 //! back. The connection never returns to the pool while the transaction is open.
 
 pub(crate) mod dialect;
+mod fault;
 pub(crate) mod finish;
 mod guarded;
 pub(crate) mod limits;

@@ -220,3 +220,21 @@ async fn relay_waits_for_late_broker() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keyed_records_warn_only_in_relaxed_order() {
+    on_every_broker("relay", async |broker: Arc<Broker>| {
+        let database = Database::sqlite();
+        database.with_table().await;
+        for order in ["relaxed", "per-ordering-key"] {
+            database.add(&broker.queue, 2).await;
+            let keys = r#"UPDATE acemq_outbox SET headers = '{"x-acemq-ordering-key":"a"}'"#;
+            database.run(keys).await;
+            let ended = relay(&broker, &database, ["--once", "--order", order]).ended();
+            assert_eq!(ended.code, Some(0), "{ended:?}");
+            let warns = ended.stderr.contains("--order per-ordering-key");
+            assert_eq!(warns, order == "relaxed", "{ended:?}");
+        }
+    })
+    .await;
+}

@@ -55,7 +55,7 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
                 Err(error) => match connection.recover_from(&error).await {
                     // Another transaction holds the row lock.
                     Fault::LockTimeout => return Ok(TransactionClaim::InProgress),
-                    Fault::Conflict | Fault::ReadOnly if tries.next().is_some() => {}
+                    Fault::Conflict | Fault::ReadOnly | Fault::Lost if tries.next().is_some() => {}
                     _ => return Err(failed(context)(error)),
                 },
             }

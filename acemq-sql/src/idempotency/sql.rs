@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    database::Batch,
+    statement::Batch,
     syntax::Syntax,
     transaction::dialect::{BatchClaimSql, ClaimSql},
 };

@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// Bounds the retries after a deadlock, a serialization failure or a failover.
+/// Bounds the retries after a deadlock, a serialization failure, a failover or a lost connection.
 const MAX_ATTEMPTS: usize = 3;
 
 /// The state of a key before this claim. An expired key counts as `Nothing`.
@@ -52,7 +52,11 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
                     match fault {
                         // Another transaction holds the row lock.
                         Fault::LockTimeout => return Ok(TransactionClaim::InProgress),
-                        Fault::Conflict | Fault::ReadOnly if tries.next().is_some() => continue,
+                        Fault::Conflict | Fault::ReadOnly | Fault::Lost
+                            if tries.next().is_some() =>
+                        {
+                            continue;
+                        }
                         _ => return Err(failed(context)(error)),
                     }
                 }

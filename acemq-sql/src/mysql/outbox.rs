@@ -2,9 +2,13 @@
 
 use super::{NOW, OPTIONS, READ_COMMITTED, cast, syntax::MySqlSyntax};
 use crate::{
-    database::{Batch, Claim, OutboxOptions},
     insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
-    outbox::{sql::OutboxSyntax, terms::Terms, variant::Lease},
+    outbox::{
+        sql::{ORDERING_KEY, OutboxOptions, OutboxSyntax},
+        terms::Terms,
+        variant::Lease,
+    },
+    statement::Batch,
     syntax::Syntax,
 };
 
@@ -63,24 +67,28 @@ impl OutboxSyntax for MySqlSyntax<'_> {
         if self.layout.has(&due) { format!("{due} = 1") } else { terms.waiting.clone() }
     }
 
-    fn claim(&self, _: &Terms, pick: String) -> Claim {
-        Claim::Picked(format!("{READ_COMMITTED}{pick} FOR UPDATE SKIP LOCKED").into())
+    fn ordering_key(&self) -> String {
+        let key = cast(&format!("JSON_UNQUOTE(JSON_EXTRACT(headers, '$.\"{ORDERING_KEY}\"'))"));
+        format!("CASE WHEN JSON_VALID(headers) THEN {key} END")
     }
 
     fn take(&self, terms: &Terms, rows: &str) -> String {
         let (t, lease) = (self.table_by_id(), terms.set_lease("$2", &self.after("$3")));
-        let update = format!("UPDATE {t} SET {lease} WHERE {rows}");
         let select = format!("SELECT {} FROM {t}", terms.record);
         match terms.lease {
             // No lock is held between the two statements. The first relay to update wins the row,
             // and one that stalls in between blocks no other.
-            Lease::Fenced => {
-                format!("{READ_COMMITTED}{update}; {select} WHERE id IN ($1) AND locked_by = $2")
-            }
-            // Without a token, only row locks identify the claimed rows.
+            // The limit keeps the subquery from being merged into the update, which would wait.
+            Lease::Fenced => format!(
+                "{READ_COMMITTED}UPDATE (SELECT id AS picked FROM {t} WHERE {rows} LIMIT {} \
+                 FOR UPDATE SKIP LOCKED) AS free STRAIGHT_JOIN {t} ON id = picked SET {lease}; \
+                 {select} WHERE id IN ($1) AND locked_by = $2",
+                i32::MAX
+            ),
+            // Without a token, only row locks identify the claimed rows, so none can be skipped.
             Lease::Anonymous | Lease::None => format!(
-                "{READ_COMMITTED}START TRANSACTION; {select} WHERE {rows} FOR UPDATE; {update}; \
-                 COMMIT"
+                "{READ_COMMITTED}START TRANSACTION; {select} WHERE {rows} FOR UPDATE; \
+                 UPDATE {t} SET {lease} WHERE {rows}; COMMIT"
             ),
         }
     }

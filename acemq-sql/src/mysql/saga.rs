@@ -1,7 +1,7 @@
 //! Saga SQL for MySQL and MariaDB.
 
 use super::{NOW, OPTIONS, READ_COMMITTED, syntax::MySqlSyntax};
-use crate::{database::Claim, saga::sql::SagaSyntax, syntax::Syntax};
+use crate::{saga::sql::SagaSyntax, statement::Claim, syntax::Syntax};
 
 impl SagaSyntax for MySqlSyntax<'_> {
     fn saga_ddl(&self) -> Vec<String> {

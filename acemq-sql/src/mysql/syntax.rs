@@ -2,7 +2,7 @@
 
 use super::{NOW, READ_COMMITTED, cast};
 use crate::{
-    database::Batch,
+    statement::Batch,
     syntax::Syntax,
     table::{Layout, Table, Times},
 };

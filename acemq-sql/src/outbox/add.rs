@@ -49,7 +49,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let records = match &insert.existing {
             Some(existing) if !records.is_empty() => {
                 // An id that the column cannot hold must not reach the lookup.
-                insert.batches::<DB>(records)?;
+                insert.batches::<DB::Dialect>(records)?;
                 new = without_repeats(records, self.known(connection, existing, records).await?)?;
                 if new.len() < records.len() {
                     self.warn_if_fired(insert, connection, records).await?;
@@ -58,7 +58,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             }
             _ => records,
         };
-        for (batch, statement) in insert.batches::<DB>(records)? {
+        for (batch, statement) in insert.batches::<DB::Dialect>(records)? {
             let added = self.run_insert(insert, connection, batch, statement).await?;
             if added == Some(batch.len() as u64) {
                 continue;
@@ -66,7 +66,9 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             if added.is_none() && batch.len() > 1 {
                 // One known id has undone the whole statement.
                 for record in batch {
-                    for (one, statement) in insert.batches::<DB>(slice::from_ref(record))? {
+                    for (one, statement) in
+                        insert.batches::<DB::Dialect>(slice::from_ref(record))?
+                    {
                         self.run_insert(insert, connection, one, statement).await?;
                     }
                 }

@@ -1,61 +1,56 @@
 //! Claims records in the requested order.
 //!
-//! An ordered claim selects candidates up to the first unavailable row, then locks them by id. If
-//! another relay wins any of them, the rest are released, because a missing row may precede them.
+//! A claim chooses rows, and then leases those that are still free. It reads each sequence from one
+//! snapshot, starting at its oldest unpublished row. A scan that resumed with a newer snapshot could
+//! see a transaction's second record without its first.
 
 mod by_ordering_key;
-#[cfg(feature = "postgres")]
-mod cursor;
-mod limits;
+mod choice;
 
-use std::{collections::HashSet, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use acemq::{
-    ClaimRequest, ClaimedRecord, Error, ErrorKind, OutboxStore, RecordClaim, RelayOrder, Result,
-};
+use acemq::{ClaimRequest, ClaimedRecord, Error, ErrorKind, OutboxStore, RelayOrder, Result};
 use parking_lot::Mutex;
 
-pub(super) use self::by_ordering_key::LastScan;
-#[cfg(feature = "postgres")]
-pub(super) use self::cursor::Cursor;
-use self::limits::{MIN_PAGE_ROWS, size, sql_limit, within_byte_limit};
+use self::choice::{
+    Choice, Destination, MIN_PAGE_ROWS, Sequence, remove_after_gaps, size, sql_limit,
+    truncate_to_byte_limit,
+};
 use super::{SqlOutbox, row::in_order, sql::OutboxSql, variant::Lease};
 use crate::{
-    database::{Claim, Dialect, DialectOf, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     failure::failed_needing,
     session::Session,
-    statement::Statement,
+    statement::{Claim, Statement},
     time::micros,
 };
 
-/// Bounds the retries of a claim whose rows were all taken by other relays.
+/// Bounds the retries of a claim whose rows were all locked, or taken by other relays.
 const MAX_ATTEMPTS: usize = 10;
 /// While other keys wait, one key gets at most the claim's size divided by this.
 const KEY_SHARE_DIVISOR: usize = 10;
 
-/// An exchange and a routing key.
-type Key = (String, String);
-
-/// The round-robin cursor: the next claim scans from after this key.
+/// The state that one claim leaves for the next.
 #[derive(Debug, Default)]
-pub(super) struct LastKey(Mutex<Option<Key>>);
-
-impl LastKey {
-    fn get(&self) -> Option<Key> {
-        self.0.lock().clone()
-    }
-
-    fn set(&self, key: Option<Key>) {
-        *self.0.lock() = key;
-    }
+pub(super) struct LastClaim {
+    /// Routing keys take turns: the next claim scans from after this one.
+    key: Mutex<Option<Destination>>,
+    /// A continuation shares this token, by which it recognizes the relay's batches in flight.
+    token: Mutex<Option<String>>,
 }
 
 /// An unpublished row, before it is claimed.
 struct Candidate {
     id: String,
-    key: Key,
+    key: Destination,
     is_free: bool,
     size: u64,
+}
+
+impl Candidate {
+    fn choose(&self, sequence: Sequence) -> Choice {
+        Choice { id: self.id.clone(), sequence: Some(sequence), size: self.size }
+    }
 }
 
 impl<DB: SqlDatabase> SqlOutbox<DB> {
@@ -77,39 +72,21 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                 return Ok(Vec::new());
             }
         }
-        let ids = match request.order {
-            RelayOrder::Relaxed => {
-                return self.claim_any(&mut session, &sql, request).await.map_err(failed());
-            }
-            RelayOrder::PerKey => self.next_by_key(&mut session, &sql, request).await,
-            RelayOrder::Strict => self.next_by_age(&mut session, &sql, request).await,
-            RelayOrder::PerOrderingKey => {
-                if let Some(fault) = sql.ordering_key_fault() {
-                    return Err(Error::new(
-                        ErrorKind::Unsupported,
-                        format!("{}: {fault}", context()),
-                    ));
-                }
-                self.last_scan.next_ids(&mut session, &sql, request).await
-            }
-            other => {
-                let fault = format!("{}: order {other:?} is not supported", context());
-                return Err(Error::new(ErrorKind::Unsupported, fault));
-            }
+        let fault = match request.order {
+            RelayOrder::Relaxed | RelayOrder::PerKey | RelayOrder::Strict => None,
+            RelayOrder::PerOrderingKey => sql.ordering_key_fault(),
+            other => Some(format!("order {other:?} is not supported")),
         };
-        let ids = ids.map_err(failed())?;
-        if ids.is_empty() {
-            return Ok(Vec::new());
+        if let Some(fault) = fault {
+            return Err(Error::new(ErrorKind::Unsupported, format!("{}: {fault}", context())));
         }
-        let chosen = ids.len();
-        let taken = self.take(&mut session, &sql, ids, request).await.map_err(failed())?;
-        if taken.len() < chosen {
-            drop(session);
-            let claims: Vec<RecordClaim> = taken.iter().map(|one| one.claim().clone()).collect();
-            self.give_back(&claims).await?;
-            return Ok(Vec::new());
-        }
-        Ok(taken)
+        // A claim that fails or is dropped may have leased rows, so nothing may continue it.
+        let last = self.last_claim.token.lock().take();
+        let continues = request.is_continuation() && request.order == RelayOrder::PerOrderingKey;
+        let token = last.filter(|_| continues).unwrap_or_else(|| self.name.token());
+        let records = self.claim_as(&mut session, &sql, request, &token).await.map_err(failed())?;
+        *self.last_claim.token.lock() = Some(token);
+        Ok(records)
     }
 
     /// Returns whether this store holds the leader lock, acquiring it if possible.
@@ -122,66 +99,89 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         Ok(lock.is_some())
     }
 
-    async fn claim_any(
+    async fn claim_as(
         &self,
         session: &mut Session<DB>,
         sql: &OutboxSql,
         request: ClaimRequest,
+        token: &str,
     ) -> sqlx::Result<Vec<ClaimedRecord>> {
-        let limit = sql_limit(request.limit().saturating_add(self.local_leases.prune()));
-        match &sql.claim {
-            #[cfg(feature = "postgres")]
-            Claim::AtOnce(from_start) => {
-                let token = self.name.token();
-                let claim = |sql| {
-                    Statement::new(sql)
-                        .inlined()
-                        .integer(limit)
-                        .text(token.as_str())
-                        .integer(micros(request.lease))
-                        .integer(i64::try_from(request.bytes).unwrap_or(i64::MAX))
-                };
-                let within = sql.claim_within.as_ref().filter(|_| request.is_continuation());
-                let rows = self.cursor.fetch(session, claim(from_start), within.map(claim)).await?;
-                Ok(in_order::<DB>(sql, &rows, &token))
-            }
-            Claim::Picked(pick) => {
-                for _ in 0..MAX_ATTEMPTS {
-                    let pick = Statement::new(pick).inlined().integer(limit);
-                    let rows = session.fetch(pick).await?;
-                    let id = |row: &DB::Row| DialectOf::<DB>::text(row, 0).unwrap_or_default();
-                    let picked = rows.iter().map(|row| (id(row), size::<DB>(row, 1)));
-                    let picked = picked.filter(|(id, _)| !self.local_leases.holds(id));
-                    let ids = within_byte_limit(picked.take(request.limit()), request);
-                    if ids.is_empty() {
-                        break;
-                    }
-                    let taken = self.take(session, sql, ids, request).await?;
-                    if !taken.is_empty() {
-                        return Ok(taken);
-                    }
+        // Rows that looked free, but that another relay took or a transaction has locked.
+        let mut missed = HashSet::new();
+        for _ in 0..MAX_ATTEMPTS {
+            let mut chosen = match (request.order, &sql.claim) {
+                (RelayOrder::PerKey, _) => self.next_by_key(session, sql, request, &missed).await?,
+                (RelayOrder::Strict, _) => self.next_by_age(session, sql, request, &missed).await?,
+                (RelayOrder::PerOrderingKey, _) => {
+                    by_ordering_key::choose(session, sql, request, token, &missed).await?
                 }
-                Ok(Vec::new())
+                (_, Claim::Picked(pick)) => self.next_free(session, pick, request, &missed).await?,
+                #[cfg(feature = "postgres")]
+                (_, Claim::AtOnce(claim)) => {
+                    let claim = Statement::new(claim)
+                        .inlined()
+                        .integer(sql_limit(request.limit()))
+                        .text(token)
+                        .integer(micros(request.lease))
+                        .integer(i64::try_from(request.bytes).unwrap_or(i64::MAX));
+                    return Ok(in_order::<DB>(sql, &session.fetch(claim).await?, token));
+                }
+            };
+            if chosen.is_empty() {
+                break;
+            }
+            truncate_to_byte_limit(&mut chosen, request);
+            let taken = self.take(session, sql, chosen, request, token, &mut missed).await?;
+            if !taken.is_empty() {
+                return Ok(taken);
             }
         }
+        Ok(Vec::new())
     }
 
-    /// Leases those of the rows that are still free.
+    /// Leases the rows of each sequence, up to the first that is no longer free.
     async fn take(
         &self,
         session: &mut Session<DB>,
         sql: &OutboxSql,
-        ids: Vec<String>,
+        chosen: Vec<Choice>,
         request: ClaimRequest,
+        token: &str,
+        missed: &mut HashSet<String>,
     ) -> sqlx::Result<Vec<ClaimedRecord>> {
-        let token = self.name.token();
-        let take = Statement::new(&sql.take).inlined().list(ids);
-        let rows = session.fetch(take.text(token.as_str()).integer(micros(request.lease))).await?;
-        let mut records = in_order::<DB>(sql, &rows, &token);
+        let ids = chosen.iter().map(|row| row.id.clone()).collect();
+        let take = Statement::new(&sql.take).inlined().list(ids).text(token);
+        let rows = session.fetch(take.integer(micros(request.lease))).await?;
+        let mut taken = in_order::<DB>(sql, &rows, token);
         if sql.variant.lease == Lease::None {
-            self.local_leases.take(&mut records, request.lease);
+            self.local_leases.take(&mut taken, request.lease);
         }
-        Ok(records)
+        let surplus = remove_after_gaps(chosen, &mut taken, missed);
+        self.local_leases.release(&surplus);
+        if let Some(give_back) = sql.give_back.as_ref().filter(|_| !surplus.is_empty()) {
+            let ids = surplus.iter().map(|claim| claim.id().to_owned()).collect();
+            session.run(Statement::new(give_back).inlined().list(ids).text(token)).await?;
+        }
+        Ok(taken)
+    }
+
+    /// The oldest free rows.
+    async fn next_free(
+        &self,
+        session: &mut Session<DB>,
+        pick: &Arc<str>,
+        request: ClaimRequest,
+        missed: &HashSet<String>,
+    ) -> sqlx::Result<Vec<Choice>> {
+        let limit = request.limit().saturating_add(self.local_leases.prune() + missed.len());
+        let rows = session.fetch(Statement::new(pick).inlined().integer(sql_limit(limit))).await?;
+        let choice = |row: &DB::Row| Choice {
+            id: DialectOf::<DB>::text(row, 0).unwrap_or_default(),
+            sequence: None,
+            size: size::<DB>(row, 1),
+        };
+        let is_free = |row: &Choice| !missed.contains(&row.id) && !self.local_leases.holds(&row.id);
+        Ok(rows.iter().map(choice).filter(is_free).take(request.limit()).collect())
     }
 
     /// Selects the oldest rows of each key, up to its first unavailable row. Each page starts after
@@ -191,10 +191,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         session: &mut Session<DB>,
         sql: &OutboxSql,
         request: ClaimRequest,
-    ) -> sqlx::Result<Vec<String>> {
+        missed: &HashSet<String>,
+    ) -> sqlx::Result<Vec<Choice>> {
         let page = request.records.max(MIN_PAGE_ROWS);
         let share = (request.records / KEY_SHARE_DIVISOR).max(1);
-        let start = self.last_key.get();
+        let start = self.last_claim.key.lock().clone();
         let (mut chosen, mut spare, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
         let (mut after, mut may_wrap) = (start.clone(), start.is_some());
         let mut is_done = false;
@@ -207,7 +208,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                     .text(exchange.as_str())
                     .text(routing_key.as_str()),
             };
-            let rows = self.candidates(session, scan).await?;
+            let rows = self.candidates(session, scan, missed).await?;
             after = rows.last().map(|row| row.key.clone());
             for rows in rows.chunk_by(|one, next| one.key == next.key) {
                 let Some(first) = rows.first() else { continue };
@@ -216,8 +217,9 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                 if is_done {
                     break;
                 }
-                self.last_key.set(Some(first.key.clone()));
-                let free = || rows.iter().take_while(|row| row.is_free).map(id_and_size);
+                *self.last_claim.key.lock() = Some(first.key.clone());
+                let choose = |row: &Candidate| row.choose(Sequence::Destination(row.key.clone()));
+                let free = || rows.iter().take_while(|row| row.is_free).map(choose);
                 chosen.extend(free().take(share.min(request.records - chosen.len())));
                 spare.extend(free().skip(share));
             }
@@ -228,7 +230,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         // If there is room left, keys may exceed their share.
         chosen.extend(spare);
         chosen.truncate(request.records);
-        Ok(within_byte_limit(chosen.into_iter(), request))
+        Ok(chosen)
     }
 
     /// The oldest rows, up to the first that is not free.
@@ -237,29 +239,29 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         session: &mut Session<DB>,
         sql: &OutboxSql,
         request: ClaimRequest,
-    ) -> sqlx::Result<Vec<String>> {
+        missed: &HashSet<String>,
+    ) -> sqlx::Result<Vec<Choice>> {
         let scan = Statement::new(&sql.by_age).inlined().integer(sql_limit(request.records));
-        let rows = self.candidates(session, scan).await?;
-        Ok(within_byte_limit(rows.iter().take_while(|row| row.is_free).map(id_and_size), request))
+        let rows = self.candidates(session, scan, missed).await?;
+        let free = rows.iter().take_while(|row| row.is_free);
+        Ok(free.map(|row| row.choose(Sequence::Table)).collect())
     }
 
     async fn candidates(
         &self,
         session: &mut Session<DB>,
         scan: Statement,
+        missed: &HashSet<String>,
     ) -> sqlx::Result<Vec<Candidate>> {
         let text = |row: &DB::Row, column| DialectOf::<DB>::text(row, column).unwrap_or_default();
         let rows = session.fetch(scan).await?;
         let candidate = |row: &DB::Row| {
             let id = text(row, 0);
-            let is_free =
-                DialectOf::<DB>::integer(row, 3) == Some(1) && !self.local_leases.holds(&id);
+            let is_free = DialectOf::<DB>::integer(row, 3) == Some(1)
+                && !missed.contains(&id)
+                && !self.local_leases.holds(&id);
             Candidate { id, key: (text(row, 1), text(row, 2)), is_free, size: size::<DB>(row, 4) }
         };
         Ok(rows.iter().map(candidate).collect())
     }
-}
-
-fn id_and_size(row: &Candidate) -> (String, u64) {
-    (row.id.clone(), row.size)
 }

@@ -16,7 +16,7 @@ use super::SqlOutbox;
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed_needing,
-    statement::Statement,
+    statement::{Parameters, Statement},
     store_table::StoreTable,
     time::MAX_DURATION,
 };

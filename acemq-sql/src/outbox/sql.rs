@@ -11,11 +11,24 @@ use super::{
     variant::{Lease, Published, Variant},
 };
 use crate::{
-    database::{Batch, Claim, OutboxOptions},
     insert::Insert,
+    statement::{Batch, Claim},
     syntax::Syntax,
     table::{Kind, Layout},
 };
+
+/// The header that holds a record's ordering key.
+pub(crate) const ORDERING_KEY: &str = "x-acemq-ordering-key";
+
+/// The outbox options that affect its SQL.
+#[derive(Clone, Debug)]
+pub struct OutboxOptions {
+    pub(crate) max_attempts: u32,
+    /// Whether the DDL includes an index on exchange and routing key.
+    pub(crate) indexed_by_key: bool,
+    /// Whether an insert notifies relays in other processes.
+    pub(crate) notify: bool,
+}
 
 /// The outbox statements that have a different structure on each database.
 pub trait OutboxSyntax: Syntax {
@@ -29,15 +42,17 @@ pub trait OutboxSyntax: Syntax {
     }
 
     /// See [`OutboxSql::claim`]. `pick` selects the id and size of the oldest free records.
-    fn claim(&self, terms: &Terms, pick: String) -> Claim;
-
-    /// See [`OutboxSql::claim_within`].
-    #[cfg(feature = "postgres")]
-    fn claim_within(&self, _: &Terms) -> Option<String> {
-        None
+    ///
+    /// The read takes no locks. On MySQL, a locking read has no snapshot, and on SQLite even an
+    /// update that matches nothing takes the write lock.
+    fn claim(&self, _: &Terms, pick: String) -> Claim {
+        Claim::Picked(pick.into())
     }
 
-    /// Leases and returns the records that match `rows`.
+    /// A row's ordering key, or null. It never fails, whatever the headers hold.
+    fn ordering_key(&self) -> String;
+
+    /// Leases and returns the records that match `rows`. Skips those that are locked.
     fn take(&self, terms: &Terms, rows: &str) -> String;
 
     /// See [`OutboxSql::fail`].
@@ -63,10 +78,6 @@ pub(crate) struct OutboxSql {
     /// Claims records in relaxed order. `$1` limit. Returns ids and sizes for `take`, or in one
     /// statement, with `$2` token, `$3` lease and `$4` byte limit, the claimed records.
     pub(crate) claim: Claim,
-    /// Like a `claim` in one statement, for rows created from `$5` to `$6`. The rows of both end with
-    /// the claim's latest `created_at` and the statement's time.
-    #[cfg(feature = "postgres")]
-    pub(crate) claim_within: Option<Arc<str>>,
     /// `$1` ids, `$2` token, `$3` lease. Leases and returns the free rows, unordered.
     pub(crate) take: Arc<str>,
     /// `$1` limit. Returns the id, exchange, routing key, a free flag and the size of unpublished
@@ -76,12 +87,11 @@ pub(crate) struct OutboxSql {
     pub(crate) by_key: Arc<str>,
     /// Like `by_key`, starting after exchange `$2` and routing key `$3`.
     pub(crate) after_key: Arc<str>,
-    /// `$1` limit. Returns the id, a free flag, the size, the headers and `created_at` of unpublished
-    /// rows, oldest first, and the statement's time.
+    /// `$2` token, `$3` limit. Returns the id, a free flag, the size and the headers of the
+    /// unpublished rows that are not leased under the token, oldest first.
     pub(crate) with_headers: Arc<str>,
-    /// Like `with_headers`, starting after time `$2` and id `$3`. It ends at `$4`, the time of the
-    /// first page: a newer row could follow one that has committed behind the scan.
-    pub(crate) with_headers_after: Arc<str>,
+    /// Like `with_headers`, without the rows of the ordering keys `$1`.
+    pub(crate) without_keys: Arc<str>,
     /// `$1` ids.
     pub(crate) publish: Arc<str>,
     /// Bound by [`Dialect::failures`](crate::database::Dialect::failures).
@@ -159,9 +169,10 @@ impl OutboxSql {
 
         // A read alone would keep succeeding on a former primary, and never see a new record.
         let writable = syntax.writable_check();
+        let snapshot = format!("{}{scan}", S::ISOLATION);
         let pick = format!(
-            "{scan}SELECT {id}, {} FROM {t} WHERE {due} AND {free}{horizon} {oldest_first} \
-             LIMIT $1",
+            "{snapshot}SELECT {id}, {} FROM {t} WHERE {due} AND {free}{horizon} {oldest_first} \
+             LIMIT $1{writable}",
             syntax.integer(size)
         );
         let takeable =
@@ -170,22 +181,21 @@ impl OutboxSql {
             (syntax.claim(&terms, pick), syntax.take(&terms, &takeable))
         } else {
             let read = format!("{scan}SELECT {} FROM {t} WHERE {takeable}", terms.record);
-            (Claim::Picked(format!("{pick}{writable}").into()), read)
+            (Claim::Picked(pick.into()), read)
         };
         let is_free = syntax.flag(&format!("attempts < {max_attempts} AND {free}"));
-        let with_headers = |range: &str| -> Arc<str> {
-            let columns = ["headers", "created_at", now].map(|it| syntax.text(it));
+        let with_headers = |filter: &str| -> Arc<str> {
             format!(
-                "{scan}SELECT {id}, {is_free}, {}, {} FROM {t} WHERE {unpublished}{range} \
-                 {oldest_first} LIMIT $1{writable}",
+                "{snapshot}SELECT {id}, {is_free}, {}, {} FROM {t} WHERE {unpublished}{horizon} \
+                 AND (locked_by = $2) IS NOT TRUE{filter} {oldest_first} LIMIT $3{writable}",
                 syntax.integer(size),
-                columns.join(", ")
+                syntax.text("headers")
             )
             .into()
         };
         let candidates = |rest: &str| -> Arc<str> {
             format!(
-                "{scan}SELECT {address}, {is_free}, {} FROM {t} WHERE {unpublished} {rest} \
+                "{snapshot}SELECT {address}, {is_free}, {} FROM {t} WHERE {unpublished} {rest} \
                  LIMIT $1{writable}",
                 syntax.integer(size)
             )
@@ -223,16 +233,15 @@ impl OutboxSql {
                 false => layout.column("created_at").and_then(|column| column.precision),
             },
             claim,
-            #[cfg(feature = "postgres")]
-            claim_within: syntax.claim_within(&terms).map(Arc::from),
             take: take.into(),
             by_age: candidates(oldest_first),
             by_key: candidates(&by_key),
             after_key: candidates(&format!("AND {} {by_key}", syntax.after_key(variant.exchange))),
-            with_headers: with_headers(horizon),
-            with_headers_after: with_headers(
-                " AND created_at BETWEEN $2 AND $4 AND (created_at > $2 OR id > $3)",
-            ),
+            with_headers: with_headers(""),
+            without_keys: with_headers(&format!(
+                " AND ({}) IS NOT TRUE",
+                syntax.in_list(&syntax.ordering_key())
+            )),
             publish: match variant.published {
                 Published::Time => {
                     update(&format!("published_at = {}{released}", syntax.written()), "")
@@ -259,7 +268,7 @@ impl OutboxSql {
                 count(scheduled),
             )
             .into(),
-            sample: super::sample::statement(syntax, &terms, max_attempts, has_millis).into(),
+            sample: super::sample_sql::statement(syntax, &terms, max_attempts, has_millis).into(),
             stuck: format!(
                 "{scan}SELECT {address}, {}, {}, {} FROM {t} WHERE {unpublished} \
                  AND {exhausted}{horizon} {oldest_first} LIMIT $1",

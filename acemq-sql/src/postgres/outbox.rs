@@ -2,9 +2,12 @@
 
 use super::{notify::channel, syntax::PostgresSyntax};
 use crate::{
-    database::{Batch, Claim, OutboxOptions},
     insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
-    outbox::{sql::OutboxSyntax, terms::Terms},
+    outbox::{
+        sql::{ORDERING_KEY, OutboxOptions, OutboxSyntax},
+        terms::Terms,
+    },
+    statement::{Batch, Claim},
     syntax::Syntax,
     table::{Kind, Times},
 };
@@ -86,18 +89,45 @@ impl OutboxSyntax for PostgresSyntax<'_> {
         Insert::new(template(COLUMNS, &created_at), delayed, self, self.layout)
     }
 
+    // The size of a body is known without reading it. A locked row is found again by its ctid,
+    // which costs a third of an index lookup, and by its id, because each partition has its own
+    // ctids. A row that another relay changed before it was locked is left to the next claim.
     fn claim(&self, terms: &Terms, _: String) -> Claim {
-        Claim::AtOnce(self.claim_where(terms, &terms.horizon).into())
+        let Terms { waiting, free, horizon, oldest_first, size, record, .. } = terms;
+        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
+        let by_index = self.by_index();
+        let claim = format!(
+            "{by_index}WITH due AS MATERIALIZED (SELECT ctid AS spot, id, created_at, \
+             {size} AS size FROM {t} WHERE {waiting} AND {free}{horizon} \
+             {oldest_first} LIMIT $1 FOR UPDATE SKIP LOCKED), \
+             fitting AS MATERIALIZED (SELECT spot, id AS picked \
+             FROM (SELECT spot, id, created_at, \
+             row_number() OVER oldest AS place, sum(size) OVER oldest AS total FROM due \
+             WINDOW oldest AS (ORDER BY created_at, id ROWS UNBOUNDED PRECEDING)) AS sized \
+             WHERE place = 1 OR total <= $4) \
+             UPDATE {t} AS o SET {lease} FROM fitting \
+             WHERE o.ctid = fitting.spot AND o.id = fitting.picked \
+             RETURNING {record}"
+        );
+        Claim::AtOnce(claim.into())
     }
 
-    fn claim_within(&self, terms: &Terms) -> Option<String> {
-        Some(self.claim_where(terms, " AND created_at BETWEEN $5 AND $6"))
+    // A cast to JSON would fail on one bad row, and is slower. If the name occurs twice, one of them
+    // is in a nested table, and the key is unknown.
+    fn ordering_key(&self) -> String {
+        let part = |number| format!("split_part(headers::text, '\"{ORDERING_KEY}\":', {number})");
+        format!("CASE WHEN {} = '' THEN split_part({}, '\"', 2) END", part(3), part(2))
     }
 
     fn take(&self, terms: &Terms, rows: &str) -> String {
         let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
         let by_index = self.by_index();
-        format!("{by_index}UPDATE {t} SET {lease} WHERE {rows} RETURNING {}", terms.record)
+        format!(
+            "{by_index}WITH free AS MATERIALIZED (SELECT ctid AS spot, id AS picked FROM {t} \
+             WHERE {rows} FOR UPDATE SKIP LOCKED) UPDATE {t} AS o SET {lease} FROM free \
+             WHERE o.ctid = free.spot AND o.id = free.picked RETURNING {}",
+            terms.record
+        )
     }
 
     fn fail(&self, terms: &Terms) -> String {
@@ -122,29 +152,5 @@ impl OutboxSyntax for PostgresSyntax<'_> {
              ORDER BY {order} LIMIT $1 FOR UPDATE SKIP LOCKED) \
              DELETE FROM {t} AS o USING old AS picked WHERE o.id = picked.id AND {still_old}"
         ))
-    }
-}
-
-impl PostgresSyntax<'_> {
-    // The size of a body is known without reading it. A locked row is found again by its ctid,
-    // which costs a third of an index lookup, and by its id, because each partition has its own
-    // ctids. A row that another relay changed before it was locked is left to the next claim.
-    fn claim_where(&self, terms: &Terms, range: &str) -> String {
-        let Terms { waiting, free, oldest_first, size, record, .. } = terms;
-        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
-        let (by_index, now) = (self.by_index(), self.now());
-        format!(
-            "{by_index}WITH due AS MATERIALIZED (SELECT ctid AS spot, id, created_at, \
-             {size} AS size FROM {t} WHERE {waiting} AND {free}{range} \
-             {oldest_first} LIMIT $1 FOR UPDATE SKIP LOCKED), \
-             fitting AS MATERIALIZED (SELECT spot, id AS picked, created_at AS sorted_at \
-             FROM (SELECT spot, id, created_at, \
-             row_number() OVER oldest AS place, sum(size) OVER oldest AS total FROM due \
-             WINDOW oldest AS (ORDER BY created_at, id ROWS UNBOUNDED PRECEDING)) AS sized \
-             WHERE place = 1 OR total <= $4) \
-             UPDATE {t} AS o SET {lease} FROM fitting \
-             WHERE o.ctid = fitting.spot AND o.id = fitting.picked \
-             RETURNING {record}, (SELECT max(sorted_at) FROM fitting), {now}"
-        )
     }
 }

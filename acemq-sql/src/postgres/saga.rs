@@ -1,7 +1,7 @@
 //! Saga SQL for PostgreSQL.
 
 use super::syntax::PostgresSyntax;
-use crate::{database::Claim, saga::sql::SagaSyntax, syntax::Syntax};
+use crate::{saga::sql::SagaSyntax, statement::Claim, syntax::Syntax};
 
 impl SagaSyntax for PostgresSyntax<'_> {
     fn saga_ddl(&self) -> Vec<String> {

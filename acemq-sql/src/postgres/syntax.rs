@@ -2,7 +2,7 @@
 
 use super::{compared, read, text::literal, written};
 use crate::{
-    database::Batch,
+    statement::Batch,
     syntax::Syntax,
     table::{Kind, Layout, Table, Times},
 };

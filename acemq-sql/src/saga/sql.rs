@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    database::{Batch, Claim},
+    statement::{Batch, Claim},
     syntax::Syntax,
 };
 

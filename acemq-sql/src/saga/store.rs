@@ -12,9 +12,9 @@ use acemq::{
 
 use super::{Prepared, SqlSagaStore, claimed, next, read};
 use crate::{
-    database::{Claim, Dialect, DialectOf, SqlDatabase},
+    database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
-    statement::{Planned, Statement, Value},
+    statement::{Claim, Planned, Statement, Value},
     time::micros,
     transaction::{Guarded, OpenTransaction},
 };

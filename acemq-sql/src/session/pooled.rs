@@ -38,8 +38,7 @@ impl<DB: SqlDatabase> Pooled<DB> {
         // The first attempt keeps running, because it may only be waiting for its turn.
         let second_attempt = async {
             sleep(PING_TIMEOUT).await;
-            // Dropping the idle connections pings them all at once.
-            drop(Self::idle(pool));
+            Self::ping_idle(pool);
             acquire().await
         };
         let connection = tokio::select! {
@@ -48,6 +47,11 @@ impl<DB: SqlDatabase> Pooled<DB> {
             second = second_attempt, if DialectOf::<DB>::IS_REMOTE => second?,
         };
         Ok(Self::new(pool, connection))
+    }
+
+    /// Tests all idle connections at once, in the background, by releasing them again.
+    pub(crate) fn ping_idle(pool: &Pool<DB>) {
+        drop(Self::idle(pool));
     }
 
     /// Takes the pool's idle connections without testing them.

@@ -2,9 +2,12 @@
 
 use super::{NOW, syntax::SqliteSyntax};
 use crate::{
-    database::{Batch, Claim, OutboxOptions},
     insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
-    outbox::{sql::OutboxSyntax, terms::Terms},
+    outbox::{
+        sql::{ORDERING_KEY, OutboxOptions, OutboxSyntax},
+        terms::Terms,
+    },
+    statement::Batch,
     syntax::Syntax,
 };
 
@@ -80,9 +83,8 @@ impl OutboxSyntax for SqliteSyntax<'_> {
         Insert::new(immediate, template(DELAYED_COLUMNS, &times, row), self, self.layout)
     }
 
-    // Reads first, because even an update that matches nothing takes the write lock.
-    fn claim(&self, _: &Terms, pick: String) -> Claim {
-        Claim::Picked(pick.into())
+    fn ordering_key(&self) -> String {
+        format!("CASE WHEN json_valid(headers) THEN headers ->> '$.\"{ORDERING_KEY}\"' END")
     }
 
     fn take(&self, terms: &Terms, rows: &str) -> String {

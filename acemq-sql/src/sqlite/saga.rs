@@ -1,7 +1,7 @@
 //! Saga SQL for SQLite.
 
 use super::{NOW, syntax::SqliteSyntax};
-use crate::{database::Claim, saga::sql::SagaSyntax, syntax::Syntax};
+use crate::{saga::sql::SagaSyntax, statement::Claim, syntax::Syntax};
 
 impl SagaSyntax for SqliteSyntax<'_> {
     fn saga_ddl(&self) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use super::{NOW, later};
 use crate::{
-    database::Batch,
+    statement::Batch,
     syntax::Syntax,
     table::{Layout, Table},
 };

@@ -5,10 +5,7 @@ use std::error::Error as StdError;
 use acemq::{CommitError, Error, ErrorKind};
 use sqlx::Pool;
 
-use super::{
-    HandlerTransaction, TransactionHold,
-    dialect::{Fault, causes},
-};
+use super::{HandlerTransaction, TransactionHold, dialect::Fault, fault::causes};
 use crate::{database::SqlDatabase, failure::failed, table::Table};
 
 /// Commits the transaction that a handler returned.
@@ -20,7 +17,7 @@ pub(crate) async fn commit<DB: SqlDatabase>(
     let misused = |how: &str| {
         CommitError::RolledBack(Error::new(ErrorKind::Config, format!("{}: {how}", context())))
     };
-    let Some(mut connection) = hold.take_returned(transaction) else {
+    let Some(connection) = hold.take_returned(transaction) else {
         return Err(misused("the handler returned the transaction of another message"));
     };
     if connection.depth() > 1 {
@@ -28,19 +25,16 @@ pub(crate) async fn commit<DB: SqlDatabase>(
             "the handler left a savepoint open; commit or drop what `begin` returns",
         ));
     }
-    // This fails if an earlier error has aborted the transaction on PostgreSQL, which would then
+    // The check also fails if an error has aborted the transaction on PostgreSQL, which would
     // roll back on COMMIT and report success.
-    match connection.before_commit().await {
-        Ok(true) => {}
-        Ok(false) => {
-            return Err(misused(
-                "the handler has ended the transaction with COMMIT, ROLLBACK or an implicit \
-                 commit; its writes may be partially committed",
-            ));
-        }
-        Err(cause) => return Err(CommitError::RolledBack(failed(&context)(cause))),
+    match connection.commit_if_open().await {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(misused(
+            "the handler has ended the transaction with COMMIT, ROLLBACK or an implicit commit; \
+             its writes may be partially committed",
+        )),
+        Err(cause) => Err(commit_error::<DB>(cause, &context)),
     }
-    connection.commit().await.map_err(|cause| commit_error::<DB>(cause, &context))
 }
 
 /// Classifies a failed commit as rolled back or of unknown outcome.

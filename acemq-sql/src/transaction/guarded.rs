@@ -89,6 +89,15 @@ impl<DB: SqlDatabase> Guarded<DB> {
         }
     }
 
+    /// Commits, or returns `false` if the transaction has already ended. Closes the connection
+    /// unless it commits.
+    pub(crate) async fn commit_if_open(mut self) -> sqlx::Result<bool> {
+        if let (Some(connection), Some(scope)) = (&mut self.connection, &mut self.scope) {
+            self.ended = DialectOf::<DB>::commit_if_open(connection, scope).await?;
+        }
+        Ok(self.ended)
+    }
+
     /// Closes the connection on failure.
     pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
         DB::TransactionManager::commit(&mut self).await?;
@@ -116,7 +125,9 @@ impl<DB: SqlDatabase> Guarded<DB> {
         match fault {
             Fault::Conflict | Fault::LockTimeout => self.recover().await,
             Fault::ReadOnly => close_idle(self.pooled().pool()),
-            Fault::Lost | Fault::Unavailable | Fault::Other => {}
+            // A pool that does not test its connections may hold more dead ones.
+            Fault::Lost => Pooled::ping_idle(self.pooled().pool()),
+            Fault::Unavailable | Fault::Other => {}
         }
         fault
     }
@@ -160,7 +171,8 @@ impl<DB: SqlDatabase> Drop for Guarded<DB> {
     fn drop(&mut self) {
         let Some(mut connection) = self.connection.take() else { return };
         let (ended, permit) = (self.ended, self.permit.take().map(|it| it.permit));
-        let scope = self.scope.take().filter(|it| !ended || DialectOf::<DB>::needs_restore(it));
+        let is_open = !ended || DB::TransactionManager::get_transaction_depth(&connection) > 0;
+        let scope = self.scope.take().filter(|it| is_open || DialectOf::<DB>::needs_restore(it));
         let Some(scope) = scope else {
             connection.set_close_on_drop(!ended);
             return;
@@ -170,7 +182,12 @@ impl<DB: SqlDatabase> Drop for Guarded<DB> {
         runtime.spawn(async move {
             let _permit = permit;
             if ended {
-                let restore = DialectOf::<DB>::restore(&mut connection, &scope);
+                let restore = async {
+                    // After `commit_if_open`, only this resets sqlx's depth. A rollback would too, but
+                    // monitoring would count it as a failed transaction.
+                    DB::TransactionManager::commit(&mut connection).await?;
+                    DialectOf::<DB>::restore(&mut connection, &scope).await
+                };
                 let restored = timeout(RESTORE_TIMEOUT, restore).await;
                 connection.set_close_on_drop(!matches!(restored, Ok(Ok(()))));
             } else if !DialectOf::<DB>::cancel(&connection.pool().clone(), &scope).await {

@@ -31,6 +31,13 @@ pub trait TransactionLimits<DB: sqlx::Database> {
         scope: &mut Self::Scope,
     ) -> impl Future<Output = sqlx::Result<bool>> + Send;
 
+    /// Checks that the transaction is still open and commits it, in one round trip. sqlx may still
+    /// count it as open, and its own commit must then be harmless.
+    fn commit_if_open(
+        connection: &mut DB::Connection,
+        scope: &mut Self::Scope,
+    ) -> impl Future<Output = sqlx::Result<bool>> + Send;
+
     /// Whether any session change outlasts the transaction.
     fn needs_restore(_: &Self::Scope) -> bool {
         false

@@ -323,8 +323,8 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// immediately, up to five runs. Side effects outside the transaction must therefore be
     /// idempotent. Five lost transactions fail the attempt; otherwise the message is deferred and
     /// uses none. While the database is unavailable, messages wait as with
-    /// [`idempotent`](Self::idempotent). If a commit's outcome is unknown, the message is requeued
-    /// and deduplicated on redelivery.
+    /// [`idempotent`](Self::idempotent). If a commit's outcome is unknown, the stored key decides
+    /// whether the handler runs again.
     ///
     /// Each running handler holds a connection. Make the pool larger than the
     /// [`concurrency`](Self::concurrency), or handlers wait for one. Set a

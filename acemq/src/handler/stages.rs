@@ -84,7 +84,7 @@ pub(crate) trait Stages<T>: Send + Sync {
     }
 }
 
-/// Why the database rolled a transaction back. The handler may rerun without using an attempt.
+/// Why a transaction was rolled back or lost. The handler may rerun without using an attempt.
 pub(crate) struct Conflict {
     pub(super) reason: String,
     /// Whether other transactions caused it, so that the message cannot be at fault.
@@ -107,9 +107,13 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
         let process = async {
             let (mut run, mut backoff) = (1, Backoff::new(FIRST_RERUN, LAST_RERUN));
             let mut is_contended = false;
+            let mut failure = None;
             loop {
                 let payload = decode(codec, &received).await?;
                 let (mut claim, payload) = stages.claim(job, &received, payload).await?;
+                if let Some(failure) = failure {
+                    return Ok(failure);
+                }
                 let verdict = match attempt.before_handle() {
                     Ok(()) => {
                         let message = Message::new(payload, Arc::clone(&attempt.received));
@@ -122,14 +126,15 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
                         Ok(verdict) => return Ok(verdict),
                         Err(conflict) => conflict,
                     };
-                tracing::info!(run, reason, "the database rolled back a handler's transaction");
+                tracing::info!(run, reason, "a handler's transaction was rolled back or lost");
                 if is_contention {
                     is_contended = true;
                     attempt.record_deferral();
                 }
                 match run {
                     RUNS if is_contended => return Ok(Verdict::InProgress),
-                    RUNS => return Ok(Verdict::failed(reason)),
+                    // One more claim proves that the last run has not committed.
+                    RUNS => failure = Some(Verdict::failed(reason)),
                     _ => {}
                 }
                 run += 1;

@@ -104,8 +104,9 @@ pub enum TransactionClaim<T, H> {
 pub enum CommitError {
     /// Nothing was committed. The attempt fails, permanently unless the error is transient.
     RolledBack(Error),
-    /// The outcome is unknown. The message is requeued (a stream consumer holds it), and the next
-    /// attempt checks the idempotency record.
+    /// The outcome is unknown. The next claim checks the idempotency record: at once if the error
+    /// [is a conflict](TransactionalStore::is_conflict), and otherwise after the message is requeued
+    /// (a stream consumer holds it).
     Unknown(Error),
 }
 

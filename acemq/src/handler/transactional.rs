@@ -247,6 +247,10 @@ async fn commit<S: TransactionalStore>(
                 false => Ok(Verdict::Rejected(reason)),
             };
         }
+        // The connection was lost. The claim of the rerun finds out whether it had committed.
+        Ok(Err(CommitError::Unknown(error))) if Cause::of(store, &error) == Cause::Conflict => {
+            return Cause::Conflict.verdict(chain(&error), None);
+        }
         Ok(Err(CommitError::Unknown(error))) => error.to_string(),
         Err(_) => format!("no response within {:?}", store_call::TIMEOUT),
     };

@@ -114,9 +114,13 @@ impl OutboxRelayBuilder {
         self
     }
 
-    /// Sets the polling interval of an idle relay. Default 1 second, at least 1 ms.
+    /// Sets the polling interval of an idle relay, at least 1 ms.
+    ///
+    /// The default is 1 second. With [`PerOrderingKey`](RelayOrder::PerOrderingKey) or
+    /// [`Strict`](RelayOrder::Strict) it is 40 ms, because the leader also publishes what the
+    /// standby replicas write.
     pub fn poll(mut self, interval: Duration) -> Self {
-        self.settings.poll = interval.max(MIN_POLL_INTERVAL);
+        self.settings.poll = Some(interval.max(MIN_POLL_INTERVAL));
         self
     }
 
@@ -167,7 +171,7 @@ impl OutboxRelay {
                 name: "outbox".into(),
                 batch: None,
                 batch_bytes: 8 << 20,
-                poll: Duration::from_secs(1),
+                poll: None,
                 lease: Duration::from_secs(60),
                 max_batches: 10,
                 order: RelayOrder::Relaxed,

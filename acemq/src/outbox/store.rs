@@ -81,8 +81,9 @@ impl ClaimRequest {
         self.backlog_limit.unwrap_or(self.records)
     }
 
-    /// Whether the relay is working through a backlog. The store may then continue after its last
-    /// claim, if it returns to earlier records regularly.
+    /// Whether the relay is still publishing its last claim. Like any claim, this one must start at
+    /// the oldest unpublished record: a transaction may since have committed records on both sides
+    /// of the last claim's end.
     ///
     /// In an ordered mode, the records of the claims that it continues need not block their keys.
     /// The relay releases the result unless it has published all of them.

@@ -33,6 +33,7 @@ pub struct Proxy {
     target: watch::Sender<String>,
     faults: Arc<watch::Sender<Faults>>,
     under_way: Arc<AtomicUsize>,
+    requests: Arc<AtomicUsize>,
     listening: Option<Listening>,
 }
 
@@ -51,6 +52,7 @@ impl Proxy {
             target: watch::Sender::new(target.to_owned()),
             faults: Arc::new(watch::Sender::new(Faults::default())),
             under_way: Arc::default(),
+            requests: Arc::default(),
             listening: None,
         };
         proxy.restore().await;
@@ -107,6 +109,12 @@ impl Proxy {
         self.under_way.load(Ordering::Relaxed)
     }
 
+    /// The number of reads from clients. These are the round trips of a client that writes small
+    /// requests at once and waits for each response.
+    pub fn requests(&self) -> usize {
+        self.requests.load(Ordering::Relaxed)
+    }
+
     /// Adds latency in both directions. Zero disables it.
     pub fn delay(&self, delay: Duration) {
         self.faults.send_modify(|faults| faults.delay = delay);
@@ -156,8 +164,11 @@ impl Proxy {
             }
         };
         let (stop, stopped) = oneshot::channel();
-        let network =
-            Network { faults: Arc::clone(&self.faults), under_way: Arc::clone(&self.under_way) };
+        let network = Network {
+            faults: Arc::clone(&self.faults),
+            under_way: Arc::clone(&self.under_way),
+            requests: Arc::clone(&self.requests),
+        };
         let task = tokio::spawn(accept(listener, self.target.subscribe(), network, stopped));
         self.listening = Some(Listening { _stop: stop, task });
     }

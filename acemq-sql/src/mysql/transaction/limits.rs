@@ -14,10 +14,8 @@ use sqlx_core::transaction::TransactionManager as _;
 use uuid::Uuid;
 
 use crate::{
-    database::Dialect as _,
-    mysql::{MySqlDialect, number},
+    mysql::{MySqlDialect, number, run_all, run_if_in_transaction},
     session::pool_state::on_extra_connection,
-    statement::Statement,
     transaction::limits::{TransactionLimits, idle_limit},
 };
 
@@ -63,17 +61,24 @@ impl TransactionLimits<MySql> for MySqlDialect {
         connection: &mut MySqlConnection,
         scope: &mut Scope,
     ) -> sqlx::Result<bool> {
-        // Outside a transaction, the savepoint is gone before it is released.
-        let savepoint = "SAVEPOINT acemq_in_transaction; RELEASE SAVEPOINT acemq_in_transaction";
-        match run(connection, [Some(savepoint.to_owned()), scope.release_lock()]).await {
-            Ok(()) => {
-                scope.lock = None;
-                Ok(true)
-            }
-            // ER_SP_DOES_NOT_EXIST
-            Err(error) if number(&error) == Some(1305) => Ok(false),
-            Err(error) => Err(error),
+        let is_open =
+            run_if_in_transaction(connection, Vec::from_iter(scope.release_lock())).await?;
+        scope.lock.take_if(|_| is_open);
+        Ok(is_open)
+    }
+
+    // The commit is last, so that an error never follows a successful one.
+    async fn commit_if_open(
+        connection: &mut MySqlConnection,
+        scope: &mut Scope,
+    ) -> sqlx::Result<bool> {
+        let mut sql = scope.restore_sql();
+        sql.push("COMMIT".to_owned());
+        let is_open = run_if_in_transaction(connection, sql).await?;
+        if is_open {
+            *scope = Scope { lock: None, sets_wait_timeout: false };
         }
+        Ok(is_open)
     }
 
     fn needs_restore(scope: &Scope) -> bool {
@@ -81,16 +86,14 @@ impl TransactionLimits<MySql> for MySqlDialect {
     }
 
     async fn restore(connection: &mut MySqlConnection, scope: &Scope) -> sqlx::Result<()> {
-        let reset = "SET wait_timeout = @acemq_wait_timeout, @acemq_wait_timeout = NULL";
-        let reset = scope.sets_wait_timeout.then(|| reset.to_owned());
-        run(connection, [reset, scope.release_lock()]).await
+        run_all(connection, &scope.restore_sql()).await
     }
 
     async fn cancel(pool: &MySqlPool, scope: &Scope) -> bool {
         let Some(lock) = &scope.lock else { return true };
         let killed = on_extra_connection(pool, async |connection| {
             // ProxySQL would take a literal id for one of its own sessions.
-            match run(connection, [Some(format!("KILL IS_USED_LOCK({lock})"))]).await {
+            match run_all(connection, &[format!("KILL IS_USED_LOCK({lock})")]).await {
                 // ER_NO_SUCH_THREAD: it has already ended.
                 Err(error) if number(&error) == Some(1094) => Ok(()),
                 result => result,
@@ -104,19 +107,13 @@ impl TransactionLimits<MySql> for MySqlDialect {
 }
 
 impl Scope {
+    fn restore_sql(&self) -> Vec<String> {
+        let reset = "SET wait_timeout = @acemq_wait_timeout, @acemq_wait_timeout = NULL";
+        let reset = self.sets_wait_timeout.then(|| reset.to_owned());
+        reset.into_iter().chain(self.release_lock()).collect()
+    }
+
     fn release_lock(&self) -> Option<String> {
         self.lock.as_ref().map(|lock| format!("DO RELEASE_LOCK({lock})"))
     }
-}
-
-/// Runs the statements that are present in one round trip, if there are any.
-async fn run<const N: usize>(
-    connection: &mut MySqlConnection,
-    statements: [Option<String>; N],
-) -> sqlx::Result<()> {
-    let sql = statements.into_iter().flatten().collect::<Vec<_>>().join("; ");
-    if !sql.is_empty() {
-        MySqlDialect::run(connection, Statement::new(&sql.into())).await?;
-    }
-    Ok(())
 }

@@ -1,131 +1,114 @@
-//! Selects records by the ordering key in their headers, which no index covers.
+//! Chooses records by the ordering key in their headers, which no index covers.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+};
 
 use acemq::ClaimRequest;
-use parking_lot::Mutex;
 use serde_json::Value;
-use tokio::time::Instant;
 
-use super::limits::{MAX_SCAN_AGE, MIN_PAGE_ROWS, size, sql_limit};
+use super::choice::{Choice, MIN_PAGE_ROWS, Sequence, size, sql_limit};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
-    outbox::sql::OutboxSql,
+    outbox::sql::{ORDERING_KEY, OutboxSql},
     session::Session,
     statement::Statement,
 };
 
-const HEADER: &str = "x-acemq-ordering-key";
-
 /// The records of one key are published one by one, so this bounds the round trips of a batch.
 const MAX_PER_KEY: usize = 100;
+/// How many more blocked keys each further scan leaves out in SQL.
+const EXCLUDED_PER_SCAN: usize = 100;
+/// How many times more rows each further scan may read.
+const GROWTH: usize = 4;
 
-/// The scan that a continuation resumes, and when its first claim ended.
-#[derive(Debug, Default)]
-pub(crate) struct LastScan(Mutex<Option<(Scan, Instant)>>);
-
-/// A pass over the unpublished rows, oldest first. Times are in the database's own notation.
-#[derive(Debug, Default)]
-struct Scan {
-    /// The time and id of the last row that was visited.
-    after: Option<(String, String)>,
-    /// The time of the first page.
-    started: String,
-    /// The keys of the unavailable rows so far.
-    blocked: HashSet<String>,
+/// Chooses the oldest free rows that have no unavailable row of the same key before them. The rows
+/// that are leased under `token` block nothing.
+///
+/// A scan that is filled by blocked rows is repeated from the start, and only the last one counts.
+pub(super) async fn choose<DB: SqlDatabase>(
+    session: &mut Session<DB>,
+    sql: &OutboxSql,
+    request: ClaimRequest,
+    token: &str,
+    missed: &HashSet<String>,
+) -> sqlx::Result<Vec<Choice>> {
+    let mut excluded = Vec::new();
+    let mut rows = request.limit().saturating_add(MIN_PAGE_ROWS);
+    loop {
+        let sql = if excluded.is_empty() { &sql.with_headers } else { &sql.without_keys };
+        let statement = Statement::new(sql).inlined().list(excluded.clone());
+        let statement = statement.text(token).integer(sql_limit(rows));
+        let visit = |scan: &mut Scan, row| scan.visit::<DB>(&row, request.limit(), missed);
+        let scan = session.fold(statement, || Scan::without(&excluded), visit).await?;
+        if scan.is_full || scan.rows < rows {
+            return Ok(scan.chosen);
+        }
+        excluded.extend(scan.keys_to_exclude());
+        rows = rows.saturating_mul(GROWTH);
+    }
 }
 
-impl LastScan {
-    /// Selects the oldest free rows that have no unavailable row of the same key before them. A
-    /// continuation is therefore not blocked by the rows that its scan has already selected.
-    pub(super) async fn next_ids<DB: SqlDatabase>(
-        &self,
-        session: &mut Session<DB>,
-        sql: &OutboxSql,
-        request: ClaimRequest,
-    ) -> sqlx::Result<Vec<String>> {
-        let last = self.0.lock().take().filter(|(_, since)| since.elapsed() < MAX_SCAN_AGE);
-        let (mut scan, since) = match (request.is_continuation(), last) {
-            (false, _) => (Scan::default(), None),
-            (true, Some((scan, since))) => (scan, Some(since)),
-            // The batch in flight would block its keys, so the relay finishes it first.
-            (true, None) => return Ok(Vec::new()),
-        };
-        let ids = scan.select(session, sql, request).await?;
-        *self.0.lock() = scan.after.is_some().then(|| (scan, since.unwrap_or_else(Instant::now)));
-        Ok(ids)
-    }
+/// A pass over the unpublished rows of one snapshot, oldest first.
+#[derive(Default)]
+struct Scan {
+    rows: usize,
+    keys: HashMap<String, KeyRows>,
+    chosen: Vec<Choice>,
+    is_full: bool,
+}
+
+#[derive(Default)]
+struct KeyRows {
+    chosen: usize,
+    /// The key's first unavailable row, and all after it.
+    blocked: usize,
 }
 
 impl Scan {
-    async fn select<DB: SqlDatabase>(
-        &mut self,
-        session: &mut Session<DB>,
-        sql: &OutboxSql,
-        request: ClaimRequest,
-    ) -> sqlx::Result<Vec<String>> {
-        let text = |row: &DB::Row, column| DialectOf::<DB>::text(row, column).unwrap_or_default();
-        let page = request.limit().max(MIN_PAGE_ROWS);
-        let page_of = |sql| Statement::new(sql).inlined().integer(sql_limit(page));
-        let mut batch = Selection::default();
-        loop {
-            let statement = match &self.after {
-                None => page_of(&sql.with_headers),
-                Some((time, id)) => {
-                    page_of(&sql.with_headers_after).text(time).text(id).text(&self.started)
-                }
-            };
-            let rows = session.fetch(statement).await?;
-            if let (None, Some(first)) = (&self.after, rows.first()) {
-                self.started = text(first, 5);
-            }
-            let visited = rows.iter().take_while(|row| {
-                let key = ordering_key(&text(row, 3));
-                if key.as_ref().is_some_and(|key| self.blocked.contains(key)) {
-                    return true;
-                }
-                if DialectOf::<DB>::integer(row, 1) != Some(1) {
-                    self.blocked.extend(key);
-                    return true;
-                }
-                batch.add(text(row, 0), key, size::<DB>(row, 2), request)
-            });
-            let visited = visited.count();
-            if let Some(last) = rows[..visited].last() {
-                self.after = DialectOf::<DB>::text(last, 4).map(|time| (time, text(last, 0)));
-            }
-            if visited < page || batch.ids.len() == request.limit() || self.after.is_none() {
-                return Ok(batch.ids);
-            }
+    /// The keys stay blocked here too, in case SQL does not recognize one in every row.
+    fn without(keys: &[String]) -> Self {
+        let blocked = |key: &String| (key.clone(), KeyRows { chosen: 0, blocked: 1 });
+        Self { keys: keys.iter().map(blocked).collect(), ..Self::default() }
+    }
+
+    fn visit<DB: SqlDatabase>(&mut self, row: &DB::Row, limit: usize, missed: &HashSet<String>) {
+        self.rows += 1;
+        self.is_full |= self.chosen.len() == limit;
+        if self.is_full {
+            return;
+        }
+        let id = DialectOf::<DB>::text(row, 0).unwrap_or_default();
+        let key = DialectOf::<DB>::text(row, 3).and_then(|headers| ordering_key(&headers));
+        let of_key = match &key {
+            Some(key) => self.keys.entry(key.clone()).or_default(),
+            None => &mut KeyRows::default(),
+        };
+        let is_free = DialectOf::<DB>::integer(row, 1) == Some(1) && !missed.contains(&id);
+        if of_key.blocked > 0 || !is_free {
+            of_key.blocked += 1;
+        } else if of_key.chosen == MAX_PER_KEY {
+            self.is_full = true;
+        } else {
+            of_key.chosen += 1;
+            let sequence = key.map(Sequence::OrderingKey);
+            self.chosen.push(Choice { id, sequence, size: size::<DB>(row, 2) });
         }
     }
-}
 
-/// The rows of one claim.
-#[derive(Default)]
-struct Selection {
-    ids: Vec<String>,
-    bytes: u64,
-    per_key: HashMap<String, usize>,
-}
-
-impl Selection {
-    /// Adds a row, or returns `false` if it exceeds a limit. A large first row fits.
-    fn add(&mut self, id: String, key: Option<String>, size: u64, request: ClaimRequest) -> bool {
-        self.bytes = self.bytes.saturating_add(size);
-        let of_key =
-            key.map_or(0, |key| *self.per_key.entry(key).and_modify(|n| *n += 1).or_insert(1));
-        let fits = self.ids.len() < request.limit()
-            && of_key <= MAX_PER_KEY
-            && (self.bytes <= request.bytes || self.ids.is_empty());
-        if fits {
-            self.ids.push(id);
-        }
-        fits
+    /// The keys with the most blocked rows and no chosen one. SQL may compare a key in its JSON
+    /// form, so one that JSON escapes could match another key.
+    fn keys_to_exclude(self) -> impl Iterator<Item = String> {
+        let is_plain = |key: &str| !key.contains(|it: char| it == '\\' || it.is_control());
+        let mut keys: Vec<_> =
+            self.keys.into_iter().filter(|(key, rows)| rows.chosen == 0 && is_plain(key)).collect();
+        keys.sort_unstable_by_key(|(_, rows)| Reverse(rows.blocked));
+        keys.into_iter().map(|(key, _)| key).take(EXCLUDED_PER_SCAN)
     }
 }
 
 fn ordering_key(headers: &str) -> Option<String> {
     let headers: Value = serde_json::from_str(headers).ok()?;
-    headers.get(HEADER)?.as_str().map(str::to_owned)
+    headers.get(ORDERING_KEY)?.as_str().map(str::to_owned)
 }

@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use crate::{
-    database::{Dialect, DialectOf, OutboxOptions, SqlDatabase},
-    outbox::{sql::OutboxSql, variant::Variant},
+    database::{Dialect, DialectOf, SqlDatabase},
+    outbox::{
+        sql::{OutboxOptions, OutboxSql},
+        variant::Variant,
+    },
     statement::Statement,
     store_table::StoreSql,
     syntax::Syntax,

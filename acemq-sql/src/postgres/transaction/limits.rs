@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::{
     database::Dialect as _,
-    postgres::PostgresDialect,
+    postgres::{PostgresDialect, run_if_in_transaction},
     session::pool_state::{PoolState, on_extra_connection},
     statement::Statement,
     time::micros,
@@ -62,6 +62,11 @@ impl TransactionLimits<Postgres> for PostgresDialect {
 
     async fn before_commit(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
         Self::in_transaction(connection).await
+    }
+
+    // Without the empty transaction that is chained, sqlx's commit would log a warning.
+    async fn commit_if_open(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
+        run_if_in_transaction(connection, "COMMIT AND CHAIN").await
     }
 
     async fn cancel(_: &PgPool, scope: &Scope) -> bool {

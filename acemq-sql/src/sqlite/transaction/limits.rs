@@ -49,6 +49,17 @@ impl TransactionLimits<Sqlite> for SqliteDialect {
         Self::in_transaction(connection).await
     }
 
+    async fn commit_if_open(
+        connection: &mut SqliteConnection,
+        _: &mut Self::Scope,
+    ) -> sqlx::Result<bool> {
+        let is_open = Self::in_transaction(connection).await?;
+        if is_open {
+            SqliteTransactionManager::commit(connection).await?;
+        }
+        Ok(is_open)
+    }
+
     fn needs_restore(scope: &Self::Scope) -> bool {
         scope.is_some()
     }

@@ -213,7 +213,7 @@ async fn continued_claim_never_overtakes_late_commit() {
     let request = ClaimRequest::new(1, NEVER);
     assert_eq!(ids(&outbox.claim(request).await.unwrap()), ["a"]);
 
-    // The first of an order's events commits behind the cursor, and the second ahead of it.
+    // The first of an order's events is older than the last claim, and the second is newer.
     late.commit().await.unwrap();
     begin_with("paid").await.commit().await.unwrap();
     let mut order = Vec::new();

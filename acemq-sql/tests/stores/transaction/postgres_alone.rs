@@ -95,10 +95,10 @@ async fn commit_errors_are_classified() {
     settled(&consumer, 1).await;
     assert_eq!((runs.load(Ordering::SeqCst), consumer.counters().returned), (3, 0));
 
-    // The outcome of the commit is unknown.
+    // The outcome of the commit is unknown, until the next claim finds the key free.
     shop.send("killed").await;
     settled(&consumer, 2).await;
-    assert_eq!((runs.load(Ordering::SeqCst), consumer.counters().returned), (5, 1));
+    assert_eq!((runs.load(Ordering::SeqCst), consumer.counters().returned), (5, 0));
     assert_eq!((shop.effects().await, shop.confirmed().await), (2, 2));
     assert_eq!((consumer.counters().duplicates, consumer.counters().retried), (0, 0));
 }

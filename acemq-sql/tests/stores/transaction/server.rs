@@ -1,5 +1,8 @@
 //! Tests that need a network between the consumer and the database.
 
+#[path = "round_trips.rs"]
+mod round_trips;
+
 use std::{
     sync::atomic::{AtomicU32, Ordering},
     time::Duration,
@@ -10,8 +13,8 @@ use sqlx::pool::PoolOptions;
 use testkit::{Proxy, eventually};
 
 use super::{
-    database::{Db, Idempotency, Pool},
-    suite::{MOMENT, SOON, Shop, Transaction, handle, settled},
+    database::{Db, Idempotency, KILL, Pool},
+    suite::{MOMENT, SOON, Shop, Transaction, execute, handle, settled},
 };
 
 // promise: BX-8
@@ -27,11 +30,36 @@ async fn lost_commit_response_applies_effect_once() {
     // The commit is visible before the consumer receives the response.
     eventually("it is committed", SOON, async || shop.effects().await == 1).await;
     proxy.cut().await;
-    eventually("its message goes back", SOON, async || consumer.counters().returned == 1).await;
     proxy.delay(Duration::ZERO);
     proxy.restore().await;
     settled(&consumer, 1).await;
-    assert_eq!(consumer.counters().duplicates, 1);
+    assert_eq!((consumer.counters().duplicates, consumer.counters().retried), (1, 0));
+    assert_eq!((shop.effects().await, shop.confirmed().await), (1, 1));
+}
+
+// promise: BX-8
+#[tokio::test]
+async fn connection_lost_at_every_commit_fails_attempt_unless_committed() {
+    let (Some(shop), Some(kill)) = (Shop::open().await, KILL) else { return };
+    let runs = AtomicU32::new(1);
+    let handler = move |message: acemq::Message<String>, transaction: Transaction| {
+        let run = runs.fetch_add(1, Ordering::Relaxed);
+        async move {
+            let mut transaction = handle(message, transaction).await?;
+            // To the consumer, this is a commit whose response is lost on the last run of `o-2`.
+            if run == 10 {
+                execute(&mut transaction, "COMMIT").await?;
+            }
+            let _ = execute(&mut transaction, kill).await;
+            Ok::<_, acemq::HandlerError>(transaction)
+        }
+    };
+    let builder = shop.consumer().in_progress_wait(SOON);
+    let consumer = builder.start_in_transaction(shop.store.clone(), handler).await.unwrap();
+    shop.send("o-1").await;
+    shop.send("o-2").await;
+    settled(&consumer, 1).await;
+    assert_eq!((consumer.counters().dead_lettered, consumer.counters().duplicates), (1, 1));
     assert_eq!((shop.effects().await, shop.confirmed().await), (1, 1));
 }
 

@@ -171,21 +171,21 @@ impl OrderedPublisher<'_> {
         mut records: Vec<ClaimedRecord>,
         order: RelayOrder,
     ) -> Vec<RecordOutcome> {
-        // The key of an unreadable record is unknown, so it blocks the rest of the batch. The store
-        // knows the key, and its next claim holds back only that one.
-        let unreadable = records.iter().position(|record| record.content().is_err());
-        let tail = unreadable.map(|n| records.split_off(n)).unwrap_or_default();
+        if order == RelayOrder::Strict {
+            return self.publish_sequence(records).await;
+        }
+        // The key of an unreadable record is unknown, so it blocks the readable ones after it. The
+        // store knows the key, and its next claim holds back only that one.
+        let is_readable = |record: &ClaimedRecord| record.content().is_ok();
+        let head = records.iter().take_while(|record| is_readable(record)).count();
+        let skipped: Vec<_> = records
+            .extract_if(head.., |record| is_readable(record))
+            .map(|record| RecordOutcome::Skipped(record.claim().clone()))
+            .collect();
 
         let sequences = sequences(records, order).into_iter();
         let outcomes = join_all(sequences.map(|sequence| self.publish_sequence(sequence))).await;
-        let mut outcomes: Vec<_> = outcomes.into_iter().flatten().collect();
-        if outcomes.iter().all(RecordOutcome::is_published) || order != RelayOrder::Strict {
-            outcomes.extend(self.publish_sequence(tail).await);
-        } else {
-            let skip = |record: ClaimedRecord| RecordOutcome::Skipped(record.claim().clone());
-            outcomes.extend(tail.into_iter().map(skip));
-        }
-        outcomes
+        outcomes.into_iter().flatten().chain(skipped).collect()
     }
 
     /// Publishes one record at a time, and skips the rest after a failure.

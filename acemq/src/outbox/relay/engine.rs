@@ -32,6 +32,13 @@ const DEFAULT_BATCH: usize = 100;
 /// The default batch of a started relay under a backlog, in the modes that pipeline their confirms.
 const BACKLOG_BATCH: usize = 1_000;
 
+const DEFAULT_POLL: Duration = Duration::from_secs(1);
+/// A standby's writes do not signal the leader, so they wait for its poll.
+const LEADER_POLL: Duration = Duration::from_millis(40);
+
+/// The log target of warnings about order, which the CLI shows by default.
+pub(super) const ORDER_LOG: &str = "acemq::outbox::relay::order";
+
 pub(super) type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 
 #[derive(Debug)]
@@ -39,7 +46,7 @@ pub(super) struct Settings {
     pub(super) name: Arc<str>,
     pub(super) batch: Option<usize>,
     pub(super) batch_bytes: u64,
-    pub(super) poll: Duration,
+    pub(super) poll: Option<Duration>,
     /// At least one second.
     pub(super) lease: Duration,
     pub(super) max_batches: usize,
@@ -47,6 +54,19 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    pub(super) fn poll_interval(&self) -> Duration {
+        self.poll.unwrap_or(match self.order {
+            RelayOrder::PerOrderingKey | RelayOrder::Strict => LEADER_POLL,
+            // A claim by routing key may scan every scheduled record.
+            RelayOrder::PerKey | RelayOrder::Relaxed => DEFAULT_POLL,
+        })
+    }
+
+    /// The first wait after a failure, and the wait between a standby's attempts to lead.
+    pub(super) fn retry_interval(&self) -> Duration {
+        self.poll.unwrap_or(DEFAULT_POLL)
+    }
+
     /// The claim of a drain.
     fn request(&self) -> ClaimRequest {
         let records = self.batch.unwrap_or(DEFAULT_BATCH);
@@ -141,8 +161,9 @@ impl Relay {
         if !request.order.is_ordered() && batch.has_ordering_keys() {
             self.key_warning.call_once(|| {
                 tracing::warn!(
+                    target: ORDER_LOG,
                     "outbox records have ordering keys, but a relaxed relay can reorder them; use \
-                     RelayOrder::PerOrderingKey"
+                     RelayOrder::PerOrderingKey, or --order per-ordering-key"
                 );
             });
         }
@@ -214,7 +235,7 @@ impl Relay {
 
     /// Retries until all marks are written. The caller bounds this by the shutdown deadline.
     pub(super) async fn flush_marks(&self) {
-        let mut backoff = FailureBackoff::new(self.settings.poll);
+        let mut backoff = FailureBackoff::new(self.settings.retry_interval());
         while self.has_unwritten_marks() {
             let Err(error) = self.write_marks().await else { continue };
             sleep(backoff.on_failure(&error, true)).await;

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     batch::Batch,
-    engine::Relay,
+    engine::{ORDER_LOG, Relay},
     gauges,
     marks::call_store,
     status::{FailureBackoff, MAX_STUCK, RelayState},
@@ -65,7 +65,7 @@ impl<'a> RelayTask<'a> {
             prefetched: None,
             lock: None,
             is_standby: false,
-            backoff: FailureBackoff::new(relay.settings.poll),
+            backoff: FailureBackoff::new(relay.settings.retry_interval()),
             next_relay_check: Instant::now(),
             next_stuck_check: Instant::now() + CHECK_INTERVAL,
             has_checked_stuck: false,
@@ -74,9 +74,9 @@ impl<'a> RelayTask<'a> {
 
     async fn run(mut self) {
         let relay = self.relay;
-        let mut delay = relay.settings.poll;
+        let mut delay = relay.settings.poll_interval();
         while !relay.lifecycle.is_closing() {
-            self.warn_about_other_relays().await;
+            self.check_other_relays().await;
             let pass = AssertUnwindSafe(self.run_once()).catch_unwind().await;
             let has_more = match pass.unwrap_or_else(|_| Err(panicked())) {
                 Ok(has_more) => has_more,
@@ -89,7 +89,7 @@ impl<'a> RelayTask<'a> {
             if self.is_standby {
                 relay.status.set_state(RelayState::StandingBy);
                 // A standby ignores the signal, which wakes only one relay: the leader.
-                self.sleep_unless_closing(relay.settings.poll.min(STANDBY_WAIT)).await;
+                self.sleep_unless_closing(relay.settings.retry_interval().min(STANDBY_WAIT)).await;
                 delay = MIN_POLL_INTERVAL;
                 continue;
             }
@@ -133,11 +133,14 @@ impl<'a> RelayTask<'a> {
         has_more
     }
 
+    fn is_leader(&self) -> bool {
+        self.lock.as_ref().is_some_and(|lock| !lock.is_lost())
+    }
+
     /// Returns whether this relay may publish: it is relaxed, or holds or gets the leader lock.
     async fn ensure_leader(&mut self) -> Result<bool> {
         let relay = self.relay;
-        let is_leader = self.lock.as_ref().is_some_and(|lock| !lock.is_lost());
-        if is_leader || !relay.settings.order.is_ordered() {
+        if self.is_leader() || !relay.settings.order.is_ordered() {
             return Ok(true);
         }
         if let Some(lost) = self.lock.take() {
@@ -153,7 +156,11 @@ impl<'a> RelayTask<'a> {
             () = relay.lifecycle.closing.cancelled() => None,
         };
         match &lock {
-            Some(_) => tracing::info!("this outbox relay is now active"),
+            Some(_) => {
+                tracing::info!("this outbox relay is now active");
+                // Until then, the leases of a crashed leader would look like another relay.
+                self.next_relay_check = Instant::now() + relay.settings.lease;
+            }
             None if self.is_standby => {}
             None => tracing::info!("another outbox relay is active; standing by"),
         }
@@ -234,7 +241,7 @@ impl<'a> RelayTask<'a> {
     /// Waits for the signal or the next poll, which is after `delay` while a record is armed.
     /// Returns the next `delay`.
     async fn wait_for_records(&self, delay: Duration) -> Duration {
-        let poll = self.relay.settings.poll;
+        let poll = self.relay.settings.poll_interval();
         let Some(signal) = &self.relay.signal else {
             self.sleep_unless_closing(poll).await;
             return poll;
@@ -265,19 +272,23 @@ impl<'a> RelayTask<'a> {
         self.relay.lifecycle.unless_closing(sleep(delay)).await;
     }
 
-    /// Two relays on one table lose nothing, but may reorder records.
-    async fn warn_about_other_relays(&mut self) {
-        if Instant::now() < self.next_relay_check {
+    /// Two relays on one table lose nothing, but may reorder records. Only a leader promises order,
+    /// and any other relay that holds records beside it ignores the leader lock.
+    async fn check_other_relays(&mut self) {
+        let is_ordered = self.relay.settings.order.is_ordered();
+        if Instant::now() < self.next_relay_check || (is_ordered && !self.is_leader()) {
             return;
         }
         self.next_relay_check = Instant::now() + CHECK_INTERVAL;
         let list = || self.relay.store.other_relays();
         match store_call::bounded_by(CHECK_INTERVAL, "list other relays", list).await {
-            Ok(others) if !others.is_empty() => tracing::warn!(
+            Ok(others) if others.is_empty() => {}
+            Ok(others) if is_ordered => tracing::warn!(
+                target: ORDER_LOG,
                 ?others,
                 "another relay is active on this outbox; records may be published out of order"
             ),
-            Ok(_) => {}
+            Ok(others) => tracing::info!(?others, "another relay is active on this outbox"),
             Err(error) => tracing::debug!(%error, "listing other relays failed"),
         }
     }

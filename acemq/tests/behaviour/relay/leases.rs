@@ -2,7 +2,9 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use acemq::{ErrorKind, MemoryOutboxStore, OutboxRelay, OutboxStore as _, testing::MemoryBroker};
+use acemq::{
+    ErrorKind, MemoryOutboxStore, OutboxRelay, OutboxStore as _, RelayOrder, testing::MemoryBroker,
+};
 use futures_util::FutureExt as _;
 use tokio::time::sleep;
 
@@ -82,7 +84,7 @@ async fn relay_dropped_mid_batch_loses_no_record() {
 
 // promise: OB-31
 #[tokio::test(start_paused = true)]
-async fn second_active_relay_logs_warning() {
+async fn second_relaxed_relay_is_logged_without_warning() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
@@ -94,9 +96,54 @@ async fn second_active_relay_logs_warning() {
     assert!(log.lines_with(&["another relay is active on this outbox"]).is_empty());
     let second = OutboxRelay::builder(&mq, outbox.clone()).start();
     sleep(Duration::from_secs(1)).await;
-    let said = log.lines_with(&["WARN", "another relay is active on this outbox"]);
+    let said = log.lines_with(&["INFO", "another relay is active on this outbox"]);
     assert_eq!(said.len(), 1, "{said:?}");
     drop((first, second));
+}
+
+// promise: OB-31
+#[tokio::test(start_paused = true)]
+async fn ordered_fleet_warns_only_about_rival_relay() {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let broker = MemoryBroker::new();
+    let mq = connected(&broker).await;
+    let outbox = MemoryOutboxStore::new();
+    let start = || OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::Strict).start();
+    let hold_record = async |seconds| {
+        outbox.add(&record("orders"));
+        let held = outbox.claim_batch(1, Duration::from_secs(seconds)).await.unwrap();
+        assert_eq!(held.len(), 1);
+    };
+    // The lease of a crashed leader.
+    hold_record(59).await;
+    let mut fleet = [start(), start(), start()];
+    for replica in &mut fleet {
+        sleep(Duration::from_secs(70)).await;
+        outbox.add(&record("orders"));
+        std::mem::replace(replica, start()).close().await.unwrap();
+    }
+    sleep(Duration::from_secs(70)).await;
+    assert_eq!(log.lines_with(&["WARN"]), [""; 0]);
+
+    hold_record(100).await;
+    sleep(Duration::from_secs(61)).await;
+    assert_eq!(log.lines_with(&["WARN", "may be published out of order"]).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_polls_often_unless_poll_is_set() {
+    for (poll, published) in [(None, 1), (Some(Duration::from_secs(5)), 0)] {
+        let broker = MemoryBroker::new();
+        let mq = connected(&broker).await;
+        let outbox = MemoryOutboxStore::new();
+        // No signal announces the end of a lease.
+        outbox.add(&record("orders"));
+        outbox.claim_batch(1, Duration::from_millis(2_300)).await.unwrap();
+        let relay = OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::PerOrderingKey);
+        let relay = poll.into_iter().fold(relay, |relay, poll| relay.poll(poll)).start();
+        sleep(Duration::from_millis(2_350)).await;
+        assert_eq!(relay.published(), published, "{poll:?}");
+    }
 }
 
 // promise: OB-24

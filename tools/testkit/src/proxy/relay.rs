@@ -57,6 +57,7 @@ impl Faults {
 pub(super) struct Network {
     pub(super) faults: Arc<watch::Sender<Faults>>,
     pub(super) under_way: Arc<AtomicUsize>,
+    pub(super) requests: Arc<AtomicUsize>,
 }
 
 /// Bytes in flight, and when they were sent.
@@ -124,21 +125,32 @@ async fn one_way(
 ) -> Result<(), Over> {
     let (sender, receiver) = mpsc::channel(UNDER_WAY);
     let taken = async {
-        take(from, sender, Arc::clone(&network.under_way)).await;
+        take(from, sender, direction, network).await;
         Ok(())
     };
     tokio::try_join!(taken, deliver(receiver, to, direction, &network.faults)).map(|_| ())
 }
 
-async fn take(mut from: ReadHalf<'_>, chunks: mpsc::Sender<Chunk>, under_way: Arc<AtomicUsize>) {
+async fn take(
+    mut from: ReadHalf<'_>,
+    chunks: mpsc::Sender<Chunk>,
+    direction: Direction,
+    network: &Network,
+) {
     loop {
         let mut bytes = Vec::with_capacity(CHUNK);
         match from.read_buf(&mut bytes).await {
             Ok(0) | Err(_) => return,
             Ok(_) => {}
         }
-        let chunk =
-            Chunk { sent: Instant::now(), _counted: Counted::new(&under_way, bytes.len()), bytes };
+        if direction == Direction::ToServer {
+            network.requests.fetch_add(1, Ordering::Relaxed);
+        }
+        let chunk = Chunk {
+            sent: Instant::now(),
+            _counted: Counted::new(&network.under_way, bytes.len()),
+            bytes,
+        };
         if chunks.send(chunk).await.is_err() {
             return;
         }

@@ -75,9 +75,10 @@ async fn eight_writers_and_eight_relays_lose_nothing() {
     };
     tokio::time::timeout(Duration::from_secs(120), done).await.unwrap();
     let mut published = published.lock().unwrap().clone();
+    assert_eq!(published.len(), RECORDS, "one was held by two relays at once");
     published.sort();
     published.dedup();
-    assert_eq!(published.len(), RECORDS, "one was held by two relays at once");
+    assert_eq!(published.len(), RECORDS, "one was never published");
     assert_eq!(outbox.pending_count().await.unwrap(), 0);
 }
 

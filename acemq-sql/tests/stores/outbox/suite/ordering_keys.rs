@@ -60,7 +60,7 @@ async fn scan_passes_long_backlog_of_blocked_key() {
     let blocked = (0..700).map(|n| format!("a{n:03}"));
     let records = keyed(blocked.chain(["b1", "a700", "b2"].map(String::from))).await;
     add(&database, &outbox, &records).await;
-    // Pages then end among rows with the same time.
+    // A scan then ends among rows with the same time.
     let time = database.text("min(created_at)", "FROM acemq_outbox").await.unwrap();
     database.execute(&format!("UPDATE acemq_outbox SET created_at = '{time}'")).await;
 
@@ -112,4 +112,135 @@ async fn prefetched_batch_never_overtakes_failed_record() {
     relay.close().await.unwrap();
     let queue = broker.queue("orders").unwrap();
     assert_eq!(queue.iter().map(|it| it.body().to_vec()).collect::<Vec<_>>(), [b"\"b\""; 2]);
+}
+
+const ORDERS: [RelayOrder; 4] =
+    [RelayOrder::Relaxed, RelayOrder::PerKey, RelayOrder::Strict, RelayOrder::PerOrderingKey];
+
+/// Records whose `key` is both their routing key and their ordering key.
+async fn with_keys<S: AsRef<str>>(rows: impl IntoIterator<Item = (S, S)>) -> Vec<OutboxRecord> {
+    let mq = acemq::connect_lazy("memory://records").unwrap();
+    let mut records = Vec::new();
+    for (id, key) in rows {
+        let publisher = mq.publisher::<u8>("", key.as_ref());
+        let record = publisher.record(&0).id(id.as_ref()).ordering_key(key.as_ref());
+        records.push(record.await.unwrap());
+    }
+    records
+}
+
+// promise: OB-12
+#[tokio::test]
+async fn commit_between_claims_keeps_transaction_order() {
+    let Some(database) = Database::create().await else { return };
+    if !database.allows_concurrent_writers() {
+        return;
+    }
+    let outbox = database.outbox().await;
+    let records = with_keys([("placed", "a"), ("other", "b"), ("paid", "a")]).await;
+    for order in ORDERS {
+        let mut late = database.pool.begin().await.unwrap();
+        outbox.add(&mut late, &records[0]).await.unwrap();
+        add(&database, &outbox, &records[1..2]).await;
+        outbox.add(&mut late, &records[2]).await.unwrap();
+        let request = ClaimRequest::new(1, LEASE).order(order);
+        let mut batch = outbox.claim(request).await.unwrap();
+        late.commit().await.unwrap();
+
+        let mut published = Vec::new();
+        while let Some(record) = batch.pop() {
+            published.push(record.claim().id().to_owned());
+            outbox.mark_published(&[record.claim().clone()]).await.unwrap();
+            batch = outbox.claim(request.continuing()).await.unwrap();
+        }
+        assert_eq!(published, ["other", "placed", "paid"], "{order:?}");
+        database.execute("DELETE FROM acemq_outbox").await;
+    }
+}
+
+// promise: OB-10
+#[tokio::test]
+async fn locked_row_blocks_only_its_key() {
+    let Some(database) = Database::create().await else { return };
+    if !database.allows_concurrent_writers() {
+        return;
+    }
+    let outbox = database.outbox().await;
+    let records = with_keys([("a1", "a"), ("a2", "a"), ("a3", "a"), ("b1", "b")]).await;
+    for (order, expected) in ORDERS.into_iter().zip(["a1a3b1", "a1b1", "a1", "a1b1"]) {
+        for size in [1, 10] {
+            add(&database, &outbox, &records).await;
+            let mut holder = database.pool.begin().await.unwrap();
+            let lock = sqlx::raw_sql("SELECT id FROM acemq_outbox WHERE id = 'a2' FOR UPDATE");
+            lock.execute(&mut *holder).await.unwrap();
+            let mut published = String::new();
+            for _ in &records {
+                let request = ClaimRequest::new(size, LEASE).order(order);
+                for record in outbox.claim(request).await.unwrap() {
+                    published.push_str(record.claim().id());
+                    outbox.mark_published(&[record.claim().clone()]).await.unwrap();
+                }
+            }
+            assert_eq!(published, expected, "{order:?} in batches of {size}");
+            holder.rollback().await.unwrap();
+            assert_eq!(database.count("acemq_outbox WHERE locked_by IS NOT NULL").await, 0);
+            database.execute("DELETE FROM acemq_outbox").await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn scan_passes_many_distinct_blocked_keys() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let blocked = (0..1_300).map(|n| (format!("stuck{n}"), format!("k{n}")));
+    add(&database, &outbox, &with_keys(blocked).await).await;
+    database.execute("UPDATE acemq_outbox SET attempts = 10").await;
+    let later = with_keys([("first", "k0"), ("last", "k1299"), ("free", "other")]).await;
+    add(&database, &outbox, &later).await;
+    assert_eq!(ids(&claim(&outbox, 10).await), ["free"]);
+}
+
+#[tokio::test]
+async fn blocked_key_hides_no_similar_key_or_earlier_record() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let keys = ["a", "A", "a ", "ä", "a\\", "a\"", "a'", "%", "$1"];
+    for blocked in keys {
+        let backlog = (0..300).map(|n| (n.to_string(), blocked.to_owned()));
+        add(&database, &outbox, &with_keys(backlog).await).await;
+        database.execute("UPDATE acemq_outbox SET attempts = 10 WHERE id = '1'").await;
+        assert_eq!(ids(&claim(&outbox, 10).await), ["0"], "{blocked}");
+
+        let later = keys.map(|key| (format!("<{key}>"), key.to_owned()));
+        add(&database, &outbox, &with_keys(later.clone()).await).await;
+        let others: Vec<_> = later.iter().filter(|it| it.1 != blocked).map(|it| &*it.0).collect();
+        assert_eq!(ids(&claim(&outbox, 10).await), others, "{blocked}");
+        database.execute("DELETE FROM acemq_outbox").await;
+    }
+}
+
+#[tokio::test]
+async fn continuation_waits_for_abandoned_claim() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    add(&database, &outbox, &keyed(["a1", "b1", "a2", "b2"]).await).await;
+    assert_eq!(ids(&claim(&outbox, 1).await), ["a1"]);
+    assert_eq!(ids(&claim(&outbox, 1).await), ["b1"]);
+    let next = ClaimRequest::new(10, LEASE).order(RelayOrder::PerOrderingKey).continuing();
+    assert_eq!(ids(&outbox.claim(next).await.unwrap()), ["b2"]);
+}
+
+#[tokio::test]
+async fn unreadable_rows_delay_other_keys_by_one_batch() {
+    let Some(database) = Database::create().await else { return };
+    let outbox = database.outbox().await;
+    let mq = acemq::connect(format!("memory://{}", testkit::unique("unreadable"))).await.unwrap();
+    mq.declare_queue(&Queue::new("d")).await.unwrap();
+    add(&database, &outbox, &with_keys(["a", "b", "c", "d"].map(|id| (id, id))).await).await;
+    database.execute("UPDATE acemq_outbox SET body_encoding = 'unknown' WHERE id <> 'd'").await;
+    let relay = OutboxRelay::builder(&mq, outbox).order(RelayOrder::PerOrderingKey).build();
+    relay.drain_once().await.unwrap();
+    assert_eq!(relay.failed(), 3);
+    assert_eq!(relay.drain().await.unwrap(), 1);
 }

@@ -1,0 +1,70 @@
+//! Writes the statements for the standard tables to `snapshots/`, where each can be read whole.
+
+use std::fmt::{Debug, Write as _};
+
+use crate::{
+    checkpoints::sql::{CheckpointsSql, CheckpointsSyntax as _},
+    database::{Dialect as _, DialectOf, SqlDatabase},
+    idempotency::sql::{IdempotencySql, IdempotencySyntax as _},
+    outbox::sql::{OutboxOptions, OutboxSql, OutboxSyntax as _},
+    saga::sql::{SagaSql, SagaSyntax as _},
+    schemas::sql::{SchemasSql, SchemasSyntax as _},
+    table::{Column, Layout, Table},
+};
+
+fn all_statements<DB: SqlDatabase>() -> String {
+    let columns = "id exchange_name routing_key body body_encoding content_type headers \
+                   created_at published_at attempts last_error locked_by locked_until";
+    let column = |name: &str| Column { name: name.to_owned(), ..Column::default() };
+    let layout = Layout { columns: columns.split(' ').map(column).collect(), ..Layout::default() };
+    let table = Table::new("t");
+    let syntax = DialectOf::<DB>::syntax(&table, &layout);
+    let options = OutboxOptions { max_attempts: 10, indexed_by_key: true, notify: false };
+    [
+        statements("outbox", &syntax.outbox_ddl(&options)),
+        statements("outbox", &syntax.insert(&options)),
+        statements("outbox", &OutboxSql::build(&syntax, &layout, options.max_attempts)),
+        statements("idempotency", &(syntax.idempotency_ddl(), IdempotencySql::build(&syntax))),
+        statements("saga", &(syntax.saga_ddl(), SagaSql::build(&syntax))),
+        statements("checkpoints", &(syntax.checkpoints_ddl(), CheckpointsSql::build(&syntax))),
+        statements("schemas", &(syntax.schemas_ddl(), SchemasSql::build(&syntax, &table))),
+    ]
+    .concat()
+}
+
+/// Lists the statements under their field names. Reading them from `Debug` misses no new field.
+fn statements(store: &str, sql: &impl Debug) -> String {
+    let debug = format!("{sql:#?}");
+    let mut listing = String::new();
+    let mut fields: Vec<(usize, &str)> = Vec::new();
+    for line in debug.lines() {
+        let (label, value) = line.split_at(line.find('"').unwrap_or(line.len()));
+        let indent = label.len() - label.trim_start().len();
+        fields.retain(|(outer, _)| *outer < indent);
+        fields.extend(label.trim_start().split_once(':').map(|(field, _)| (indent, field)));
+        let verbs = ["CREATE ", "SELECT ", "INSERT ", "UPDATE ", "DELETE "];
+        if !verbs.iter().any(|verb| value.contains(verb)) {
+            continue;
+        }
+        let mut sql: String = serde_json::from_str(value.trim_end_matches(',')).unwrap();
+        for clause in ["FROM ", "WHERE ", "VALUES ", "ON ", "RETURNING "] {
+            sql = sql.replace(&format!(" {clause}"), &format!("\n  {clause}"));
+        }
+        for verb in verbs.into_iter().chain(["WITH "]) {
+            sql = sql.replace(&format!("; {verb}"), &format!(";\n{verb}"));
+        }
+        let path: Vec<_> = [store].into_iter().chain(fields.iter().map(|it| it.1)).collect();
+        writeln!(listing, "-- {}\n{}\n", path.join("."), sql.trim_end()).unwrap();
+    }
+    listing
+}
+
+#[test]
+fn statements_match_snapshots() {
+    #[cfg(feature = "mysql")]
+    insta::assert_snapshot!("mysql", all_statements::<sqlx::MySql>());
+    #[cfg(feature = "postgres")]
+    insta::assert_snapshot!("postgres", all_statements::<sqlx::Postgres>());
+    #[cfg(feature = "sqlite")]
+    insta::assert_snapshot!("sqlite", all_statements::<sqlx::Sqlite>());
+}

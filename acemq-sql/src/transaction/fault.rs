@@ -1,0 +1,42 @@
+//! Classifies errors by their effect on a transaction.
+
+use std::error::Error as StdError;
+
+use sqlx::error::DatabaseError;
+
+use super::dialect::{Fault, TransactionDialect as _};
+use crate::database::SqlDatabase;
+
+impl Fault {
+    pub(crate) fn of<DB: SqlDatabase>(error: &sqlx::Error) -> Self {
+        match error {
+            sqlx::Error::Io(_) | sqlx::Error::Protocol(_) | sqlx::Error::WorkerCrashed => {
+                Self::Lost
+            }
+            sqlx::Error::Database(refusal) => DB::Dialect::refusal(&**refusal),
+            _ => Self::Other,
+        }
+    }
+
+    /// Classifies any error by the first sqlx error in its source chain.
+    pub(crate) fn behind<DB: SqlDatabase>(error: &(dyn StdError + 'static)) -> Self {
+        let fault = causes(error).find_map(|error| match error.downcast_ref() {
+            Some(error) => Some(Self::of::<DB>(error)),
+            // Boxing an `anyhow::Error` hides the type of the error in it, but not of its source.
+            None => {
+                error.downcast_ref::<Box<dyn DatabaseError>>().map(|it| DB::Dialect::refusal(&**it))
+            }
+        });
+        fault.unwrap_or(Self::Other)
+    }
+}
+
+/// An error and its sources.
+pub(super) fn causes<'e>(
+    error: &'e (dyn StdError + 'static),
+) -> impl Iterator<Item = &'e (dyn StdError + 'static)> {
+    std::iter::successors(Some(error), |&error| match error.downcast_ref::<acemq::Error>() {
+        Some(ours) => ours.get_ref().map(|cause| cause as &(dyn StdError + 'static)),
+        None => error.source(),
+    })
+}
