@@ -25,14 +25,14 @@ const MAX_NAME: usize = 255;
 
 /// Stores stream checkpoints in the application's database, one row per reader. Cheap to clone.
 ///
-/// Pass it to [`checkpoint`](acemq::StreamConsumerBuilder::checkpoint), or to
-/// [`start_in_transaction`](acemq::StreamConsumerBuilder::start_in_transaction) if the handler
+/// Pass it to [`checkpoint`](acemq::streams::StreamConsumerBuilder::checkpoint), or to
+/// [`start_in_transaction`](acemq::streams::StreamConsumerBuilder::start_in_transaction) if the handler
 /// writes to the same database.
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use acemq::StreamCheckpointStore;
+/// use acemq::streams::StreamCheckpointStore;
 /// use acemq_sql::SqliteStreamCheckpoints;
 ///
 /// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
@@ -50,7 +50,7 @@ const MAX_NAME: usize = 255;
 /// ```
 /// # #[cfg(feature = "sqlite")]
 /// # mod example {
-/// use acemq::{Client, HandlerError, Message, Result, StreamConsumer, StreamOffset};
+/// use acemq::{Client, HandlerError, Message, Result, streams::{StreamConsumer, StreamOffset}};
 /// use acemq_sql::{HandlerTransaction, SqliteStreamCheckpoints};
 ///
 /// async fn project(

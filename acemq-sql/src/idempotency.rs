@@ -50,7 +50,7 @@ const CONFIRMED: &str = "CONFIRMED";
 /// ```
 /// # #[cfg(feature = "sqlite")]
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use acemq::{Claim, IdempotencyStore};
+/// use acemq::idempotency::{Claim, IdempotencyStore};
 /// use acemq_sql::SqliteIdempotency;
 ///
 /// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;

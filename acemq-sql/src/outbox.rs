@@ -67,7 +67,7 @@ pub(crate) const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// ```
 /// # #[cfg(feature = "sqlite")]
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use acemq::{Envelope, OutboxRecord, OutboxStore};
+/// use acemq::{Envelope, OutboxRecord, outbox::OutboxStore};
 /// use acemq_sql::SqliteOutbox;
 ///
 /// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
@@ -158,7 +158,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     }
 
     /// Adds an index on exchange and routing key to the table definition, for
-    /// [`PerKey`](acemq::RelayOrder::PerKey) relays. Off by default, because it slightly slows
+    /// [`PerKey`](acemq::outbox::RelayOrder::PerKey) relays. Off by default, because it slightly slows
     /// inserts and marking.
     ///
     /// With the index, a claim's cost is independent of the backlog, even behind a blocked key.

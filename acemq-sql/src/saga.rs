@@ -31,12 +31,12 @@ const STATEMENT_OVERHEAD: u64 = 4_096;
 ///
 /// Leases and due times use the database's clock. Workers skip rows that others are claiming.
 /// Finished instances stay until you purge them with
-/// [`MaintenanceBuilder::sagas`](acemq::MaintenanceBuilder::sagas).
+/// [`MaintenanceBuilder::sagas`](acemq::maintenance::MaintenanceBuilder::sagas).
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use acemq::{HandlerError, Saga, SagaBegun, StepContext};
+/// use acemq::{HandlerError, Saga, saga::{SagaBegun, StepContext}};
 /// use acemq_sql::SqliteSagaStore;
 ///
 /// async fn reserve(room: u32, step: StepContext) -> Result<String, HandlerError> {
@@ -64,7 +64,7 @@ const STATEMENT_OVERHEAD: u64 = 4_096;
 ///
 /// ```compile_fail,E0277
 /// # use acemq_sql::SqliteSagaStore;
-/// # async fn example(saga: acemq::DurableSaga<u32, u32, SqliteSagaStore>, mut pool: sqlx::SqlitePool) {
+/// # async fn example(saga: acemq::saga::DurableSaga<u32, u32, SqliteSagaStore>, mut pool: sqlx::SqlitePool) {
 /// # // promise: SG-6
 /// saga.begin(&mut pool, "trip-1", &7).await.unwrap();
 /// # }
@@ -107,7 +107,7 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
     }
 
     /// Returns the sorted names of sagas that have an instance in `status`, for use with
-    /// [`SagaInstances::of`](acemq::SagaInstances::of).
+    /// [`SagaInstances::of`](acemq::saga::SagaInstances::of).
     ///
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
@@ -122,7 +122,7 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
 
     /// Returns the step fingerprint that `saga` was most recently started with, judging by the last
     /// changed instance of each status. Pass it to
-    /// [`with_other_steps`](acemq::SagaStore::with_other_steps) to find the instances of other
+    /// [`with_other_steps`](acemq::saga::SagaStore::with_other_steps) to find the instances of other
     /// versions without knowing the steps. `None` if the saga has no instance.
     ///
     /// # Errors

@@ -28,12 +28,12 @@ const MAX_ATTEMPTS: usize = 5;
 ///
 /// Ids start at 1 and never change. A definition has the same id for every client, including AceMQ
 /// for Java, which uses the same tables. A lookup takes one statement. Codecs cache lookups through
-/// a [`SharedSchemaRegistry`](acemq::SharedSchemaRegistry).
+/// a [`SharedSchemaRegistry`](acemq::schema::SharedSchemaRegistry).
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use acemq::{SchemaFormat, SchemaRegistry};
+/// use acemq::schema::{SchemaFormat, SchemaRegistry};
 /// use acemq_sql::SqliteSchemaRegistry;
 ///
 /// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;

@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl<DB: SqlDatabase> SqlOutbox<DB> {
-    /// Deletes a [delayed](acemq::MakeRecord::after) record in your transaction, and returns whether
+    /// Deletes a [delayed](acemq::publish::MakeRecord::after) record in your transaction, and returns whether
     /// that was in time.
     ///
     /// After `true` and a commit, the record is never published, and its id can be used again.

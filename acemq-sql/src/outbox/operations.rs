@@ -77,7 +77,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         Ok(count.unwrap_or_default().unsigned_abs())
     }
 
-    /// Like [`purge_published`](acemq::OutboxStore::purge_published), but calls `progress` with the
+    /// Like [`purge_published`](acemq::outbox::OutboxStore::purge_published), but calls `progress` with the
     /// running total after each batch of up to 1,000 rows.
     ///
     /// # Errors
@@ -94,7 +94,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self.table.purge(operation, |sql| sql.purge.as_ref(), Some(older_than), progress).await
     }
 
-    /// Like [`retry_all`](acemq::OutboxStore::retry_all), but calls `progress` with the running
+    /// Like [`retry_all`](acemq::outbox::OutboxStore::retry_all), but calls `progress` with the running
     /// total after each batch of up to 1,000 rows.
     ///
     /// # Errors
@@ -120,7 +120,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     }
 
     /// Atomically deletes a record if it is exhausted, and returns whether it did. Unlike
-    /// [`discard`](acemq::OutboxStore::discard), this keeps a record that was retried concurrently.
+    /// [`discard`](acemq::outbox::OutboxStore::discard), this keeps a record that was retried concurrently.
     ///
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.

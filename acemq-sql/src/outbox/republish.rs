@@ -103,7 +103,7 @@ impl<DB: SqlDatabase> Republish<DB> {
     }
 
     /// Marks the selected records as unpublished, oldest first, and returns their number. A relay
-    /// then publishes them in its [order](acemq::RelayOrder), with all their attempts.
+    /// then publishes them in its [order](acemq::outbox::RelayOrder), with all their attempts.
     ///
     /// Calls `progress` with the running total after each batch of up to 1,000 records. It reads no
     /// bodies, and needs the privileges `SELECT` and `UPDATE`.

@@ -28,7 +28,7 @@ struct Settings {
 
 impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// Sets the timer `name` in your transaction, or moves it if it is already set. After the commit,
-    /// the [delayed](acemq::MakeRecord::after) `record` is published at its time, even if the timer
+    /// the [delayed](acemq::publish::MakeRecord::after) `record` is published at its time, even if the timer
     /// has fired before.
     ///
     /// Each setting gets a new message id, so that an idempotent consumer does not skip it. That id

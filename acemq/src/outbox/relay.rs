@@ -44,7 +44,7 @@ use crate::{
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{MemoryOutboxStore, OutboxRelay, Queue};
+/// use acemq::{OutboxRelay, Queue, outbox::MemoryOutboxStore};
 ///
 /// let mq = acemq::connect("memory://relay-example").await?;
 /// mq.declare_queue(&Queue::new("orders.new")).await?;

@@ -11,7 +11,7 @@
 //! # async fn main() -> acemq::Result<()> {
 //! use std::time::Duration;
 //! use acemq::saga::store::{NewSaga, SagaClaim, SagaNext, SagaStore, SagaWrite};
-//! use acemq::{MemorySagaStore, SagaStatus};
+//! use acemq::saga::{MemorySagaStore, SagaStatus};
 //!
 //! let store = MemorySagaStore::new();
 //! let new = NewSaga::new("order/o-1", "order", "fingerprint", "{}");

@@ -260,7 +260,7 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
     /// The step is rerun after a crash, so it must be idempotent. See [`StepContext::key`].
     ///
     /// ```compile_fail,E0631
-    /// # use acemq::{HandlerError, MemorySagaStore, Saga, StepContext};
+    /// # use acemq::{HandlerError, Saga, saga::{MemorySagaStore, StepContext}};
     /// async fn count(words: String, _: StepContext) -> Result<usize, HandlerError> {
     ///     Ok(words.len())
     /// }

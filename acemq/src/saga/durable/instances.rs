@@ -23,7 +23,7 @@ const MAX_UPDATE_TRIES: usize = 5;
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{MemorySagaStore, SagaFilter, SagaInstances, SagaStatus};
+/// use acemq::saga::{MemorySagaStore, SagaFilter, SagaInstances, SagaStatus};
 ///
 /// let store = MemorySagaStore::new();
 /// let bookings = SagaInstances::of("booking", &store);

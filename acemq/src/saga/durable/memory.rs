@@ -31,7 +31,7 @@ use crate::{
 /// It cannot join a database transaction, so this does not compile:
 ///
 /// ```compile_fail,E0277
-/// # use acemq::{DurableSaga, MemorySagaStore};
+/// # use acemq::saga::{DurableSaga, MemorySagaStore};
 /// # struct Transaction;
 /// # async fn example(saga: DurableSaga<u32, u32, MemorySagaStore>, transaction: &mut Transaction) {
 /// # // promise: SG-6

@@ -52,7 +52,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{HandlerError, MemorySagaStore, Saga, StepContext};
+/// use acemq::{HandlerError, Saga, saga::{MemorySagaStore, StepContext}};
 ///
 /// async fn book_flight(city: String, step: StepContext) -> Result<String, HandlerError> {
 ///     // The airline deduplicates bookings by this key.
