@@ -3,6 +3,7 @@
 use std::future::ready;
 
 use super::*;
+use crate::outbox::{MemoryOutboxStore, OutboxRecord};
 
 type MakeError = fn(&'static str) -> HandlerError;
 
@@ -79,4 +80,16 @@ async fn transactional_step_reports_doubt_only_explicitly() {
     let error = steps().errors_in_doubt().build().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
     assert!(error.to_string().contains("plain `step`"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_step_that_times_out_before_sending_leaves_no_doubt() {
+    let store = MemorySagaStore::new().outbox(MemoryOutboxStore::new());
+    let saga: Numbers = Saga::durable("order", store)
+        .step_by_message("book", hangs::<Vec<OutboxRecord>>)
+        .timeout(SECOND)
+        .build()
+        .unwrap();
+    let result = saga.run("o-1", &1).await.unwrap();
+    assert!(!result.failure().unwrap().is_in_doubt() && !result.needs_attention(), "{result}");
 }

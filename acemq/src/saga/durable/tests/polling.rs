@@ -2,7 +2,7 @@
 
 use tokio::time::{Instant, sleep};
 
-use super::*;
+use super::{store::Down, *};
 
 /// One step, which sleeps for its input in seconds.
 fn sleeper(store: &Spy, trace: &Trace, max_crashes: u32) -> Numbers<Spy> {
@@ -104,4 +104,19 @@ async fn close_releases_waiting_suspect_without_attempt() {
     let instance = saga.instances().find("crashed").await.unwrap().unwrap();
     let attempts = &instance.step("work").unwrap().attempts;
     assert_eq!((instance.is_held, attempts.is_under_way, attempts.crashed), (false, false, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn closing_worker_starts_no_attempt_of_suspect_with_free_slots() {
+    // The slots and the shutdown are ready together, and `select!` picks one at random.
+    for _ in 0..20 {
+        let store = Spy::new();
+        let saga = sleeper(&store, &Trace::default(), 5);
+        // The suspect's first checkpoint outlasts "busy".
+        store.is(Down::Disconnected(15 * SECOND));
+        start_after_crashes(&saga, 2).await.close().await.unwrap();
+        let instance = saga.instances().find("crashed").await.unwrap().unwrap();
+        let attempts = &instance.step("work").unwrap().attempts;
+        assert_eq!((instance.is_held, attempts.is_under_way, attempts.begun), (false, false, 2));
+    }
 }
