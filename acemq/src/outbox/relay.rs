@@ -211,7 +211,7 @@ impl OutboxRelay {
     }
 
     /// Publishes up to [`max_batches`](OutboxRelayBuilder::max_batches) batches and returns the
-    /// number of records published.
+    /// number of records published. To pause a client instead, see [`Client::drain`].
     ///
     /// # Errors
     /// See [`drain_once`](Self::drain_once).

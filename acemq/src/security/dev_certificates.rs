@@ -202,6 +202,7 @@ impl Key {
 struct File {
     name: &'static str,
     text: String,
+    #[cfg_attr(not(unix), expect(dead_code, reason = "Unix permissions"))]
     mode: u32,
 }
 

@@ -11,6 +11,7 @@ const NOW: Duration = Duration::ZERO;
 const SOON: Duration = Duration::from_secs(20);
 
 // promise: BX-5
+#[cfg_attr(not(target_os = "linux"), ignore = "needs flock(1)")]
 #[tokio::test]
 async fn other_process_holds_leader_lock_until_exit() {
     let database = Database::create().await.unwrap();

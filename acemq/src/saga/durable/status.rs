@@ -54,6 +54,7 @@ impl SagaStatus {
 
     /// Whether the status is terminal: completed, compensated or unresolved.
     #[must_use]
+    #[doc(alias = "is_terminal")]
     pub fn is_over(self) -> bool {
         match self {
             Self::Compensated | Self::Completed | Self::Unresolved => true,
