@@ -304,7 +304,7 @@ example!(maintenance, "operations_maintenance", 1, |mq| {
     start(&mq, database().await?.1, acemq::MemoryIdempotencyStore::new()).close().await?;
 });
 
-example!(traces, "reference_telemetry", 2, |mq| {
+example!(traces, "reference_telemetry", 1, |mq| {
     let exporter = opentelemetry_sdk::trace::InMemorySpanExporter::default();
     let provider = start_tracing(exporter.clone());
     mq.declare_queue(&Queue::new("traced").dead_letters()).await?;
