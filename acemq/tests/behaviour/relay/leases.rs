@@ -104,9 +104,9 @@ async fn second_relaxed_relay_is_logged_without_warning() {
 // promise: OB-31
 #[tokio::test(start_paused = true)]
 async fn ordered_fleet_warns_only_about_rival_relay() {
-    let (log, _guard) = testkit::logs::of_this_thread();
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
+    let (log, _guard) = testkit::logs::of_this_thread();
     let outbox = MemoryOutboxStore::new();
     let start = || OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::Strict).start();
     let hold_record = async |seconds| {
