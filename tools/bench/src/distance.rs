@@ -25,7 +25,8 @@ pub(crate) async fn proxy(url: &str) -> Result<String> {
     let server = url.socket_addrs(|| None).context("the proxy needs a URL with host and port")?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let address = listener.local_addr()?;
-    let redirected = url.set_ip_host(address.ip()).and(url.set_port(Some(address.port())));
+    let redirected =
+        url.set_ip_host(address.ip()).and_then(|()| url.set_port(Some(address.port())));
     redirected.ok().context("the URL cannot have a host")?;
     tokio::spawn(async move {
         while let Ok(client) = listener.accept().await.and_then(|(client, _)| client.into_std()) {
