@@ -192,7 +192,7 @@ pub struct Failure {
 }
 
 /// Binds a statement's values. A macro, because sqlx's bounds cannot be met generically.
-#[cfg(any(feature = "postgres", feature = "sqlite"))]
+#[cfg(any(feature = "_postgres", feature = "sqlite"))]
 macro_rules! bound {
     ($database:ty, $statement:expr, $list:expr) => {{
         // The SQL is this crate's own, around names that were checked to be plain identifiers.
@@ -210,7 +210,7 @@ macro_rules! bound {
 }
 
 /// Implements the column readers of [`Dialect`]. A macro for the same reason as `bound`.
-#[cfg(any(feature = "mysql", feature = "sqlite"))]
+#[cfg(any(feature = "_mysql", feature = "sqlite"))]
 macro_rules! read_rows {
     ($database:ty) => {
         fn bytes(row: &<$database as sqlx::Database>::Row, column: usize) -> Option<Vec<u8>> {
@@ -223,7 +223,7 @@ macro_rules! read_rows {
     };
 }
 
-#[cfg(any(feature = "postgres", feature = "sqlite"))]
+#[cfg(any(feature = "_postgres", feature = "sqlite"))]
 pub(crate) use bound;
-#[cfg(any(feature = "mysql", feature = "sqlite"))]
+#[cfg(any(feature = "_mysql", feature = "sqlite"))]
 pub(crate) use read_rows;

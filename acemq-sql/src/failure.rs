@@ -72,7 +72,7 @@ fn explained(error: &sqlx::Error) -> Option<(ErrorKind, &'static str)> {
 
 /// Distinguishes errors that need an operator from transient ones, which are `Store`.
 fn kind(error: &dyn DatabaseError) -> ErrorKind {
-    #[cfg(feature = "mysql")]
+    #[cfg(feature = "_mysql")]
     if let Some(error) = error.try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>() {
         // https://mariadb.com/docs/server/reference/error-codes/mariadb-error-code-reference
         return match error.number() {
@@ -87,7 +87,7 @@ fn kind(error: &dyn DatabaseError) -> ErrorKind {
             _ => ErrorKind::Store,
         };
     }
-    #[cfg(feature = "postgres")]
+    #[cfg(feature = "_postgres")]
     if error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>().is_some() {
         // https://www.postgresql.org/docs/current/errcodes-appendix.html
         return match error.code().as_deref() {

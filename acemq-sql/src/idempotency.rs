@@ -6,15 +6,22 @@
 mod batch;
 mod counts;
 pub(crate) mod sql;
+pub(crate) mod tags;
 mod transactional;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use acemq::{Claim, Error, ErrorKind, IdempotencyStore, Lease, Result};
+use acemq::{
+    Claim, Error, ErrorKind, IdempotencyStore, Lease, Result,
+    idempotency::{TypedClaim, TypedKey},
+};
 use sqlx::Pool;
 
 pub use self::counts::IdempotencyCounts;
-use self::sql::{IdempotencySql, IdempotencySyntax};
+use self::{
+    sql::{IdempotencySql, IdempotencySyntax},
+    tags::with_tags,
+};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
@@ -127,20 +134,33 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         );
     }
 
-    /// Returns whether the key is confirmed and whether it has expired, if it has a row.
     async fn state_of(
         &self,
         session: &mut Session<DB>,
         sql: &IdempotencySql,
         key: &str,
-    ) -> Result<Option<(bool, bool)>> {
+    ) -> Result<Option<KeyRow>> {
         let rows = session
             .fetch(self.table.statement(&sql.select).text(key))
             .await
             .map_err(failed(|| self.table.context(&format!("look up key {key:?}"))))?;
-        let Some(row) = rows.first() else { return Ok(None) };
-        let confirmed = DialectOf::<DB>::text(row, 0).as_deref() == Some(CONFIRMED);
-        Ok(Some((confirmed, DialectOf::<DB>::integer(row, 1) == Some(1))))
+        Ok(rows.first().map(KeyRow::read::<DB>))
+    }
+}
+
+struct KeyRow {
+    confirmed: bool,
+    expired: bool,
+    tag: Option<String>,
+}
+
+impl KeyRow {
+    fn read<DB: SqlDatabase>(row: &DB::Row) -> Self {
+        Self {
+            confirmed: DialectOf::<DB>::text(row, 0).as_deref() == Some(CONFIRMED),
+            expired: DialectOf::<DB>::integer(row, 1) == Some(1),
+            tag: DialectOf::<DB>::text(row, 2),
+        }
     }
 }
 
@@ -152,7 +172,8 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
     async fn is_confirmed(&self, key: &str) -> Result<bool> {
         check_key(key)?;
         let (mut session, sql) = self.table.prepared("look up a key").await?;
-        Ok(self.state_of(&mut session, &sql, key).await? == Some((true, false)))
+        let row = self.state_of(&mut session, &sql, key).await?;
+        Ok(row.is_some_and(|row| row.confirmed && !row.expired))
     }
 
     async fn confirm(&self, lease: &Lease) -> Result<()> {
@@ -161,7 +182,7 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
         let confirm =
             self.table.statement(&sql.confirm).text(lease.key()).integer(micros(self.retention));
         session
-            .run(confirm)
+            .run(confirm.text(lease.typed_key().tag().unwrap_or_default()))
             .await
             .map_err(failed(|| self.table.context(&format!("confirm key {:?}", lease.key()))))?;
         Ok(())
@@ -176,9 +197,10 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
         }
         let (mut session, sql) = self.table.prepared("confirm keys").await?;
         let keys = leases.iter().map(|lease| lease.key().to_owned()).collect();
-        let confirm = Statement::new(&sql.confirm_batch).inlined();
+        let confirm =
+            Statement::new(&sql.confirm_batch).inlined().list(keys).integer(micros(self.retention));
         let confirmed = session
-            .run(confirm.list(keys).integer(micros(self.retention)))
+            .run(with_tags(confirm, &sql.is_listed, leases.iter().map(Lease::typed_key)))
             .await
             .map_err(failed(|| {
                 self.table.context(&match leases {
@@ -207,6 +229,11 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
     }
 
     async fn try_claim(&self, key: &str) -> Result<Claim> {
+        Ok(self.try_claim_typed(&TypedKey::untyped(key)).await?.unwrap_or(Claim::AlreadyConfirmed))
+    }
+
+    async fn try_claim_typed(&self, typed: &TypedKey) -> TypedClaim<Claim> {
+        let key = typed.key();
         check_key(key)?;
         let context = || self.table.context(&format!("claim key {key:?}"));
         let (mut session, sql) = self.table.prepared("claim a key").await?;
@@ -218,27 +245,34 @@ impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
         for _ in 0..MAX_ATTEMPTS {
             let inserted = session.fetch(with_values(&sql.insert)).await;
             if !inserted.map_err(failed(context))?.is_empty() {
-                return Ok(Claim::Owned(Lease::new(key, token)));
+                return Ok(Ok(Claim::Owned(Lease::typed(typed.clone(), token))));
             }
-            let Some((confirmed, expired)) = self.state_of(&mut session, &sql, key).await? else {
+            let Some(KeyRow { confirmed, expired, tag }) =
+                self.state_of(&mut session, &sql, key).await?
+            else {
                 continue;
             };
             if !expired {
-                return Ok(if confirmed { Claim::AlreadyConfirmed } else { Claim::InProgress });
+                let claim = if confirmed { Claim::AlreadyConfirmed } else { Claim::InProgress };
+                return Ok(typed.check(tag.as_deref()).map(|()| claim));
             }
             let taken = session.run(with_values(&sql.take_over)).await;
             if taken.map_err(failed(context))? == 1 {
                 if !confirmed {
                     self.warn_about_takeover(key);
                 }
-                return Ok(Claim::Owned(Lease::new(key, token)));
+                return Ok(Ok(Claim::Owned(Lease::typed(typed.clone(), token))));
             }
         }
         // The key is contended, so another consumer is working on it.
-        Ok(Claim::InProgress)
+        Ok(Ok(Claim::InProgress))
     }
 
     async fn try_claim_batch(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+        self.claim_leases(&untyped(keys)).await
+    }
+
+    async fn try_claim_batch_typed(&self, keys: &[TypedKey]) -> Result<Vec<Option<Claim>>> {
         self.claim_leases(keys).await
     }
 
@@ -324,6 +358,10 @@ impl<DB: SqlDatabase> fmt::Debug for SqlIdempotency<DB> {
             .field("retention", &self.retention)
             .finish_non_exhaustive()
     }
+}
+
+fn untyped(keys: &[&str]) -> Vec<TypedKey> {
+    keys.iter().copied().map(TypedKey::untyped).collect()
 }
 
 fn check_key(key: &str) -> Result<()> {

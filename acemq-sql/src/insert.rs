@@ -173,7 +173,7 @@ impl Insert {
 
     /// Declares that a known id undoes the statement with an error, but leaves the transaction
     /// usable. `ignore` is the clause that prevents the error.
-    #[cfg(feature = "mysql")]
+    #[cfg(feature = "_mysql")]
     pub(crate) fn failing_on_duplicates(self, ignore: &'static str) -> Self {
         Self { ignore_duplicates: Some(ignore), ..self }
     }

@@ -12,9 +12,9 @@
 //!
 //! | database | feature | types |
 //! |---|---|---|
-//! | PostgreSQL | `postgres` | `PostgresOutbox`, `PostgresIdempotency`, `PostgresSchemaRegistry`, `PostgresStreamCheckpoints`, `PostgresSagaStore` |
-//! | SQLite | `sqlite` | `SqliteOutbox`, `SqliteIdempotency`, `SqliteSchemaRegistry`, `SqliteStreamCheckpoints`, `SqliteSagaStore` |
-//! | MySQL, MariaDB | `mysql` | `MySqlOutbox`, `MySqlIdempotency`, `MySqlSchemaRegistry`, `MySqlStreamCheckpoints`, `MySqlSagaStore` |
+//! | PostgreSQL | `postgres` | `PostgresTx`, `PostgresOutbox`, `PostgresIdempotency`, `PostgresSchemaRegistry`, `PostgresStreamCheckpoints`, `PostgresSagaStore` |
+//! | SQLite | `sqlite` | `SqliteTx`, `SqliteOutbox`, `SqliteIdempotency`, `SqliteSchemaRegistry`, `SqliteStreamCheckpoints`, `SqliteSagaStore` |
+//! | MySQL, MariaDB | `mysql` | `MySqlTx`, `MySqlOutbox`, `MySqlIdempotency`, `MySqlSchemaRegistry`, `MySqlStreamCheckpoints`, `MySqlSagaStore` |
 //!
 //! Enable at least one feature, or the crate is empty. The oldest supported servers are PostgreSQL
 //! 12, MySQL 8.0.23 and MariaDB 10.6.
@@ -22,7 +22,7 @@
 //! Create the tables in your migrations, with the SQL from `schema_statements()`. In development
 //! and tests, call `create_table_if_absent()`.
 
-#![cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
+#![cfg(any(feature = "_mysql", feature = "_postgres", feature = "sqlite"))]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod body;
@@ -31,15 +31,15 @@ mod database;
 mod failure;
 mod idempotency;
 mod insert;
-#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[cfg(any(feature = "_mysql", feature = "_postgres"))]
 mod leader_lock;
-#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[cfg(any(feature = "_mysql", feature = "_postgres"))]
 mod logging;
-#[cfg(feature = "mysql")]
+#[cfg(feature = "_mysql")]
 mod mysql;
 mod name;
 mod outbox;
-#[cfg(feature = "postgres")]
+#[cfg(feature = "_postgres")]
 mod postgres;
 mod purge;
 mod saga;
@@ -69,25 +69,33 @@ pub use crate::{
     transaction::{HandlerTransaction, OpenTransaction, TransactionHold},
 };
 
+/// The transaction of a handler or saga step on PostgreSQL.
+#[cfg(feature = "_postgres")]
+pub type PostgresTx = HandlerTransaction<sqlx::Postgres>;
+
 /// The outbox on PostgreSQL.
-#[cfg(feature = "postgres")]
+#[cfg(feature = "_postgres")]
 pub type PostgresOutbox = SqlOutbox<sqlx::Postgres>;
 
 /// The idempotency store on PostgreSQL.
-#[cfg(feature = "postgres")]
+#[cfg(feature = "_postgres")]
 pub type PostgresIdempotency = SqlIdempotency<sqlx::Postgres>;
 
 /// The schema registry on PostgreSQL.
-#[cfg(feature = "postgres")]
+#[cfg(feature = "_postgres")]
 pub type PostgresSchemaRegistry = SqlSchemaRegistry<sqlx::Postgres>;
 
 /// Stream checkpoints on PostgreSQL.
-#[cfg(feature = "postgres")]
+#[cfg(feature = "_postgres")]
 pub type PostgresStreamCheckpoints = SqlStreamCheckpoints<sqlx::Postgres>;
 
 /// The saga store on PostgreSQL.
-#[cfg(feature = "postgres")]
+#[cfg(feature = "_postgres")]
 pub type PostgresSagaStore = SqlSagaStore<sqlx::Postgres>;
+
+/// The transaction of a handler or saga step on SQLite.
+#[cfg(feature = "sqlite")]
+pub type SqliteTx = HandlerTransaction<sqlx::Sqlite>;
 
 /// The outbox on SQLite.
 #[cfg(feature = "sqlite")]
@@ -109,22 +117,26 @@ pub type SqliteStreamCheckpoints = SqlStreamCheckpoints<sqlx::Sqlite>;
 #[cfg(feature = "sqlite")]
 pub type SqliteSagaStore = SqlSagaStore<sqlx::Sqlite>;
 
+/// The transaction of a handler or saga step on MySQL or MariaDB.
+#[cfg(feature = "_mysql")]
+pub type MySqlTx = HandlerTransaction<sqlx::MySql>;
+
 /// The outbox on MySQL or MariaDB.
-#[cfg(feature = "mysql")]
+#[cfg(feature = "_mysql")]
 pub type MySqlOutbox = SqlOutbox<sqlx::MySql>;
 
 /// The idempotency store on MySQL or MariaDB.
-#[cfg(feature = "mysql")]
+#[cfg(feature = "_mysql")]
 pub type MySqlIdempotency = SqlIdempotency<sqlx::MySql>;
 
 /// The schema registry on MySQL or MariaDB.
-#[cfg(feature = "mysql")]
+#[cfg(feature = "_mysql")]
 pub type MySqlSchemaRegistry = SqlSchemaRegistry<sqlx::MySql>;
 
 /// Stream checkpoints on MySQL or MariaDB.
-#[cfg(feature = "mysql")]
+#[cfg(feature = "_mysql")]
 pub type MySqlStreamCheckpoints = SqlStreamCheckpoints<sqlx::MySql>;
 
 /// The saga store on MySQL or MariaDB.
-#[cfg(feature = "mysql")]
+#[cfg(feature = "_mysql")]
 pub type MySqlSagaStore = SqlSagaStore<sqlx::MySql>;

@@ -18,6 +18,7 @@ pub(crate) mod terms;
 mod testing;
 mod timer_sql;
 mod timers;
+mod transactional;
 pub(crate) mod variant;
 
 use std::{
@@ -164,6 +165,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// With the index, a claim's cost is independent of the backlog, even behind a blocked key.
     /// Without it, every claim scans the backlog.
     #[must_use]
+    #[doc(hidden)]
     pub fn indexed_by_key(self) -> Self {
         self.with(|options| options.indexed_by_key = true)
     }
@@ -244,6 +246,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///
     /// # Errors
     /// [`ErrorKind::Unsupported`] if no transaction is open. Otherwise see [`add`](Self::add).
+    #[doc(hidden)]
     pub async fn add_on_connection(
         &self,
         connection: &mut DB::Connection,

@@ -36,17 +36,17 @@ const STATEMENT_OVERHEAD: u64 = 4_096;
 /// ```
 /// # #[cfg(feature = "sqlite")]
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use acemq::{HandlerError, Saga, saga::{SagaBegun, StepContext}};
-/// use acemq_sql::SqliteSagaStore;
+/// use acemq::{Saga, saga::{SagaBegun, StepContext}};
+/// use acemq_sql::{SqliteSagaStore, SqliteTx};
 ///
-/// async fn reserve(room: u32, step: StepContext) -> Result<String, HandlerError> {
+/// async fn reserve(room: u32, step: StepContext, _tx: &mut SqliteTx) -> anyhow::Result<String> {
 ///     Ok(format!("room {room}, for {}", step.id()))
 /// }
 ///
 /// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
 /// let store = SqliteSagaStore::new(pool.clone());
 /// store.create_table_if_absent().await?;     // in production, a migration does this
-/// let booking = Saga::durable("booking", store).step("reserve", reserve).build()?;
+/// let booking = Saga::durable("booking", store).transactional_step("reserve", reserve).build()?;
 ///
 /// // The instance commits or rolls back with your own writes.
 /// let mut transaction = pool.begin().await?;

@@ -92,14 +92,14 @@ pub struct Batch {
 
 impl Batch {
     /// A single statement, whose `$1` is the row limit.
-    #[cfg(any(feature = "postgres", feature = "sqlite"))]
+    #[cfg(any(feature = "_postgres", feature = "sqlite"))]
     pub(crate) fn at_once(change: String) -> Self {
         Self { pick: None, change: change.into() }
     }
 
     /// Two statements, for a database on which a single one would wait for row locks. `pick`
     /// selects up to `$1` ids, and `change` takes them as its `$1`.
-    #[cfg(feature = "mysql")]
+    #[cfg(feature = "_mysql")]
     pub(crate) fn picked(pick: String, change: String) -> Self {
         Self { pick: Some(pick.into()), change: change.into() }
     }
@@ -117,14 +117,14 @@ impl Batch {
 /// A claim in a single statement, or a query for the ids that a second statement leases.
 #[derive(Debug)]
 pub enum Claim {
-    #[cfg(feature = "postgres")]
+    #[cfg(feature = "_postgres")]
     AtOnce(Arc<str>),
     Picked(Arc<str>),
 }
 
 /// Replaces each `$1`, `$2`, … with the text that `put` appends for its number. The `$` of a JSON
 /// path stays.
-#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[cfg(any(feature = "_mysql", feature = "_postgres"))]
 pub(crate) fn fill(sql: &str, mut put: impl FnMut(usize, &mut String)) -> String {
     let mut parts = sql.split('$');
     let mut filled = parts.next().unwrap_or_default().to_owned();

@@ -61,9 +61,9 @@ fn statements(store: &str, sql: &impl Debug) -> String {
 
 #[test]
 fn statements_match_snapshots() {
-    #[cfg(feature = "mysql")]
+    #[cfg(feature = "_mysql")]
     insta::assert_snapshot!("mysql", all_statements::<sqlx::MySql>());
-    #[cfg(feature = "postgres")]
+    #[cfg(feature = "_postgres")]
     insta::assert_snapshot!("postgres", all_statements::<sqlx::Postgres>());
     #[cfg(feature = "sqlite")]
     insta::assert_snapshot!("sqlite", all_statements::<sqlx::Sqlite>());

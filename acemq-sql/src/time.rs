@@ -24,7 +24,7 @@ pub(crate) fn text(time: SystemTime) -> String {
 
 /// A time from text in UTC, with or without a fraction, a `T` or a zone suffix, or from milliseconds
 /// since the epoch, which is how JDBC stores it in SQLite.
-#[cfg(any(feature = "mysql", feature = "sqlite"))]
+#[cfg(any(feature = "_mysql", feature = "sqlite"))]
 pub(crate) fn parse(text: &str) -> Option<SystemTime> {
     use time::{PrimitiveDateTime, macros::format_description};
 
@@ -44,7 +44,7 @@ pub(crate) fn parse(text: &str) -> Option<SystemTime> {
 }
 
 /// Converts signed microseconds since the epoch.
-#[cfg(any(test, feature = "postgres"))]
+#[cfg(any(test, feature = "_postgres"))]
 pub(crate) fn from_micros(micros: i64) -> Option<SystemTime> {
     let distance = Duration::from_micros(micros.unsigned_abs());
     if micros < 0 {
@@ -68,7 +68,7 @@ pub(crate) fn micros(span: Duration) -> i64 {
 mod tests {
     use super::*;
 
-    #[cfg(any(feature = "mysql", feature = "sqlite"))]
+    #[cfg(any(feature = "_mysql", feature = "sqlite"))]
     #[test]
     fn time_text_round_trips_and_parses_foreign_forms() {
         for micros in [0, 1, 1_790_380_800_000_000, 1_790_380_800_123_456] {

@@ -59,34 +59,29 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
     }
 }
 
-/// The transaction that [`start_in_transaction`](acemq::ConsumerBuilder::start_in_transaction)
-/// passes to a handler.
+/// The transaction that [`in_transaction`](acemq::Subscribe::in_transaction) passes to a handler.
+/// Its aliases are `PostgresTx`, `MySqlTx` and `SqliteTx`.
 ///
-/// It dereferences to the connection: pass `&mut *transaction` to sqlx queries and
-/// `&mut transaction` to [`SqlOutbox::add`](crate::SqlOutbox::add). Return `Ok(transaction)` to
-/// commit, or an error to roll back. For a savepoint, call `transaction.begin()` from sqlx's
-/// `Connection` trait.
+/// It dereferences to the connection: pass `&mut **tx` to sqlx queries and `tx` to
+/// [`SqlOutbox::add`](crate::SqlOutbox::add). Return `Ok` to commit, or an error to roll back. For
+/// a savepoint, call `tx.begin()` from sqlx's `Connection` trait.
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
 /// # mod example {
-/// use acemq::{HandlerError, Message};
-/// use acemq_sql::HandlerTransaction;
+/// use acemq::Message;
+/// use acemq_sql::SqliteTx;
 ///
-/// async fn book(
-///     message: Message<i64>,
-///     mut transaction: HandlerTransaction<sqlx::Sqlite>,
-/// ) -> Result<HandlerTransaction<sqlx::Sqlite>, HandlerError> {
-///     sqlx::query("INSERT INTO bookings (cents) VALUES ($1)")
-///         .bind(*message.payload())
-///         .execute(&mut *transaction)
-///         .await?;
-///     Ok(transaction)
+/// async fn book(message: Message<i64>, tx: &mut SqliteTx) -> sqlx::Result<()> {
+///     let insert = sqlx::query("INSERT INTO bookings (cents) VALUES ($1)");
+///     insert.bind(*message.payload()).execute(&mut **tx).await?;
+///     Ok(())
 /// }
 /// # }
 /// ```
 ///
-/// A handler that does not return the transaction, or calls `commit`, does not compile:
+/// The handlers of [`start_in_transaction`](acemq::ConsumerBuilder::start_in_transaction), batches and
+/// streams take it by value and return it. One that does not, or that calls `commit`, does not compile:
 ///
 /// ```compile_fail,E0308
 /// # use acemq::{HandlerError, Message};

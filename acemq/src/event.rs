@@ -1,9 +1,13 @@
 //! Types that know their exchange and message type.
 
+mod codecs;
+
+pub(crate) use self::codecs::EventCodecs;
+
 /// A payload type that names its exchange and message type, so that no other code repeats them.
 ///
 /// [`Client::send`](crate::Client::send) and [`Client::record`](crate::Client::record) publish an
-/// event as JSON. [`Router::on_event`](crate::consume::Router::on_event) handles it, and
+/// event, as JSON by default. [`Router::on_event`](crate::consume::Router::on_event) handles it, and
 /// [`Client::subscribe`](crate::Client::subscribe) binds a queue to it. For changes of the
 /// connection state, see [`Client::events`](crate::Client::events).
 ///
@@ -66,6 +70,13 @@ pub trait Event: Send + Sync + 'static {
     /// record is retried and then kept as stuck, so the first subscriber loses nothing if it is
     /// deployed late. Further subscribers miss what was published before they were bound.
     const ALLOW_UNROUTABLE: bool = false;
+
+    /// Whether the event has a codec other than JSON, such as an encrypting one. Name it with
+    /// [`Connect::event_codec`](crate::Connect::event_codec).
+    ///
+    /// A client without that codec cannot send, record or subscribe to the event, so it never falls
+    /// back to plaintext.
+    const CUSTOM_CODEC: bool = false;
 
     /// The [ordering key](crate::SendMessage::ordering_key) of this event, such as its order's id.
     /// Default: none. Calling `ordering_key` on a send or record replaces it.

@@ -8,7 +8,7 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! use acemq::{Event, HandlerError, Message, consume::Router};
+//! use acemq::{Event, Message, consume::Router};
 //!
 //! #[derive(serde::Serialize, serde::Deserialize)]
 //! struct SignedUp(String);
@@ -18,7 +18,7 @@
 //!     const TYPE: &str = "user.signed-up";
 //! }
 //!
-//! async fn greet(user: Message<SignedUp>) -> Result<(), HandlerError> {
+//! async fn greet(user: Message<SignedUp>) -> anyhow::Result<()> {
 //!     println!("hello {}", user.payload().0);
 //!     Ok(())
 //! }
@@ -37,32 +37,29 @@
 //!
 //! acemq logs failures and configuration mistakes through `tracing`, so install a subscriber.
 //!
-//! # Topics
+//! # One way for each job
 //!
-//! The most common types are at the crate root. Each module introduces one topic.
-//!
-//! | task | see |
+//! | job | use |
 //! |---|---|
-//! | connect, reconnect, shut down gracefully | [`connection`]; `security` for TLS and credentials |
-//! | declare exchanges, queues and bindings | [`topology`] |
-//! | publish | [`publish`]; [`envelope`] for ids and headers |
-//! | name an event once for publishers, consumers and bindings | [`Event`] |
-//! | start a consumer with production settings | [`Client::subscribe`] |
-//! | consume, retry, scale and pause | [`consume`], [`RetryPolicy`] |
+//! | connect, and shut down gracefully | [`connect`], [`Client::run_until_signal`] |
+//! | name a message, its exchange and its codec | [`Event`] |
+//! | publish | [`Client::send`] |
+//! | publish with a database transaction | [`Client::record`] and the [`outbox`] |
+//! | declare a queue and consume it | [`Client::subscribe`] with a [`Router`](consume::Router) |
+//! | fail | `?` to retry, [`fatal`] to dead-letter |
+//! | take effect exactly once | [`Subscribe::in_transaction`] |
+//! | keep each entity's events in order | [`Event::ordering_key`] and [`Subscribe::ordered`] |
+//! | publish later | `set_timer` on an outbox of `acemq-sql` |
+//! | publish on a schedule | [`Recurring`] |
+//! | run steps that can be undone | [`Saga::durable`] |
+//! | pass work through several queues | [`Pipeline::builder`] |
+//! | ask and wait for a reply | [`request`] |
 //! | inspect and replay dead letters | [`replay`] |
-//! | publish atomically with a database transaction | [`outbox`] |
-//! | deduplicate, process exactly once | [`idempotency`], [`ConsumerBuilder::start_in_transaction`] |
-//! | handle many messages per call or transaction | [`ConsumerBuilder::batch`] |
-//! | keep messages in order | [`SendMessage::ordering_key`], [`Subscribe::ordered`], [`partition`] |
-//! | request/reply (RPC) | [`request`] |
-//! | delay messages | [`scheduler`] |
-//! | publish on a schedule | [`recurring`] |
-//! | consume RabbitMQ streams | [`streams`] |
-//! | run multi-step workflows | [`pipeline`], [`itinerary`] (routing slips), [`saga`] (compensation) |
-//! | serialize payloads | [`codec`], [`schema`]; [`claim_check`] for large ones |
 //! | report health, purge old rows | [`health`], [`maintenance`] |
 //! | test without a server | [`testing`] |
-//! | handle errors | [`Error`], [`ErrorKind`] |
+//!
+//! The modules below are the reference. They also have the building blocks underneath, such as
+//! [`Client::consumer`] and [`Publisher`].
 //!
 //! # Guarantees
 //!
@@ -95,8 +92,8 @@
 
 // A module imports only from lower layers. `tests.rs` reads this list and checks every import.
 //
-// layer 11: fuzzing
-// layer 10: maintenance partition pipeline recurring replay request scheduler subscribe
+// layer 11: fuzzing partition
+// layer 10: maintenance pipeline recurring replay request scheduler subscribe
 // layer  9: consume saga streams testing
 // layer  8: handler
 // layer  7: actuator publish
@@ -121,7 +118,7 @@ pub mod encryption;
 pub mod envelope;
 mod error;
 mod event;
-#[cfg(all(any(test, fuzzing), feature = "management"))]
+#[cfg(all(any(test, fuzzing), feature = "_management"))]
 pub mod fuzzing;
 mod handler;
 pub mod health;
@@ -129,7 +126,7 @@ pub mod idempotency;
 mod interceptor;
 pub mod itinerary;
 pub mod maintenance;
-#[cfg(feature = "management")]
+#[cfg(feature = "_management")]
 pub mod management;
 pub mod outbox;
 pub mod partition;
@@ -143,7 +140,7 @@ mod runtime;
 pub mod saga;
 pub mod scheduler;
 pub mod schema;
-#[cfg(any(feature = "amqp", feature = "dev-certificates"))]
+#[cfg(any(feature = "_amqp", feature = "dev-certificates"))]
 pub mod security;
 pub mod streams;
 mod subscribe;
@@ -171,12 +168,16 @@ pub use self::{
     connection::{Client, Connect, connect, connect_lazy},
     consume::{Ack, Consumer, ConsumerBuilder, HandlerError, Message},
     envelope::{Envelope, HeaderValue, Headers},
-    error::{BoxError, Conflict, Error, ErrorKind, Result, TryFn, try_fn},
+    error::{
+        BoxError, Conflict, Error, ErrorKind, MarkedError, Result, TryFn, fatal, in_doubt,
+        retry_after, try_fn,
+    },
     event::Event,
     outbox::{OutboxRecord, OutboxRelay},
     publish::{Publisher, Receipt},
     recurring::Recurring,
     retry::RetryPolicy,
+    runtime::spawn_blocking,
     saga::Saga,
     subscribe::Subscribe,
     telemetry::describe_metrics,
@@ -278,6 +279,6 @@ pub use self::encryption::{Encrypted, Keyring};
 #[cfg(feature = "dev-certificates")]
 #[doc(hidden)]
 pub use self::security::DevelopmentCertificates;
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
 #[doc(hidden)]
 pub use self::security::{Credentials, CredentialsProvider, Tls};

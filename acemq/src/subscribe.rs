@@ -1,33 +1,26 @@
 //! A consumer with its topology and production settings, in one call.
 
-use std::{fmt, future::IntoFuture, time::Duration};
+use std::{
+    fmt,
+    future::IntoFuture,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
 
 use crate::{
     codec::AnyFormat,
     connection::Client,
     consume::{
-        Consumer, ConsumerBuilder, Router, StartConsumer,
+        Consumer, ConsumerBuilder, Presets, Router, StartConsumer,
         router::{InTransaction, Kind, Plain},
     },
     error::{Conflict, Error, ErrorKind, Result},
     handler::{OnFailure, TransactionalStore},
     retry::RetryPolicy,
-    topology::Queue,
+    topology::{Queue, Topology},
     util::BoxFuture,
 };
-
-/// The default prefetch of 20 can time out in turn within RabbitMQ's consumer timeout of 30 minutes.
-const HANDLER_TIMEOUT: Duration = Duration::from_secs(60);
-const ORDERED_FAILURES: OnFailure = OnFailure::retry_forever(Duration::from_secs(30));
-
-/// Outlasts a restart or failover of a dependency. The backoff is steep because each distinct delay
-/// can need its own queue.
-fn retry_policy() -> RetryPolicy {
-    RetryPolicy::exponential(10, Duration::from_secs(1), Duration::from_secs(120)).multiplier(5.0)
-}
-
-/// Applied after the presets, so that it wins even if it was added before `ordered`.
-type Override<T> = Box<dyn FnOnce(T) -> T + Send>;
 
 /// Configures a consumer and its queue. Created by [`Client::subscribe`], which lists the presets.
 ///
@@ -35,12 +28,10 @@ type Override<T> = Box<dyn FnOnce(T) -> T + Send>;
 /// take a transaction.
 #[must_use = "nothing starts until this is awaited"]
 pub struct Subscribe<S = (), K: Kind = Plain, C = AnyFormat> {
-    client: Client,
-    name: String,
+    pub(crate) client: Client,
+    pub(crate) name: String,
     router: Router<S, K, C>,
-    is_ordered: bool,
-    queue: Vec<Override<Queue>>,
-    consumer: Vec<Override<ConsumerBuilder<()>>>,
+    presets: Presets,
 }
 
 impl Client {
@@ -52,6 +43,10 @@ impl Client {
     /// | queue | quorum, with [quorum dead letters](Queue::quorum_dead_letters) | [`queue`](Subscribe::queue) |
     /// | retries | 10 attempts, after 1, 5 and 25 seconds and then every 2 minutes | [`retry`](Subscribe::retry) |
     /// | handler timeout | 60 seconds | [`handler_timeout`](Subscribe::handler_timeout) |
+    ///
+    /// A well-formed message of an unknown type or shape may come from a newer release. It is retried
+    /// like a failure, with degraded health, and parked after its last attempt. A malformed body is
+    /// parked at once.
     ///
     /// Everything else has the defaults of [`consumer`](Self::consumer). A type that was added with
     /// [`Router::on`] has no exchange, so bind it yourself or send it directly to the queue.
@@ -95,14 +90,7 @@ impl Client {
         queue: impl Into<String>,
         router: Router<S, K, C>,
     ) -> Subscribe<S, K, C> {
-        Subscribe {
-            client: self.clone(),
-            name: queue.into(),
-            router,
-            is_ordered: false,
-            queue: Vec::new(),
-            consumer: Vec::new(),
-        }
+        Subscribe { client: self.clone(), name: queue.into(), router, presets: Presets::default() }
     }
 }
 
@@ -118,12 +106,14 @@ impl<S, K: Kind, C> Subscribe<S, K, C> {
     /// If the events come from an outbox, its relay needs
     /// [`PerOrderingKey`](crate::outbox::RelayOrder::PerOrderingKey).
     pub fn ordered(mut self) -> Self {
-        self.is_ordered = true;
+        self.presets.is_ordered = true;
         self
     }
 
-    /// Sets how many handlers run concurrently, up to the [prefetch](ConsumerBuilder::prefetch) of
-    /// 20. Default 1.
+    /// Sets how many handlers run concurrently. Default 1.
+    ///
+    /// Above 20, it also raises the default [prefetch](ConsumerBuilder::prefetch). The replicas of an
+    /// [ordered](Self::ordered) queue must agree on the prefetch, so there it only logs a warning.
     pub fn concurrency(self, handlers: usize) -> Self {
         self.consumer(move |consumer| consumer.concurrency(handlers))
     }
@@ -146,7 +136,7 @@ impl<S, K: Kind, C> Subscribe<S, K, C> {
     /// Changes the queue's declaration. `change` receives the preset: add to it, as in
     /// `|queue| queue.max_length(10_000)`, or return another [`Queue`] of the same name.
     pub fn queue(mut self, change: impl FnOnce(Queue) -> Queue + Send + 'static) -> Self {
-        self.queue.push(Box::new(change));
+        self.presets.queue.push(Box::new(change));
         self
     }
 
@@ -157,47 +147,49 @@ impl<S, K: Kind, C> Subscribe<S, K, C> {
         mut self,
         change: impl FnOnce(ConsumerBuilder<()>) -> ConsumerBuilder<()> + Send + 'static,
     ) -> Self {
-        self.consumer.push(Box::new(change));
+        self.presets.consumer.push(Box::new(change));
         self
-    }
-
-    fn presets(&self) -> (Queue, ConsumerBuilder<()>) {
-        let queue = Queue::new(&self.name);
-        let consumer = self.client.consumer(&self.name).handler_timeout(HANDLER_TIMEOUT);
-        if self.is_ordered {
-            (queue.ordered(), consumer.ordered_by_key().on_failure(ORDERED_FAILURES))
-        } else {
-            (queue.quorum_dead_letters(), consumer.retry(retry_policy()))
-        }
     }
 
     fn start(
         self,
         route: impl FnOnce(ConsumerBuilder<()>, Router<S, K, C>) -> StartConsumer,
     ) -> BoxFuture<'static, Result<Consumer>> {
-        let (queue, consumer) = self.presets();
-        let is_queue_changed = !self.queue.is_empty();
-        let queue = self.queue.into_iter().fold(queue, |queue, change| change(queue));
-        let mut consumer = self.consumer.into_iter().fold(consumer, |it, change| change(it));
-        let settings = &mut consumer.settings;
-        if queue.spec.name != *settings.queue {
-            settings.fault = Some("`queue` returned a queue with another name; keep the name");
-        } else if settings.is_ordered() && !self.is_ordered {
-            settings.fault = Some("it has an ordering key but an unordered queue; add `ordered`");
-        } else if is_queue_changed && !settings.declares {
-            settings.fault = Some("`queue` has no effect with `declare(false)`; remove one");
-        }
-        let topology = self.router.topology(queue);
-        let start = route(consumer, self.router);
-        let Self { client, name, .. } = self;
+        let prepared = self.prepare(route);
         Box::pin(async move {
-            // Checked first, because a queue's arguments cannot be changed once it is declared.
-            start.settings.check()?;
-            if start.settings.declares {
-                client.declare(&topology).await.map_err(|error| explain_conflict(&name, error))?;
-            }
-            start.await
+            prepared.declare().await?;
+            prepared.start.await
         })
+    }
+
+    pub(crate) fn prepare(
+        self,
+        route: impl FnOnce(ConsumerBuilder<()>, Router<S, K, C>) -> StartConsumer,
+    ) -> Prepared {
+        let (queue, consumer) = self.presets.build(&self.client, &self.name);
+        let topology = self.router.topology(queue.clone());
+        Prepared { client: self.client, queue, topology, start: route(consumer, self.router) }
+    }
+}
+
+/// A subscription with its presets and overrides applied.
+pub(crate) struct Prepared {
+    client: Client,
+    pub(crate) queue: Queue,
+    topology: Topology,
+    pub(crate) start: StartConsumer,
+}
+
+impl Prepared {
+    pub(crate) async fn declare(&self) -> Result<()> {
+        let settings = &self.start.settings;
+        // Checked first, because a queue's arguments cannot be changed once it is declared.
+        settings.check()?;
+        if settings.declares {
+            let declared = self.client.declare(&self.topology).await;
+            declared.map_err(|error| explain_conflict(&settings.queue, error))?;
+        }
+        Ok(())
     }
 }
 
@@ -224,6 +216,28 @@ impl<S, C: Send + Sync + 'static> IntoFuture for Subscribe<S, Plain, C> {
 
     fn into_future(self) -> Self::IntoFuture {
         self.start(ConsumerBuilder::route)
+    }
+}
+
+/// No type implements this. It makes the compiler name the missing call, instead of only advising to
+/// remove the `.await`, which would start nothing.
+#[diagnostic::on_unimplemented(
+    message = "this subscription's handlers take a transaction, but it has no inbox",
+    label = "add `.in_transaction(inbox)` before `.await`",
+    note = "an inbox is a store such as `acemq_sql::PostgresIdempotency`"
+)]
+pub trait StartsWithoutInbox<X> {}
+
+// `Future`, because the compiler reports an unmet bound only if a single `IntoFuture` could apply.
+#[doc(hidden)]
+impl<S, X: 'static, C> Future for Subscribe<S, InTransaction<X>, C>
+where
+    (): StartsWithoutInbox<X>,
+{
+    type Output = Result<Consumer>;
+
+    fn poll(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Self::Output> {
+        Poll::Pending
     }
 }
 
@@ -259,7 +273,7 @@ impl<S, K: Kind, C> fmt::Debug for Subscribe<S, K, C> {
         f.debug_struct("Subscribe")
             .field("queue", &self.name)
             .field("router", &self.router)
-            .field("is_ordered", &self.is_ordered)
+            .field("is_ordered", &self.presets.is_ordered)
             .finish_non_exhaustive()
     }
 }

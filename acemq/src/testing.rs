@@ -12,7 +12,7 @@
 //! use acemq::{HandlerError, Message, Queue, testing::MemoryBroker};
 //!
 //! async fn greet(_: Message<String>) -> Result<(), HandlerError> {
-//!     Err(HandlerError::fatal("nobody is at home"))
+//!     Err(acemq::fatal("nobody is at home").into())
 //! }
 //!
 //! let broker = MemoryBroker::new();

@@ -3,14 +3,18 @@
 //! A batch inserts the absent keys and looks up which others are confirmed. It leaves the rest to
 //! the single claim, which waits for them or takes them over.
 
-use std::{collections::HashSet, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use acemq::{
     Claim, Lease, Result,
     consume::{BatchClaim, BatchTransactionalStore, KeyClaim},
+    idempotency::TypedKey,
 };
 
-use super::{CONFIRMED, SqlIdempotency, check_key};
+use super::{CONFIRMED, SqlIdempotency, check_key, sql::IdempotencySql, tags::with_tags, untyped};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
@@ -26,25 +30,27 @@ use crate::{
 const LEASE_LOCK_WAIT: Duration = Duration::from_secs(1);
 
 impl<DB: SqlDatabase> SqlIdempotency<DB> {
-    pub(super) async fn claim_leases(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
-        keys.iter().copied().try_for_each(check_key)?;
+    pub(super) async fn claim_leases(&self, keys: &[TypedKey]) -> Result<Vec<Option<Claim>>> {
+        keys.iter().map(TypedKey::key).try_for_each(check_key)?;
         if keys.is_empty() {
             return Ok(Vec::new());
         }
         let (mut session, sql) = self.table.prepared("claim keys").await?;
         let (token, span) = (self.name.token(), micros(self.effective_lease()));
         let rows = NewRows { keys: sorted(keys), state: "CLAIMED", token: &token, span };
-        let inserted = session.fetch(self.insert(&sql.claim_batch, rows, LEASE_LOCK_WAIT)).await;
+        // The tags are written with the confirmations.
+        let insert = self.insert(&sql.claim_batch, rows, LEASE_LOCK_WAIT);
+        let inserted = session.fetch(with_tags(insert, &sql.is_listed, [])).await;
         let context = || self.table.context(&format!("claim {} keys", keys.len()));
         let mut found = Found::inserted::<DB>(&inserted.map_err(failed(context))?);
         // An error would abandon the new leases. The single claim of the other keys reports it.
         if let Some(lookup) = found.lookup(&sql.claim_batch, keys)
             && let Ok(rows) = session.fetch(lookup).await
         {
-            found.confirmed = keys_of::<DB>(&rows);
+            found.confirmed = tags_of::<DB>(&rows);
         }
         let claims = keys.iter().map(|key| match found.take(key) {
-            KeyClaim::Owned => Some(Claim::Owned(Lease::new(*key, token.as_str()))),
+            KeyClaim::Owned => Some(Claim::Owned(Lease::typed(key.clone(), token.as_str()))),
             KeyClaim::AlreadyConfirmed => Some(Claim::AlreadyConfirmed),
             _ => None,
         });
@@ -55,8 +61,8 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     async fn claim_batch_in(
         &self,
         connection: &mut Guarded<DB>,
-        sql: &BatchClaimSql,
-        keys: &[&str],
+        sql: &IdempotencySql,
+        keys: &[TypedKey],
         wait: Duration,
     ) -> sqlx::Result<Vec<KeyClaim>> {
         connection.begin().await?;
@@ -65,10 +71,12 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         }
         let (token, span) = (self.name.token(), micros(self.retention));
         let rows = NewRows { keys: sorted(keys), state: CONFIRMED, token: &token, span };
-        let inserted = DialectOf::<DB>::fetch(connection, self.insert(sql, rows, wait)).await?;
+        let batch = &sql.in_transaction.batch;
+        let insert = with_tags(self.insert(batch, rows, wait), &sql.is_listed, keys);
+        let inserted = DialectOf::<DB>::fetch(connection, insert).await?;
         let mut found = Found::inserted::<DB>(&inserted);
-        if let Some(lookup) = found.lookup(sql, keys) {
-            found.confirmed = keys_of::<DB>(&DialectOf::<DB>::fetch(connection, lookup).await?);
+        if let Some(lookup) = found.lookup(batch, keys) {
+            found.confirmed = tags_of::<DB>(&DialectOf::<DB>::fetch(connection, lookup).await?);
         }
         Ok(keys.iter().map(|key| found.take(key)).collect())
     }
@@ -84,13 +92,21 @@ impl<DB: SqlDatabase> BatchTransactionalStore for SqlIdempotency<DB> {
         keys: &[&str],
         wait: Duration,
     ) -> Result<BatchClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
-        keys.iter().copied().try_for_each(check_key)?;
+        self.begin_batch_typed(&untyped(keys), wait).await
+    }
+
+    async fn begin_batch_typed(
+        &self,
+        keys: &[TypedKey],
+        wait: Duration,
+    ) -> Result<BatchClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
+        keys.iter().map(TypedKey::key).try_for_each(check_key)?;
         let context = || self.table.context(&format!("claim {} keys in a transaction", keys.len()));
         let write_permit = self.write_lock.acquire().await;
         let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
         let mut connection = connection.map_err(failed(context))?;
         let sql = self.table.sql(&mut connection).await?;
-        match self.claim_batch_in(&mut connection, &sql.in_transaction.batch, keys, wait).await {
+        match self.claim_batch_in(&mut connection, &sql, keys, wait).await {
             Ok(keys) => {
                 let (transaction, hold) = HandlerTransaction::new(connection, write_permit);
                 Ok(BatchClaim { transaction, hold, keys })
@@ -105,26 +121,29 @@ impl<DB: SqlDatabase> BatchTransactionalStore for SqlIdempotency<DB> {
 
 struct Found {
     owned: HashSet<String>,
-    confirmed: HashSet<String>,
+    /// With their tags.
+    confirmed: HashMap<String, Option<String>>,
 }
 
 impl Found {
     fn inserted<DB: SqlDatabase>(rows: &[DB::Row]) -> Self {
-        Self { owned: keys_of::<DB>(rows), confirmed: HashSet::new() }
+        let owned = rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect();
+        Self { owned, confirmed: HashMap::new() }
     }
 
     /// The query for the keys that were not inserted, if any.
-    fn lookup(&self, sql: &BatchClaimSql, keys: &[&str]) -> Option<Statement> {
-        let others = keys.iter().filter(|key| !self.owned.contains(**key));
-        let others: Vec<String> = others.map(|key| (*key).to_owned()).collect();
+    fn lookup(&self, sql: &BatchClaimSql, keys: &[TypedKey]) -> Option<Statement> {
+        let others = keys.iter().map(TypedKey::key).filter(|key| !self.owned.contains(*key));
+        let others: Vec<String> = others.map(str::to_owned).collect();
         (!others.is_empty()).then(|| Statement::new(&sql.confirmed).inlined().list(others))
     }
 
     /// A repeated key is owned only once.
-    fn take(&mut self, key: &str) -> KeyClaim {
-        if self.owned.remove(key) {
+    fn take(&mut self, key: &TypedKey) -> KeyClaim {
+        if self.owned.remove(key.key()) {
             KeyClaim::Owned
-        } else if self.confirmed.contains(key) {
+        } else if self.confirmed.get(key.key()).is_some_and(|tag| key.check(tag.as_deref()).is_ok())
+        {
             KeyClaim::AlreadyConfirmed
         } else {
             KeyClaim::Undecided
@@ -133,12 +152,13 @@ impl Found {
 }
 
 /// Overlapping batches lock their keys in the same order, so they cannot deadlock.
-fn sorted(keys: &[&str]) -> Vec<String> {
-    let mut keys: Vec<String> = keys.iter().map(|key| (*key).to_owned()).collect();
+fn sorted(keys: &[TypedKey]) -> Vec<String> {
+    let mut keys: Vec<String> = keys.iter().map(|key| key.key().to_owned()).collect();
     keys.sort_unstable();
     keys
 }
 
-fn keys_of<DB: SqlDatabase>(rows: &[DB::Row]) -> HashSet<String> {
-    rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect()
+fn tags_of<DB: SqlDatabase>(rows: &[DB::Row]) -> HashMap<String, Option<String>> {
+    let text = DialectOf::<DB>::text;
+    rows.iter().filter_map(|row| Some((text(row, 0)?, text(row, 1)))).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::tags::TAG;
 use crate::{
     statement::Batch,
     syntax::Syntax,
@@ -19,7 +20,8 @@ pub trait IdempotencySyntax: Syntax {
 
     /// The upsert clause that confirms an existing row.
     fn or_confirm(&self) -> &'static str {
-        "ON CONFLICT (message_id) DO UPDATE SET state = EXCLUDED.state, claimed_by = NULL, \
+        "ON CONFLICT (message_id) DO UPDATE SET state = EXCLUDED.state, \
+         claimed_by = EXCLUDED.claimed_by, \
          recorded_at = EXCLUDED.recorded_at, expires_at = EXCLUDED.expires_at"
     }
 
@@ -35,19 +37,21 @@ pub trait IdempotencySyntax: Syntax {
 pub(crate) struct IdempotencySql {
     /// `$1` key, `$2` token, `$3` lease. Keeps an existing row. Returns a row if the key was new.
     pub(crate) insert: Arc<str>,
-    /// `$1` key. Returns the state, and 1 if the row has expired.
+    /// `$1` key. Returns the state, 1 if the row has expired, and the tag.
     pub(crate) select: Arc<str>,
     /// `$1` key, `$2` token, `$3` lease. Updates only an expired row.
     pub(crate) take_over: Arc<str>,
-    /// `$1` key, `$2` retention. Inserts the row if it is missing.
+    /// `$1` key, `$2` retention, `$3` tag or empty. Inserts the row if it is missing.
     pub(crate) confirm: Arc<str>,
-    /// `$1` keys, `$2` retention. Skips keys that have no row.
+    /// `$1` keys, `$2` retention, [`TAG`]. Skips keys that have no row.
     pub(crate) confirm_batch: Arc<str>,
     /// `$1` key, `$2` token.
     pub(crate) release: Arc<str>,
     /// `$1` key, `$2` token, `$3` lease.
     pub(crate) renew: Arc<str>,
     pub(crate) purge: Batch,
+    /// Whether `message_id` is in the list `$1`.
+    pub(crate) is_listed: String,
     pub(crate) size: Arc<str>,
     /// Leases several keys, outside a transaction.
     pub(crate) claim_batch: BatchClaimSql,
@@ -72,9 +76,10 @@ impl IdempotencySql {
             )
             .into(),
             select: format!(
-                "SELECT {}, {} FROM {t} WHERE message_id = $1",
+                "SELECT {}, {}, {} FROM {t} WHERE message_id = $1",
                 syntax.text("state"),
-                syntax.flag(&expired)
+                syntax.flag(&expired),
+                syntax.text("claimed_by")
             )
             .into(),
             take_over: format!(
@@ -83,12 +88,12 @@ impl IdempotencySql {
             )
             .into(),
             confirm: format!(
-                "{insert} VALUES ($1, 'CONFIRMED', NULL, {now}, {retention}) {}",
+                "{insert} VALUES ($1, 'CONFIRMED', NULLIF($3, ''), {now}, {retention}) {}",
                 syntax.or_confirm()
             )
             .into(),
             confirm_batch: format!(
-                "{isolation}UPDATE {} SET state = 'CONFIRMED', claimed_by = NULL, \
+                "{isolation}UPDATE {} SET state = 'CONFIRMED', claimed_by = {TAG}, \
                  recorded_at = {now}, expires_at = {retention} WHERE {}",
                 syntax.table_by_primary_key(),
                 syntax.in_list("message_id")
@@ -97,6 +102,7 @@ impl IdempotencySql {
             release: format!("{isolation}DELETE FROM {t} WHERE {fenced}").into(),
             renew: format!("{isolation}UPDATE {t} SET expires_at = {lease} WHERE {fenced}").into(),
             purge: syntax.delete_batch("message_id", &expired, " ORDER BY expires_at"),
+            is_listed: syntax.in_list("message_id"),
             size: format!("SELECT count(*) FROM {t}").into(),
             claim_batch: syntax.claim_batch(),
             in_transaction: syntax.claim_in_transaction(),

@@ -2,9 +2,12 @@
 
 use std::{error::Error as StdError, time::Duration};
 
-use acemq::{CommitError, IdempotencyStore, Result, TransactionClaim, TransactionalStore};
+use acemq::{
+    CommitError, IdempotencyStore, Result, TransactionClaim, TransactionalStore,
+    idempotency::{TypedClaim, TypedKey},
+};
 
-use super::{CONFIRMED, SqlIdempotency, check_key, sql::IdempotencySql};
+use super::{KeyRow, SqlIdempotency, check_key, sql::IdempotencySql};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
@@ -24,7 +27,8 @@ const MAX_ATTEMPTS: usize = 3;
 /// The state of a key before this claim. An expired key counts as `Nothing`.
 enum Found {
     Nothing,
-    Confirmed,
+    /// With its tag.
+    Confirmed(Option<String>),
     Claimed,
 }
 
@@ -37,6 +41,16 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
         key: &str,
         wait: Duration,
     ) -> Result<TransactionClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
+        let claim = self.begin_typed(&TypedKey::untyped(key), wait).await?;
+        Ok(claim.unwrap_or(TransactionClaim::AlreadyConfirmed))
+    }
+
+    async fn begin_typed(
+        &self,
+        typed: &TypedKey,
+        wait: Duration,
+    ) -> TypedClaim<TransactionClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
+        let key = typed.key();
         check_key(key)?;
         let context = || self.table.context(&format!("claim key {key:?} in a transaction"));
         let write_permit = self.write_lock.acquire().await;
@@ -45,13 +59,13 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
             let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
             let mut connection = connection.map_err(failed(context))?;
             let sql = self.table.sql(&mut connection).await?;
-            let found = match self.claim_in(&mut connection, &sql, key, wait).await {
+            let found = match self.claim_in(&mut connection, &sql, typed, wait).await {
                 Ok(found) => found,
                 Err(error) => {
                     let fault = connection.recover_from(&error).await;
                     match fault {
                         // Another transaction holds the row lock.
-                        Fault::LockTimeout => return Ok(TransactionClaim::InProgress),
+                        Fault::LockTimeout => return Ok(Ok(TransactionClaim::InProgress)),
                         Fault::Conflict | Fault::ReadOnly | Fault::Lost
                             if tries.next().is_some() =>
                         {
@@ -61,14 +75,21 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
                     }
                 }
             };
-            if matches!(found, Found::Nothing) {
-                let (transaction, hold) = HandlerTransaction::new(connection, write_permit);
-                return Ok(TransactionClaim::Owned { transaction, hold });
-            }
-            connection.roll_back().await;
             return Ok(match found {
-                Found::Confirmed => TransactionClaim::AlreadyConfirmed,
-                _ => TransactionClaim::InProgress,
+                Found::Nothing => {
+                    let (transaction, hold) = HandlerTransaction::new(connection, write_permit);
+                    Ok(TransactionClaim::Owned { transaction, hold })
+                }
+                Found::Confirmed(tag) => {
+                    // After a crash, PostgreSQL shows commits that its synchronous standby lacks.
+                    // Committing the row lock waits until the standby has them.
+                    connection.commit().await.map_err(failed(context))?;
+                    typed.check(tag.as_deref()).map(|()| TransactionClaim::AlreadyConfirmed)
+                }
+                Found::Claimed => {
+                    connection.roll_back().await;
+                    Ok(TransactionClaim::InProgress)
+                }
             });
         }
     }
@@ -117,14 +138,15 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         &self,
         connection: &mut Guarded<DB>,
         sql: &IdempotencySql,
-        key: &str,
+        key: &TypedKey,
         wait: Duration,
     ) -> sqlx::Result<Found> {
+        let (key, tag) = (key.key(), key.tag().unwrap_or_default());
         let (sql, retention) = (&sql.in_transaction, micros(self.retention));
         let planned = |it: Statement| self.table.plan(it, Planned::Inlined);
         connection.begin().await?;
         let insert = DialectOf::<DB>::claim_row(sql, key, self.name.token(), retention, wait);
-        let inserted = DialectOf::<DB>::fetch(connection, planned(insert)).await?;
+        let inserted = DialectOf::<DB>::fetch(connection, planned(insert.text(tag))).await?;
         if inserted.first().and_then(|row| DialectOf::<DB>::integer(row, 0)) == Some(1) {
             return Ok(Found::Nothing);
         }
@@ -134,13 +156,13 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
             // The row was just purged or released. The next attempt can claim the key.
             return Ok(Found::Claimed);
         };
-        let confirmed = DialectOf::<DB>::text(row, 0).as_deref() == Some(CONFIRMED);
-        if DialectOf::<DB>::integer(row, 1) != Some(1) {
-            return Ok(if confirmed { Found::Confirmed } else { Found::Claimed });
+        let row = KeyRow::read::<DB>(row);
+        if !row.expired {
+            return Ok(if row.confirmed { Found::Confirmed(row.tag) } else { Found::Claimed });
         }
-        let confirm = self.table.statement(&sql.confirm).text(key).integer(retention);
+        let confirm = self.table.statement(&sql.confirm).text(key).integer(retention).text(tag);
         DialectOf::<DB>::run(connection, confirm).await?;
-        if !confirmed {
+        if !row.confirmed {
             self.warn_about_takeover(key);
         }
         Ok(Found::Nothing)

@@ -27,7 +27,7 @@ impl IdempotencySyntax for MySqlSyntax<'_> {
     }
 
     fn or_confirm(&self) -> &'static str {
-        "ON DUPLICATE KEY UPDATE state = VALUES(state), claimed_by = NULL, \
+        "ON DUPLICATE KEY UPDATE state = VALUES(state), claimed_by = VALUES(claimed_by), \
          recorded_at = VALUES(recorded_at), expires_at = VALUES(expires_at)"
     }
 

@@ -10,6 +10,7 @@ use super::{MySqlDialect, NOW, READ_COMMITTED, cast};
 use crate::{
     checkpoints::sql::CheckpointsSql,
     database::Dialect as _,
+    idempotency::tags::TAG,
     statement::Statement,
     table::{Layout, Table},
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
@@ -87,6 +88,10 @@ impl TransactionDialect<MySql> for MySqlDialect {
             Some(1205 | 3572) => Fault::LockTimeout,
             // A Galera node without a quorum; a temporary engine error; offline mode.
             Some(1047 | 1297 | 3032) => Fault::Unavailable,
+            // One statement has filled its own temporary table, as it may on every run.
+            Some(1114) if ["#sql", "(temporary)"].iter().any(|it| error.message().contains(it)) => {
+                Fault::Lost
+            }
             // The disk, a table or the undo log is full.
             Some(1021 | 1114 | 3019) => Fault::Unavailable,
             // Too many connections, threads, queries or transactions.
@@ -128,8 +133,9 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
         after("$3")
     );
     let select = format!(
-        "SELECT {}, expires_at <= {NOW} FROM {t} WHERE message_id = $1 FOR UPDATE",
-        cast("state")
+        "SELECT {}, expires_at <= {NOW}, {} FROM {t} WHERE message_id = $1 FOR UPDATE",
+        cast("state"),
+        cast("claimed_by")
     );
     ClaimSql {
         // The first statement writes and the later reads lock, so the transaction takes no snapshot
@@ -137,13 +143,13 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
         // because sqlx counts matched rows.
         insert: format!(
             "{}; SELECT 1 FROM {t} WHERE message_id = $1 AND claimed_by = $2 FOR UPDATE; \
-             UPDATE {t} SET claimed_by = NULL WHERE message_id = $1 AND claimed_by = $2",
+             UPDATE {t} SET claimed_by = NULLIF($5, '') WHERE message_id = $1 AND claimed_by = $2",
             with_lock_timeout(layout, "$4", &insert)
         )
         .into(),
         select: with_lock_timeout(layout, "$2", &select).into(),
         confirm: format!(
-            "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = {NOW}, \
+            "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULLIF($3, ''), recorded_at = {NOW}, \
              expires_at = {} WHERE message_id = $1",
             after("$2")
         )
@@ -165,7 +171,8 @@ pub(super) fn batch_claim_sql(
     );
     let insert = with_lock_timeout(layout, "$2", &insert);
     let by_key = format!("{t} FORCE INDEX (PRIMARY)");
-    let select = format!("SELECT {} FROM {by_key} WHERE message_id IN ($1)", cast("message_id"));
+    let (key, tag) = (cast("message_id"), cast("claimed_by"));
+    let select = format!("SELECT {key}, {tag} FROM {by_key} WHERE message_id IN ($1)");
     let owned = format!("{select} AND claimed_by = $4");
     let confirmed = format!("{select} AND state = 'CONFIRMED' AND expires_at > {NOW}");
     if !in_transaction {
@@ -175,7 +182,7 @@ pub(super) fn batch_claim_sql(
     BatchClaimSql {
         insert: format!(
             "{insert}; {owned} FOR UPDATE; \
-             UPDATE {by_key} SET claimed_by = NULL WHERE message_id IN ($1) AND claimed_by = $4"
+             UPDATE {by_key} SET claimed_by = {TAG} WHERE message_id IN ($1) AND claimed_by = $4"
         )
         .into(),
         confirmed: format!("{confirmed} FOR UPDATE").into(),

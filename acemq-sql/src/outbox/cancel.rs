@@ -40,6 +40,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///
     /// # Cancellation
     /// If the future is dropped, the record may have been deleted. Roll back.
+    #[doc(hidden)]
     pub async fn cancel(
         &self,
         transaction: &mut impl OpenTransaction<DB>,

@@ -116,7 +116,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                     by_ordering_key::choose(session, sql, request, token, &missed).await?
                 }
                 (_, Claim::Picked(pick)) => self.next_free(session, pick, request, &missed).await?,
-                #[cfg(feature = "postgres")]
+                #[cfg(feature = "_postgres")]
                 (_, Claim::AtOnce(claim)) => {
                     let claim = Statement::new(claim)
                         .inlined()

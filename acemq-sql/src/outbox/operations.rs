@@ -59,6 +59,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
     pub async fn since_last_published(&self) -> Result<Option<Duration>> {
         let last = |sql: &OutboxSql| sql.last_published.as_ref().map(Statement::new);
         let age = self.number("find the last published record", last).await?;
@@ -69,9 +70,24 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
     pub async fn published_count(&self, older_than: Duration) -> Result<u64> {
         let count = |sql: &OutboxSql| {
             Some(Statement::new(sql.purgeable.as_ref()?).integer(micros(older_than)))
+        };
+        let count = self.number("count the published records", count).await?;
+        Ok(count.unwrap_or_default().unsigned_abs())
+    }
+
+    /// Like [`published_count`](Self::published_count), but reads at most `limit` rows.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn published_count_up_to(&self, older_than: Duration, limit: usize) -> Result<u64> {
+        let count = |sql: &OutboxSql| {
+            let count = Statement::new(sql.purgeable_up_to.as_ref()?).integer(micros(older_than));
+            Some(count.integer(i64::try_from(limit).unwrap_or(i64::MAX)))
         };
         let count = self.number("count the published records", count).await?;
         Ok(count.unwrap_or_default().unsigned_abs())
@@ -85,6 +101,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///
     /// # Cancellation
     /// Completed batches stay committed if the future is dropped. Call again to finish.
+    #[doc(hidden)]
     pub async fn purge_published_with(
         &self,
         older_than: Duration,
@@ -102,6 +119,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///
     /// # Cancellation
     /// Completed batches stay committed if the future is dropped. Call again to finish.
+    #[doc(hidden)]
     pub async fn retry_all_with(&self, mut progress: impl FnMut(u64) + Send) -> Result<u64> {
         let context = || self.table.context("retry the exhausted records");
         let (mut session, sql) = self.table.prepared("retry the exhausted records").await?;
@@ -124,6 +142,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
     pub async fn discard_stuck(&self, id: &str) -> Result<bool> {
         let context = || self.table.context(&format!("discard record {id}"));
         let (mut session, sql) = self.table.prepared("discard a record").await?;

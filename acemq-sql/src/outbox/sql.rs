@@ -126,6 +126,8 @@ pub(crate) struct OutboxSql {
     pub(crate) last_published: Option<Arc<str>>,
     /// `$1` minimum age. Counts the rows that a purge would delete.
     pub(crate) purgeable: Option<Arc<str>>,
+    /// Like `purgeable`, up to `$2` rows.
+    pub(crate) purgeable_up_to: Option<Arc<str>>,
     /// `$2` minimum age.
     pub(crate) purge: Option<Batch>,
     pub(crate) holders: Option<Arc<str>>,
@@ -304,6 +306,11 @@ impl OutboxSql {
             }),
             purgeable: old("$1")
                 .map(|(old, _)| format!("{prelude}SELECT count(*) FROM {t} WHERE {old}").into()),
+            purgeable_up_to: old("$1").map(|(old, order)| {
+                let rows =
+                    format!("SELECT 1 AS one FROM {t} WHERE {old} ORDER BY {order} LIMIT $2");
+                format!("{scan}SELECT count(*) FROM ({rows}) AS oldest").into()
+            }),
             purge: old("$2").map(|(old, order)| syntax.purge(&old, order)),
             timers: TimerSql::build(syntax, &terms.record, scheduled),
             // Relays claim the oldest rows, so only those are scanned.

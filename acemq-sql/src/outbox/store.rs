@@ -29,14 +29,17 @@ const MAX_REASON_CHARS: usize = 1_000;
 const FAILURE_BATCH_ROWS: usize = 100;
 
 impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
+    #[doc(hidden)]
     async fn claim_batch(&self, size: usize, lease: Duration) -> Result<Vec<ClaimedRecord>> {
         self.claim(ClaimRequest::new(size, lease)).await
     }
 
+    #[doc(hidden)]
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<ClaimedRecord>> {
         self.claim_in(request).await
     }
 
+    #[doc(hidden)]
     async fn lead(&self, wait: Duration) -> Result<Option<RelayLock>> {
         // Reports a missing or incompatible table before any relay becomes the leader.
         drop(self.table.prepared("acquire the relay's leader lock").await?);
@@ -50,12 +53,14 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         .map_err(failed(|| self.table.context("acquire the relay's leader lock")))
     }
 
+    #[doc(hidden)]
     async fn listen(&self) {
         if self.table.options().notify {
             DialectOf::<DB>::listen(self.table.pool(), self.table.table(), &self.signal).await;
         }
     }
 
+    #[doc(hidden)]
     async fn mark_published(&self, claims: &[RecordClaim]) -> Result<()> {
         if claims.is_empty() {
             return Ok(());
@@ -70,6 +75,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         Ok(())
     }
 
+    #[doc(hidden)]
     async fn mark_failed(&self, failures: &[FailedRecord]) -> Result<()> {
         if failures.is_empty() {
             return Ok(());
@@ -95,6 +101,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         Ok(())
     }
 
+    #[doc(hidden)]
     async fn give_back(&self, claims: &[RecordClaim]) -> Result<()> {
         if claims.is_empty() {
             return Ok(());
@@ -111,6 +118,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         Ok(())
     }
 
+    #[doc(hidden)]
     async fn renew(&self, claims: &[RecordClaim], lease: Duration) -> Result<()> {
         if claims.is_empty() {
             return Ok(());
@@ -161,6 +169,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         Ok(counts)
     }
 
+    #[doc(hidden)]
     async fn sample(&self, limit: u64) -> Result<OutboxSample> {
         self.sample_rows(limit).await
     }
@@ -225,6 +234,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         self.purge_published_with(older_than, drop).await
     }
 
+    #[doc(hidden)]
     async fn other_relays(&self) -> Result<Vec<String>> {
         let (mut session, sql) = self.table.prepared("list other relays").await?;
         let Some(holders) = &sql.holders else { return Ok(Vec::new()) };
@@ -241,6 +251,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
         Ok(others.into_iter().collect())
     }
 
+    #[doc(hidden)]
     fn signal(&self) -> Option<OutboxSignal> {
         Some(self.signal.clone())
     }

@@ -50,7 +50,7 @@ impl Variant {
 
     /// Whether PostgreSQL columns without a zone hold the server's local time instead of UTC.
     /// Npgsql sends times with a zone, which the server converts to the session's.
-    #[cfg(feature = "postgres")]
+    #[cfg(feature = "_postgres")]
     pub(crate) fn has_local_times(&self) -> bool {
         self.language == Some(".NET")
     }

@@ -61,10 +61,10 @@ impl Syntax for PostgresSyntax<'_> {
 
     fn delete_batch(&self, key: &str, condition: &str, order_by: &str) -> Batch {
         let t = self.table();
+        // The planner assumes a short array, and uses the primary key. A join would scan the table.
         Batch::at_once(format!(
-            "WITH old AS MATERIALIZED (SELECT {key} FROM {t} WHERE {condition}{order_by} \
-             LIMIT $1 FOR UPDATE SKIP LOCKED) \
-             DELETE FROM {t} AS s USING old WHERE s.{key} = old.{key}"
+            "DELETE FROM {t} WHERE {key} = ANY(ARRAY(SELECT {key} FROM {t} \
+             WHERE {condition}{order_by} LIMIT $1 FOR UPDATE SKIP LOCKED))"
         ))
     }
 

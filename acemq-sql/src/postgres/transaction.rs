@@ -10,6 +10,7 @@ use super::{PostgresDialect, compared, written};
 use crate::{
     checkpoints::sql::CheckpointsSql,
     database::Dialect as _,
+    idempotency::tags::TAG,
     statement::Statement,
     table::{Layout, Table},
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
@@ -87,29 +88,33 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
     let t = table.quoted('"');
     let (now, seen) = (written(layout.times), compared(layout.times));
     let columns = "(message_id, state, claimed_by, recorded_at, expires_at)";
-    let confirmed = |retention: &str| {
+    let confirmed = |retention: &str, tag: &str| {
         let expiry = format!("{now} + {retention} * INTERVAL '1 microsecond'");
-        format!("$1, 'CONFIRMED', NULL, {now}, {expiry}")
+        format!("$1, 'CONFIRMED', NULLIF({tag}, ''), {now}, {expiry}")
     };
     let insert = format!(
         "INSERT INTO {t} {columns} SELECT {} FROM lock_wait \
          ON CONFLICT (message_id) DO NOTHING RETURNING 1",
-        confirmed("$3")
+        confirmed("$3", "$4")
     );
     let select = format!(
-        "SELECT i.state, (i.expires_at <= {seen})::int::bigint AS expired \
+        "SELECT i.state, (i.expires_at <= {seen})::int::bigint AS expired, i.claimed_by \
          FROM lock_wait, {t} AS i WHERE i.message_id = $1 FOR UPDATE OF i"
     );
     ClaimSql {
         insert: with_lock_timeout(&insert, "count(*)", "").into(),
         // Without `HAVING`, the aggregate would return a row for a missing key.
-        select: with_lock_timeout(&select, "max(state), max(expired)", "HAVING count(*) > 0")
-            .into(),
+        select: with_lock_timeout(
+            &select,
+            "max(state), max(expired), max(claimed_by)",
+            "HAVING count(*) > 0",
+        )
+        .into(),
         confirm: format!(
             "INSERT INTO {t} {columns} VALUES ({}) ON CONFLICT (message_id) DO UPDATE \
-             SET state = EXCLUDED.state, claimed_by = NULL, \
+             SET state = EXCLUDED.state, claimed_by = EXCLUDED.claimed_by, \
              recorded_at = EXCLUDED.recorded_at, expires_at = EXCLUDED.expires_at",
-            confirmed("$2")
+            confirmed("$2", "$3")
         )
         .into(),
         batch: batch_claim_sql(table, layout),
@@ -121,15 +126,16 @@ pub(super) fn batch_claim_sql(table: &Table, layout: &Layout) -> BatchClaimSql {
     let (now, seen) = (written(layout.times), compared(layout.times));
     let insert = format!(
         "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
-         SELECT key, $5::text, CASE WHEN $5::text = 'CLAIMED' THEN $4::text END, {now}, \
-         {now} + $3 * INTERVAL '1 microsecond' FROM lock_wait, unnest($1) AS key \
+         SELECT message_id, $5::text, \
+         CASE WHEN $5::text = 'CLAIMED' THEN $4::text ELSE {TAG} END, {now}, \
+         {now} + $3 * INTERVAL '1 microsecond' FROM lock_wait, unnest($1) AS message_id \
          ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
     );
     BatchClaimSql {
         // Without a row, `lock_timeout` is not restored. The transaction then ends unused.
         insert: with_lock_timeout(&insert, "unnest(array_agg(message_id))", "").into(),
         confirmed: format!(
-            "SELECT message_id FROM {t} \
+            "SELECT message_id, claimed_by FROM {t} \
              WHERE message_id = ANY($1) AND state = 'CONFIRMED' AND expires_at > {seen}"
         )
         .into(),

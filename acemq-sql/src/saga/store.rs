@@ -46,7 +46,7 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
         let due = |sql| Statement::new(sql).inlined().text(saga).text(steps).integer(limit);
         let rows = match &prepared.sql.claim_due {
-            #[cfg(feature = "postgres")]
+            #[cfg(feature = "_postgres")]
             Claim::AtOnce(claim) => {
                 let claim = due(claim).text(token.as_str()).integer(micros(lease));
                 session.fetch(claim).await.map_err(failed(context))?

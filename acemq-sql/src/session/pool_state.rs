@@ -22,7 +22,7 @@ use crate::{
 const MAX_PERMIT_WAIT: Duration = Duration::from_secs(25);
 
 /// Bounds the wait for the extra connection and the work on it.
-#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[cfg(any(feature = "_mysql", feature = "_postgres"))]
 const EXTRA_CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A sqlx pool carries no user data, so its state is found by the address of its connect options.
@@ -39,10 +39,10 @@ pub(crate) struct PoolState {
     demand: Arc<()>,
     too_small: Once,
     /// At most one connection is open outside the pool.
-    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    #[cfg(any(feature = "_mysql", feature = "_postgres"))]
     extra_connection: Semaphore,
     /// The sessions' own values of the settings that transactions tighten.
-    #[cfg(feature = "postgres")]
+    #[cfg(feature = "_postgres")]
     pub(crate) settings: tokio::sync::OnceCell<Vec<(String, u64)>>,
 }
 
@@ -59,9 +59,9 @@ impl PoolState {
             handlers: Arc::new(Semaphore::new(handlers.min(Semaphore::MAX_PERMITS))),
             demand: Arc::default(),
             too_small: Once::new(),
-            #[cfg(any(feature = "mysql", feature = "postgres"))]
+            #[cfg(any(feature = "_mysql", feature = "_postgres"))]
             extra_connection: Semaphore::new(1),
-            #[cfg(feature = "postgres")]
+            #[cfg(feature = "_postgres")]
             settings: tokio::sync::OnceCell::new(),
         });
         pools.retain(|(known, _)| known.strong_count() > 0);
@@ -106,7 +106,7 @@ pub(crate) fn size<DB: SqlDatabase>(pool: &Pool<DB>) -> Option<usize> {
 }
 
 /// Runs `work` on a connection outside the pool, all of whose connections may be blocked.
-#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[cfg(any(feature = "_mysql", feature = "_postgres"))]
 pub(crate) async fn on_extra_connection<DB: SqlDatabase, T>(
     pool: &Pool<DB>,
     work: impl AsyncFnOnce(&mut DB::Connection) -> sqlx::Result<T>,

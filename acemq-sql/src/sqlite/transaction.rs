@@ -10,6 +10,7 @@ use super::{NOW, SqliteDialect, later};
 use crate::{
     checkpoints::sql::CheckpointsSql,
     database::Dialect as _,
+    idempotency::tags::TAG,
     statement::Statement,
     table::Table,
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
@@ -77,16 +78,17 @@ pub(super) fn claim_sql(table: &Table) -> ClaimSql {
     ClaimSql {
         insert: format!(
             "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
-             VALUES ($1, 'CONFIRMED', NULL, {NOW}, {expiry}) \
+             VALUES ($1, 'CONFIRMED', NULLIF($3, ''), {NOW}, {expiry}) \
              ON CONFLICT (message_id) DO NOTHING RETURNING 1"
         )
         .into(),
         select: format!(
-            "SELECT CAST(state AS TEXT), expires_at <= {NOW} FROM {t} WHERE message_id = $1"
+            "SELECT CAST(state AS TEXT), expires_at <= {NOW}, CAST(claimed_by AS TEXT) \
+             FROM {t} WHERE message_id = $1"
         )
         .into(),
         confirm: format!(
-            "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = {NOW}, \
+            "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULLIF($3, ''), recorded_at = {NOW}, \
              expires_at = {expiry} WHERE message_id = $1"
         )
         .into(),
@@ -100,12 +102,14 @@ pub(super) fn batch_claim_sql(table: &Table) -> BatchClaimSql {
         // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
         insert: format!(
             "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
-             SELECT value, $4, CASE WHEN $4 = 'CLAIMED' THEN $3 END, {NOW}, {expiry} \
-             FROM json_each($1) WHERE true ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
+             SELECT message_id, $4, CASE WHEN $4 = 'CLAIMED' THEN $3 ELSE {TAG} END, {NOW}, {expiry} \
+             FROM (SELECT value AS message_id FROM json_each($1)) WHERE true \
+             ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
         )
         .into(),
         confirmed: format!(
-            "SELECT message_id FROM {t} WHERE message_id IN (SELECT value FROM json_each($1)) \
+            "SELECT message_id, CAST(claimed_by AS TEXT) FROM {t} \
+             WHERE message_id IN (SELECT value FROM json_each($1)) \
              AND CAST(state AS TEXT) = 'CONFIRMED' AND expires_at > {NOW}"
         )
         .into(),

@@ -90,7 +90,7 @@ pub struct Layout {
     /// Whether the session seems to belong to a connection pooler.
     pub(crate) is_pooled: bool,
     /// Whether the server is MariaDB, which shares its driver with MySQL.
-    #[cfg(feature = "mysql")]
+    #[cfg(feature = "_mysql")]
     pub(crate) is_mariadb: bool,
 }
 

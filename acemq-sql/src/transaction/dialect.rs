@@ -16,6 +16,7 @@ pub trait TransactionDialect<DB: sqlx::Database>: TransactionLimits<DB> {
     const AFTER_FAILURE: Option<&'static str> = None;
 
     /// Inserts a key as confirmed, and returns 1 if it was new. `retention` is in microseconds.
+    /// The caller appends the tag, which may be empty.
     fn claim_row(
         sql: &ClaimSql,
         key: &str,
@@ -24,10 +25,10 @@ pub trait TransactionDialect<DB: sqlx::Database>: TransactionLimits<DB> {
         wait: Duration,
     ) -> Statement;
 
-    /// Inserts the absent keys in their order, and returns those.
+    /// Inserts the absent keys in their order, and returns those. The caller adds the tags.
     fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement;
 
-    /// Locks a key's row. Returns its state, and 1 if it has expired.
+    /// Locks a key's row. Returns its state, 1 if it has expired, and its tag.
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement;
 
     /// Advances the checkpoint of a stream and reader, if `offset` is higher.
@@ -57,7 +58,7 @@ pub struct ClaimSql {
     pub(crate) insert: Arc<str>,
     /// For [`TransactionDialect::lock_row`].
     pub(crate) select: Arc<str>,
-    /// `$1` key, `$2` retention in microseconds. Confirms a row that is already locked.
+    /// `$1` key, `$2` retention in microseconds, `$3` tag or empty. Confirms a row that is already locked.
     pub(crate) confirm: Arc<str>,
     pub(crate) batch: BatchClaimSql,
 }
@@ -67,7 +68,7 @@ pub struct ClaimSql {
 pub struct BatchClaimSql {
     /// For [`TransactionDialect::claim_rows`].
     pub(crate) insert: Arc<str>,
-    /// `$1` keys. Returns those that are confirmed and have not expired.
+    /// `$1` keys. Returns those that are confirmed and have not expired, with their tags.
     pub(crate) confirmed: Arc<str>,
 }
 

@@ -6,7 +6,7 @@ use sqlx::Pool;
 use tokio::time::Instant;
 
 /// Covers the time between a handler's timeout and the consumer's next statement.
-#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[cfg(any(feature = "_mysql", feature = "_postgres"))]
 const IDLE_MARGIN: Duration = Duration::from_secs(5);
 
 /// The limits of a transaction. They cost no round trip before the commit, and none outlasts the
@@ -62,7 +62,7 @@ pub trait TransactionLimits<DB: sqlx::Database> {
 }
 
 /// How long a transaction may be idle. A live client has cancelled its work by then.
-#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[cfg(any(feature = "_mysql", feature = "_postgres"))]
 pub(crate) fn idle_limit(timeout: Duration) -> Duration {
     timeout.saturating_add(IDLE_MARGIN)
 }

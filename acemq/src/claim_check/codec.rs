@@ -1,6 +1,6 @@
 //! The claim-check codec.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use super::{
     key,
 };
 use crate::{
-    codec::{Decode, Encode},
+    codec::{Cipher, Decode, Encode},
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
     runtime::store_call::with_retries,
@@ -63,8 +63,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// Store calls are limited by [`timeout`](Self::timeout) and get up to three attempts on transient
 /// errors. After that, a send or [`Publisher::record`](crate::Publisher::record) returns the error
-/// and publishes nothing, and a consumer applies its retry policy. A message is parked if its key
-/// is invalid or its object is missing, corrupt or too large.
+/// and publishes nothing, and a consumer waits for the store without using an attempt. A message is
+/// parked if its key is invalid or its object is missing, corrupt or too large.
 ///
 /// # Cleanup
 ///
@@ -213,6 +213,10 @@ impl<T: ?Sized, C: Encode<T>, S: ClaimCheckStore> Encode<T> for ClaimCheck<C, S>
         self.codec.content_type()
     }
 
+    fn encrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+        self.codec.encrypts_with()
+    }
+
     fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {
         let encoded = self.codec.encode(payload);
         async move {
@@ -232,6 +236,10 @@ impl<T, C: Decode<T>, S: ClaimCheckStore> Decode<T> for ClaimCheck<C, S> {
 
     fn native_type(&self) -> Option<&str> {
         self.codec.native_type()
+    }
+
+    fn decrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+        self.codec.decrypts_with()
     }
 
     fn decompression_limit(&self, content_type: Option<&str>) -> Option<usize> {

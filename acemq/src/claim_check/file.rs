@@ -1,9 +1,10 @@
 //! The file system store.
 
 use std::{
-    fs::{self, File, Metadata, OpenOptions},
+    fs::{self, File, Metadata},
     io::{self, Read as _, Write as _},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use super::{
     ClaimCheckStore, DEFAULT_LARGEST_OBJECT, blocking, buffer, checksum,
     key::{self, PARTIAL},
+    root::{Root, sync},
     too_large,
 };
 use crate::error::{Error, ErrorKind, Result};
@@ -24,8 +26,13 @@ use crate::error::{Error, ErrorKind, Result};
 /// Reads verify the [checksum](ClaimCheckStore#integrity) in the key. Symbolic links and other
 /// non-regular files are reported as [`ErrorKind::NotFound`]. The directory itself may be a link.
 ///
-/// The first `put` creates the directory. Permissions follow the process umask; anyone with read
-/// access can read the payloads.
+/// If the directory has not existed since [`new`](Self::new), the first `put` creates it.
+/// Permissions follow the process umask; anyone with read access can read the payloads.
+///
+/// Once the directory has existed, every call fails with a transient error while it is missing. On
+/// Unix, the same holds while an empty directory is in its place, as under a missing mount. A
+/// process that starts without the mount cannot detect that, so make the mount a condition of its
+/// start.
 ///
 /// I/O runs on tokio's blocking pool and continues if the future is dropped. A cancelled `put` can
 /// leave an orphaned file, and a hung disk occupies one thread per call.
@@ -45,15 +52,15 @@ use crate::error::{Error, ErrorKind, Result};
 /// ```
 #[derive(Clone, Debug)]
 pub struct FileClaimCheckStore {
-    directory: PathBuf,
+    root: Arc<Root>,
     largest_object: u64,
 }
 
 impl FileClaimCheckStore {
-    /// Creates a store in `directory`.
+    /// Creates a store in `directory`. Reads the directory's metadata, which blocks on a hung disk.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
-        Self { directory: directory.into(), largest_object: DEFAULT_LARGEST_OBJECT }
+        Self { root: Arc::new(Root::new(directory.into())), largest_object: DEFAULT_LARGEST_OBJECT }
     }
 
     /// Sets the maximum payload size for `put` and `get`, in bytes. Defaults to 1 GiB. Payloads are
@@ -67,21 +74,23 @@ impl FileClaimCheckStore {
 
     fn path(&self, key: &str) -> Result<PathBuf> {
         key::check_complete(key)?;
-        Ok(self.directory.join(key))
+        Ok(self.root.path.join(key))
     }
 }
 
 impl ClaimCheckStore for FileClaimCheckStore {
     async fn put(&self, payload: Bytes) -> Result<String> {
-        let action = format!("put a payload into {}", self.directory.display());
+        let action = format!("put a payload into {}", self.root.path.display());
         let bytes = payload.len() as u64;
         if bytes > self.largest_object {
             return Err(too_large(&action, bytes, self.largest_object));
         }
-        let directory = self.directory.clone();
+        let root = Arc::clone(&self.root);
         blocking(action, move |action| {
             let key = checksum::new_key(&payload);
-            write(&directory, &key, &payload).map_err(|cause| failed(action, cause))?;
+            let failed = |cause| failed(action, cause);
+            root.create_once().map_err(failed)?;
+            root.while_mounted(action, || write(&root.path, &key, &payload).map_err(failed))?;
             Ok(key)
         })
         .await
@@ -91,9 +100,9 @@ impl ClaimCheckStore for FileClaimCheckStore {
         let path = self.path(key)?;
         let largest = self.largest_object;
         let action = format!("read {}", path.display());
-        let key = key.to_owned();
+        let (root, key) = (Arc::clone(&self.root), key.to_owned());
         blocking(action, move |action| {
-            let payload = read(action, &path, largest)?;
+            let payload = root.while_mounted(action, || read(action, &path, largest))?;
             checksum::verify(action, &key, &payload)?;
             Ok(payload)
         })
@@ -103,9 +112,15 @@ impl ClaimCheckStore for FileClaimCheckStore {
     async fn delete(&self, key: &str) -> Result<()> {
         let path = self.path(key)?;
         let action = format!("delete {}", path.display());
-        blocking(action, move |action| match fs::remove_file(&path) {
-            Err(cause) if cause.kind() != io::ErrorKind::NotFound => Err(failed(action, cause)),
-            Ok(()) | Err(_) => Ok(()),
+        let root = Arc::clone(&self.root);
+        blocking(action, move |action| {
+            if !root.has_existed() {
+                return Ok(());
+            }
+            root.while_mounted(action, || match fs::remove_file(&path) {
+                Err(cause) if cause.kind() != io::ErrorKind::NotFound => Err(failed(action, cause)),
+                Ok(()) | Err(_) => Ok(()),
+            })
         })
         .await
     }
@@ -117,7 +132,7 @@ fn failed(action: &str, cause: io::Error) -> Error {
 
 fn write(directory: &Path, key: &str, payload: &[u8]) -> io::Result<()> {
     let partial = directory.join(format!("{key}{PARTIAL}"));
-    let written = create(directory, &partial).and_then(|mut file| {
+    let written = File::create_new(&partial).and_then(|mut file| {
         file.write_all(payload)?;
         file.sync_all()?;
         fs::rename(&partial, directory.join(key))?;
@@ -131,45 +146,8 @@ fn write(directory: &Path, key: &str, payload: &[u8]) -> io::Result<()> {
     written
 }
 
-fn create(directory: &Path, file: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    match options.open(file) {
-        Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
-            create_dir_synced(directory)?;
-            options.open(file)
-        }
-        opened => opened,
-    }
-}
-
-/// Creates a directory and its missing parents, and syncs each new entry.
-fn create_dir_synced(directory: &Path) -> io::Result<()> {
-    if directory.as_os_str().is_empty() || directory.is_dir() {
-        return Ok(());
-    }
-    let parent = directory.parent().unwrap_or_else(|| Path::new(""));
-    create_dir_synced(parent)?;
-    match fs::create_dir(directory) {
-        Err(cause) if cause.kind() != io::ErrorKind::AlreadyExists => Err(cause),
-        Ok(()) | Err(_) => sync(parent),
-    }
-}
-
-#[cfg(unix)]
-fn sync(directory: &Path) -> io::Result<()> {
-    let here = directory.as_os_str().is_empty();
-    File::open(if here { Path::new(".") } else { directory })?.sync_all()
-}
-
-/// Other platforms cannot open a directory as a file.
-#[cfg(not(unix))]
-fn sync(_directory: &Path) -> io::Result<()> {
-    Ok(())
-}
-
 fn read(action: &str, path: &Path, largest: u64) -> Result<Bytes> {
-    let read_error = |cause| read_error(action, path, cause);
+    let read_error = |cause| read_error(action, cause);
     // Checked before opening: a named pipe would block, and a link could lead out of the store.
     let entry = fs::symlink_metadata(path).map_err(read_error)?;
     if !entry.is_file() {
@@ -208,16 +186,9 @@ fn same_file(checked: &Metadata, opened: &Metadata) -> bool {
 }
 
 /// Distinguishes a missing payload from a temporarily unreadable one.
-fn read_error(action: &str, path: &Path, cause: io::Error) -> Error {
+fn read_error(action: &str, cause: io::Error) -> Error {
     if cause.kind() != io::ErrorKind::NotFound {
         return failed(action, cause);
     }
-    // An unmounted disk does not mean that the payload is lost.
-    let (kind, what) = match path.parent() {
-        Some(directory) if !directory.as_os_str().is_empty() && !directory.is_dir() => {
-            (ErrorKind::Store, "no such directory; is the disk mounted?")
-        }
-        Some(_) | None => (ErrorKind::NotFound, "not found"),
-    };
-    Error::new(kind, format!("cannot {action}: {what}")).with_source(cause)
+    Error::new(ErrorKind::NotFound, format!("cannot {action}: not found")).with_source(cause)
 }

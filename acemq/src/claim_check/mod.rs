@@ -28,6 +28,7 @@ mod key;
 mod memory;
 #[cfg(feature = "object-store")]
 mod object;
+mod root;
 #[cfg(test)]
 mod tests;
 
@@ -108,8 +109,8 @@ pub trait ClaimCheckStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`ErrorKind::NotFound`] if the object is known to be missing, [`ErrorKind::TooLarge`] if it
-    /// exceeds the limit, and [`ErrorKind::Decode`] if it is corrupt. These park the message. Other
-    /// errors are retried.
+    /// exceeds the limit, and [`ErrorKind::Decode`] if it is corrupt. These park the message. Any
+    /// other error counts as an outage of the store, which consumers wait for.
     fn get(&self, key: &str) -> impl Future<Output = Result<Bytes>> + Send;
 
     /// Deletes an object. A missing object is not an error.

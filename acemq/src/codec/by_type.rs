@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Decode, no_codec_reads};
+use super::{Cipher, Decode, SharedCodec, no_codec_reads, redact::quotes_no_data};
 use crate::{
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
@@ -66,12 +66,19 @@ pub struct ByType<T, C> {
     codec: C,
     types: HashMap<String, Readers<T, C>>,
     otherwise: Option<Box<Otherwise<T>>>,
+    /// Appended to the error for an unregistered type.
+    advice: fn(&str) -> String,
     native_type: Option<String>,
     decompression_limit: fn(&C, Option<&str>) -> Option<usize>,
+    /// Those of the types that have a codec of their own.
+    other_limits: Vec<Box<Limit>>,
+    cipher: Option<Arc<dyn Cipher>>,
 }
 
-type Reader<T, C> =
-    dyn for<'a> Fn(&'a C, Bytes, Option<&'a str>) -> BoxFuture<'a, Result<T>> + Send + Sync;
+type Reader<T, C> = dyn for<'a> Fn(&'a C, Bytes, Option<&'a str>, &'a Envelope) -> BoxFuture<'a, Result<T>>
+    + Send
+    + Sync;
+type Limit = dyn Fn(Option<&str>) -> Option<usize> + Send + Sync;
 type Otherwise<T> = dyn Fn(&Envelope, Bytes) -> T + Send + Sync;
 
 struct Readers<T, C> {
@@ -86,8 +93,11 @@ impl<T, C> ByType<T, C> {
             codec,
             types: HashMap::new(),
             otherwise: None,
+            advice: |_| String::new(),
             native_type: None,
             decompression_limit: |_, _| None,
+            other_limits: Vec::new(),
+            cipher: None,
         }
     }
 
@@ -104,8 +114,7 @@ impl<T, C> ByType<T, C> {
         C: Decode<P>,
         P: Send + 'static,
     {
-        self.native_type = native_type::<P, C>(&self.codec);
-        self.decompression_limit = <C as Decode<P>>::decompression_limit;
+        self.describe_codec::<P>();
         self.readers(message_type.into()).others = Some(reader(into));
         self
     }
@@ -123,8 +132,7 @@ impl<T, C> ByType<T, C> {
         C: Decode<P>,
         P: Send + 'static,
     {
-        self.native_type = native_type::<P, C>(&self.codec);
-        self.decompression_limit = <C as Decode<P>>::decompression_limit;
+        self.describe_codec::<P>();
         self.readers(message_type.into()).versions.insert(version, reader(into));
         self
     }
@@ -138,6 +146,55 @@ impl<T, C> ByType<T, C> {
     ) -> Self {
         self.otherwise = Some(Box::new(into));
         self
+    }
+
+    /// Like [`read`](Self::read), with a codec for this type alone.
+    pub(crate) fn read_with<P: Send + 'static>(
+        mut self,
+        message_type: String,
+        codec: SharedCodec<P>,
+        into: impl Fn(P) -> T + Clone + Send + Sync + 'static,
+    ) -> Self
+    where
+        T: 'static,
+    {
+        let limited = codec.clone();
+        self.other_limits.push(Box::new(move |content_type| {
+            limited.decompression_limit(content_type).filter(|_| limited.accepts(content_type))
+        }));
+        self.readers(message_type).others =
+            Some(Box::new(move |_, body, content_type, envelope| {
+                let (codec, into) = (codec.clone(), into.clone());
+                Box::pin(async move {
+                    check_accepts(&codec, content_type)?;
+                    Ok(into(codec.decode_message(body, content_type, envelope).await?))
+                })
+            }));
+        self
+    }
+
+    /// Builds the payload of this message type without decoding its body.
+    pub(crate) fn without_body(mut self, message_type: String, payload: fn() -> T) -> Self
+    where
+        T: 'static,
+    {
+        self.readers(message_type).others =
+            Some(Box::new(move |_, _, _, _| Box::pin(async move { Ok(payload()) })));
+        self
+    }
+
+    pub(crate) fn advising(self, advice: fn(&str) -> String) -> Self {
+        Self { advice, ..self }
+    }
+
+    /// Notes what only a [`Decode`] of some payload type can tell.
+    fn describe_codec<P>(&mut self)
+    where
+        C: Decode<P>,
+    {
+        self.native_type = self.codec.native_type().map(str::to_owned);
+        self.decompression_limit = C::decompression_limit;
+        self.cipher = self.codec.decrypts_with();
     }
 
     fn readers(&mut self, message_type: String) -> &mut Readers<T, C> {
@@ -157,17 +214,21 @@ impl<T, C> ByType<T, C> {
         let mut names = envelope.type_candidates().map(|it| it.escape_debug().to_string()).to_vec();
         names.dedup();
         let text = format!(
-            "no decoder for message type '{}' in version {}; registered: {}",
+            "no decoder for message type '{}' in version {}; registered: {}{}",
             names.join("' or '"),
             envelope.version(),
-            known.join(", ")
+            known.join(", "),
+            (self.advice)(envelope.message_type())
         );
-        Error::new(ErrorKind::Decode, text)
+        quotes_no_data(Error::new(ErrorKind::Decode, text)).mismatch()
     }
 }
 
-fn native_type<P, C: Decode<P>>(codec: &C) -> Option<String> {
-    codec.native_type().map(str::to_owned)
+fn check_accepts<P>(codec: &impl Decode<P>, content_type: Option<&str>) -> Result<()> {
+    match codec.accepts(content_type) {
+        true => Ok(()),
+        false => Err(no_codec_reads(content_type, &codec.codec_name()).mismatch()),
+    }
 }
 
 fn reader<T, C, P>(into: impl Fn(P) -> T + Send + Sync + 'static) -> Box<Reader<T, C>>
@@ -177,12 +238,10 @@ where
     P: Send + 'static,
 {
     let into = Arc::new(into);
-    Box::new(move |codec, body, content_type| {
+    Box::new(move |codec, body, content_type, _| {
         let into = Arc::clone(&into);
         Box::pin(async move {
-            if !codec.accepts(content_type) {
-                return Err(no_codec_reads(content_type, &codec.codec_name()));
-            }
+            check_accepts(codec, content_type)?;
             Ok(into(codec.decode(body, content_type).await?))
         })
     })
@@ -199,8 +258,14 @@ impl<T: Send + 'static, C: Send + Sync + 'static> Decode<T> for ByType<T, C> {
         self.native_type.as_deref()
     }
 
+    fn decrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+        self.cipher.clone()
+    }
+
     fn decompression_limit(&self, content_type: Option<&str>) -> Option<usize> {
-        (self.decompression_limit)(&self.codec, content_type)
+        // The message type is not known yet, so the largest limit applies.
+        let limit = (self.decompression_limit)(&self.codec, content_type);
+        self.other_limits.iter().map(|limit| limit(content_type)).fold(limit, Option::max)
     }
 
     async fn decode(&self, _body: Bytes, _content_type: Option<&str>) -> Result<T> {
@@ -216,7 +281,7 @@ impl<T: Send + 'static, C: Send + Sync + 'static> Decode<T> for ByType<T, C> {
         envelope: &Envelope,
     ) -> Result<T> {
         match (self.reader(envelope), &self.otherwise) {
-            (Some(read), _) => read(&self.codec, body, content_type).await,
+            (Some(read), _) => read(&self.codec, body, content_type, envelope).await,
             (None, Some(otherwise)) => Ok(otherwise(envelope, body)),
             (None, None) => Err(self.unknown(envelope)),
         }

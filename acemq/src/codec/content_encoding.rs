@@ -103,9 +103,9 @@ fn describe(label: &str) -> String {
     format!("the content encoding '{}'", label.escape_debug())
 }
 
-/// Names the encoding as the likely cause of a decode error.
+/// Names the encoding as the likely cause of a decode error, unless the body was well formed.
 fn blame(error: Error, label: &str, why: &str) -> Error {
-    if error.kind() != ErrorKind::Decode {
+    if error.kind() != ErrorKind::Decode || error.is_mismatch() {
         return error;
     }
     Error::new(ErrorKind::Decode, format!("{} {why}", describe(label))).with_source(error)

@@ -1,10 +1,10 @@
 //! Opting a codec into decompression.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{DECOMPRESSION_LIMIT, Decode, Encode};
+use super::{Cipher, DECOMPRESSION_LIMIT, Decode, Encode};
 use crate::{envelope::Envelope, error::Result};
 
 /// Has consumers decompress bodies for the wrapped codec, up to a limit.
@@ -46,6 +46,10 @@ impl<T: ?Sized, C: Encode<T>> Encode<T> for Decompress<C> {
         self.codec.content_type()
     }
 
+    fn encrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+        self.codec.encrypts_with()
+    }
+
     fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {
         self.codec.encode(payload)
     }
@@ -62,6 +66,10 @@ impl<T, C: Decode<T>> Decode<T> for Decompress<C> {
 
     fn codec_name(&self) -> Cow<'_, str> {
         self.codec.codec_name()
+    }
+
+    fn decrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+        self.codec.decrypts_with()
     }
 
     fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {

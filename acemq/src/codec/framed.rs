@@ -1,12 +1,14 @@
 //! Recognizes claim-check and encryption frames, so that decode errors can name the missing codec.
 
-#[cfg(feature = "encryption")]
 use crate::error::Error;
 
 /// The prefix of a claim-check frame. The inline or stored flag follows.
 pub(crate) const CLAIM_CHECK: [u8; 2] = [0xAC, 0x01];
 /// The prefix of an encrypted frame. The key ID length follows.
 pub(crate) const ENCRYPTED: [u8; 2] = [0xAE, 0x01];
+
+/// The content type of an encrypted body.
+pub(crate) const ENCRYPTED_TYPE: &str = "application/vnd.acemq.encrypted";
 
 /// The combined length of an encrypted frame's nonce and tag.
 const SEALED: usize = 12 + 16;
@@ -32,9 +34,23 @@ pub(crate) fn hint(body: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Extracts the hint from an error whose other text must be withheld.
+/// Marks the error of a framed body as a mismatch, because a newer release may have the wrapper.
+#[cfg(any(feature = "avro", feature = "encryption"))]
+pub(crate) fn mismatch_if_hinted(error: Error) -> Error {
+    if hint_of(&error).is_some() { error.mismatch() } else { error }
+}
+
+/// Returns the payload of an inline claim-check frame, or else the body.
 #[cfg(feature = "encryption")]
-pub(crate) fn hint_of(error: &Error) -> Option<&'static str> {
+pub(crate) fn without_inline_frame(body: &[u8]) -> &[u8] {
+    match body {
+        [first, second, 0, payload @ ..] if [*first, *second] == CLAIM_CHECK => payload,
+        _ => body,
+    }
+}
+
+/// Returns the hint that an error ends with.
+pub(super) fn hint_of(error: &Error) -> Option<&'static str> {
     let text = error.to_string();
     [CLAIM_CHECK_HINT, ENCRYPTED_HINT].into_iter().find(|hint| text.ends_with(hint))
 }

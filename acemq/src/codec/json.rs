@@ -1,7 +1,10 @@
 //! JSON, the default.
 
 use bytes::Bytes;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{
+    Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 
 use super::{
     DECOMPRESSION_LIMIT, Decode, Encode, INITIAL_CAPACITY, charset,
@@ -127,5 +130,12 @@ pub(super) fn from_slice<T: DeserializeOwned>(
 ) -> Result<T> {
     let body =
         &*charset::document(body, content_type).map_err(|why| unreadable("JSON", body, why))?;
-    serde_json::from_slice(body).map_err(|cause| unreadable("JSON", body, cause))
+    serde_json::from_slice(body).map_err(|cause| {
+        let error = unreadable("JSON", body, cause);
+        // Parsing stops at a mismatch, so the rest of the body has not been checked yet.
+        match serde_json::from_slice(body) {
+            Ok(IgnoredAny) => error.mismatch(),
+            Err(_) => error,
+        }
+    })
 }

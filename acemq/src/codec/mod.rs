@@ -28,6 +28,7 @@ mod avro;
 mod by_type;
 mod bytes;
 mod charset;
+mod cipher;
 mod compression;
 mod content_encoding;
 mod decompress;
@@ -40,8 +41,9 @@ mod probe;
 #[cfg(feature = "protobuf")]
 mod protobuf;
 mod raw;
-mod redact;
+pub(crate) mod redact;
 mod scalar;
+mod shared;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -54,7 +56,7 @@ mod xml;
 #[cfg(feature = "yaml")]
 mod yaml;
 
-use std::{borrow::Cow, fmt::Display, future::Future, str::Utf8Error};
+use std::{borrow::Cow, fmt::Display, future::Future, str::Utf8Error, sync::Arc};
 
 #[cfg(feature = "avro")]
 pub use self::avro::{Avro, AvroReader, AvroValues};
@@ -77,8 +79,10 @@ pub use self::{
     text::Text,
 };
 pub(crate) use self::{
+    cipher::Cipher,
     content_encoding::{decode_encoded, has_encoding, remove_compression_header},
     json::{from_json, to_json},
+    shared::SharedCodec,
     unaccepted::no_codec_reads,
 };
 use crate::{
@@ -128,12 +132,19 @@ pub trait Encode<T: ?Sized>: Send + Sync + 'static {
             Ok(buffer)
         }
     }
+
+    /// The keys of the `Encrypted` codec within. The built-in wrappers forward it.
+    #[doc(hidden)]
+    fn encrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+        None
+    }
 }
 
 /// Decodes payloads of type `T`.
 ///
 /// A tuple of two to eight codecs tries those that accept the content type, in order. It returns
-/// the first success, or else the first error. A transient error is returned immediately, because a
+/// the first success, or else the error of the first codec that got furthest. A
+/// transient error is returned immediately, because a
 /// later codec could misread the body.
 ///
 /// ```
@@ -178,7 +189,7 @@ pub trait Decode<T>: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`ErrorKind::Decode`] if the body is invalid; the message is
-    /// parked. A transient error counts as a handler failure instead.
+    /// parked. After a transient error, it waits without using an attempt.
     fn decode(
         &self,
         body: ::bytes::Bytes,
@@ -197,6 +208,12 @@ pub trait Decode<T>: Send + Sync + 'static {
         _envelope: &Envelope,
     ) -> impl Future<Output = Result<T>> + Send {
         self.decode(body, content_type)
+    }
+
+    /// The keys of the `Encrypted` codec within. The built-in wrappers forward it.
+    #[doc(hidden)]
+    fn decrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+        None
     }
 }
 
@@ -241,11 +258,17 @@ fn unwritable(format: &str, cause: impl Display) -> Error {
 ///
 /// `cause` is not kept as the source, because it may quote the payload.
 fn unreadable(format: &str, body: &[u8], cause: impl Display) -> Error {
-    let cause = match framed::hint(body) {
-        Some(hint) => hint.to_owned(),
-        None => redact::without_values(&cause.to_string()),
+    let error = |cause: &str| {
+        Error::new(ErrorKind::Decode, format!("cannot read the body as {format}: {cause}"))
     };
-    Error::new(ErrorKind::Decode, format!("cannot read the body as {format}: {cause}"))
+    if let Some(hint) = framed::hint(body) {
+        return error(hint).mismatch();
+    }
+    let cause = redact::without_values(&cause.to_string());
+    match redact::expectation(&cause) {
+        Some(summary) => redact::with_summary(error(&cause), summary),
+        None => error(&cause),
+    }
 }
 
 /// Describes invalid UTF-8 without quoting the bytes.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::{DECOMPRESSION_LIMIT, Decode, Encode, framed, has_suffix, is_type};
+use super::{DECOMPRESSION_LIMIT, Decode, Encode, framed, has_suffix, is_type, redact};
 use crate::error::{Error, ErrorKind, Result};
 
 /// A Protobuf codec for `prost` 0.14 messages. Requires the `protobuf` feature.
@@ -81,14 +81,26 @@ impl<T: Message + Default> Decode<T> for Protobuf {
     }
 
     async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        // Computed first, because decoding a long body consumes it.
-        let hint = framed::hint(&body);
-        let read = if body.len() < SHARED_FROM { T::decode(&*body) } else { T::decode(body) };
-        read.map_err(|cause| {
-            let cause = hint.map_or_else(|| cause.to_string(), str::to_owned);
-            Error::new(ErrorKind::Decode, format!("cannot read the body as Protobuf: {cause}"))
-        })
+        let read =
+            if body.len() < SHARED_FROM { T::decode(&*body) } else { T::decode(body.clone()) };
+        read.map_err(|cause| unreadable(&body, &cause.to_string()))
     }
+}
+
+fn unreadable(body: &[u8], cause: &str) -> Error {
+    let error =
+        |why| Error::new(ErrorKind::Decode, format!("cannot read the body as Protobuf: {why}"));
+    if let Some(hint) = framed::hint(body) {
+        return error(hint).mismatch();
+    }
+    // The unit type skips every field, which checks the wire format alone.
+    if <()>::decode(body).is_err() {
+        return error(cause);
+    }
+    // prost lists the path to the fault as `Message.field: `.
+    let path = cause.split(": ").skip(1).take_while(|part| !part.contains(' '));
+    let summary = format!("field {} does not fit its type", Vec::from_iter(path).join(" in "));
+    redact::with_summary(error(cause), summary).mismatch()
 }
 
 #[cfg(test)]

@@ -3,6 +3,70 @@
 //! serde's errors quote the offending value. Error text reaches logs and dead-letter headers, which
 //! have a wider audience than the payload.
 
+use std::fmt;
+
+use super::framed;
+use crate::error::{Error, ErrorKind};
+
+/// The part of a decode error that comes from types and schemas, and never from the body.
+#[derive(Debug)]
+struct Summary(String);
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Summary {}
+
+/// Attaches what may be shown of `error` if the body was encrypted.
+pub(crate) fn with_summary(error: Error, summary: String) -> Error {
+    error.with_quoted_source(Summary(summary))
+}
+
+/// Lets the whole text of `error` be shown if the body was encrypted.
+pub(crate) fn quotes_no_data(error: Error) -> Error {
+    let summary = error.to_string();
+    with_summary(error, summary)
+}
+
+/// Reduces the decode error of a decrypted body to its summary. A custom codec or `Deserialize`
+/// implementation may quote the plaintext, so all other text is withheld.
+pub(crate) fn without_plaintext(error: Error) -> Error {
+    if error.kind() != ErrorKind::Decode {
+        return error;
+    }
+    let summary = error.get_ref().and_then(|cause| cause.downcast_ref::<Summary>());
+    let text = match framed::hint_of(&error).or_else(|| summary.map(|summary| &*summary.0)) {
+        Some(why) => format!("cannot decrypt the body: decrypted, but cannot be decoded: {why}"),
+        None => "cannot decrypt the body: decrypted, but the inner codec failed; its error is \
+                 withheld because it may quote the plaintext"
+            .to_owned(),
+    };
+    let redacted = Error::new(ErrorKind::Decode, text);
+    if error.is_mismatch() { redacted.mismatch() } else { redacted }
+}
+
+/// Returns what one of serde's standard errors says about the target type. `text` has passed
+/// [`without_values`].
+pub(super) fn expectation(text: &str) -> Option<String> {
+    // TOML's next line is a path, which can contain the keys of a map.
+    let line = text.lines().next()?;
+    for fault in ["missing field `", "duplicate field `"] {
+        if let Some((field, _)) = line.strip_prefix(fault).and_then(|rest| rest.split_once('`')) {
+            return Some(format!("{fault}{field}`"));
+        }
+    }
+    let faults =
+        ["unknown variant", "unknown field", "invalid type", "invalid value", "invalid length"];
+    let fault = faults.into_iter().find(|fault| line.starts_with(fault))?;
+    Some(match line.rsplit_once(", expected ") {
+        Some((_, expected)) => format!("{fault}, expected {expected}"),
+        None => fault.to_owned(),
+    })
+}
+
 /// Redacts the values that a serde error quotes.
 pub(super) fn without_values(text: &str) -> String {
     let text = within(text, "invalid type: ", ", expected ", |found| {

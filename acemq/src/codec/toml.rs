@@ -1,7 +1,10 @@
 //! TOML.
 
 use bytes::Bytes;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{
+    Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 
 use super::{
     DECOMPRESSION_LIMIT, Decode, Encode, charset,
@@ -73,6 +76,7 @@ pub(super) fn from_slice<T: DeserializeOwned>(
     toml::from_slice(body).map_err(|mut cause| {
         // The error would quote a line of the payload.
         cause.set_input(None);
-        unreadable("TOML", body, cause.to_string().trim_end())
+        let error = unreadable("TOML", body, cause.to_string().trim_end());
+        if toml::from_slice::<IgnoredAny>(body).is_ok() { error.mismatch() } else { error }
     })
 }

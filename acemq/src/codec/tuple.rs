@@ -1,9 +1,14 @@
 //! Tuples of codecs.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
-use super::{Decode, Encode, no_codec_reads};
-use crate::{envelope::Envelope, error::Result};
+use super::{Cipher, Decode, Encode, framed, no_codec_reads};
+use crate::{
+    envelope::Envelope,
+    error::{Error, Result},
+};
 
 // `Encode` and `Decode` document how tuples behave.
 macro_rules! tuple {
@@ -14,6 +19,10 @@ macro_rules! tuple {
         {
             fn content_type(&self) -> &str {
                 self.0.content_type()
+            }
+
+            fn encrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+                self.0.encrypts_with()
             }
 
             fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {
@@ -41,6 +50,12 @@ macro_rules! tuple {
 
             fn native_type(&self) -> Option<&str> {
                 self.0.native_type()
+            }
+
+            #[expect(non_snake_case, reason = "named after their types")]
+            fn decrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+                let ($first, $($other),+) = self;
+                $first.decrypts_with()$(.or_else(|| $other.decrypts_with()))+
             }
 
             #[expect(non_snake_case, reason = "named after their types")]
@@ -92,14 +107,18 @@ macro_rules! tuple {
                     // This codec may succeed once its store recovers, and the next could misread
                     // the body.
                     Err(error) if error.is_transient() => return Err(error),
-                    Err(error) => {
-                        failed.get_or_insert(error);
-                    }
+                    Err(error) => failed = Some(most_telling(failed, error)),
                 }
             }
         )+
         Err(failed.unwrap_or_else(|| no_codec_reads($content_type, &Decode::<T>::codec_name($all))))
     }};
+}
+
+/// Prefers the error of the codec that got furthest: past the body's frame, then past its syntax.
+fn most_telling(earlier: Option<Error>, later: Error) -> Error {
+    let progress = |error: &Error| (framed::hint_of(error).is_none(), error.is_mismatch());
+    earlier.filter(|earlier| progress(earlier) >= progress(&later)).unwrap_or(later)
 }
 
 tuple! { A B }

@@ -1,7 +1,10 @@
 //! YAML.
 
 use bytes::Bytes;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{
+    Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use serde_saphyr::{
     Error as Cause, ExternalMessageSource, Options, budget::BudgetBreach, granit_parser::ErrorKind,
     options::NonFiniteFloatPolicy,
@@ -91,8 +94,11 @@ pub(super) fn from_slice<T: DeserializeOwned>(
 ) -> Result<T> {
     let body =
         &*charset::document(body, content_type).map_err(|why| unreadable("YAML", body, why))?;
-    serde_saphyr::from_slice_with_options(body, options())
-        .map_err(|cause| unreadable("YAML", body, fault(&cause)))
+    serde_saphyr::from_slice_with_options(body, options()).map_err(|cause| {
+        let error = unreadable("YAML", body, fault(&cause));
+        let parsed = serde_saphyr::from_slice_with_options::<IgnoredAny>(body, options());
+        if parsed.is_ok() { error.mismatch() } else { error }
+    })
 }
 
 /// Describes a parse error. Exceeded limits get acemq's own wording, because acemq sets them.

@@ -1,4 +1,4 @@
-//! Graceful shutdown: producers, consumers, requesters, then the connections.
+//! Graceful shutdown: producers, consumers, responders, requesters, then the connections.
 
 use std::sync::{Arc, Weak};
 
@@ -15,7 +15,8 @@ use crate::{
 pub(crate) type HealthCheck =
     Arc<dyn Fn() -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync>;
 
-const PHASES: [Phase; 3] = [Phase::Producers, Phase::Consumers, Phase::Requesters];
+const PHASES: [Phase; 4] =
+    [Phase::Producers, Phase::Consumers, Phase::Responders, Phase::Requesters];
 
 /// A client's components and health checks.
 #[derive(Default)]
@@ -30,7 +31,8 @@ impl Client {
     /// Shuts down gracefully. Calling it again is harmless. These steps share the drain timeout:
     ///
     /// 1. Relays finish their current batch.
-    /// 2. Consumers wait for running handlers, then requeue prefetched messages.
+    /// 2. Consumers wait for running handlers, then requeue prefetched messages. Responders do so
+    ///    after the others, whose handlers may still send them requests.
     /// 3. Requesters fail their pending requests.
     /// 4. Outstanding publishes wait for their confirms, and the connections close.
     ///

@@ -17,11 +17,12 @@ use super::{
     events::{ConnectionRole, EventSender},
     supervisor::ConnectionSupervisor,
 };
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
 use crate::security::{Access, CredentialsProvider, Tls};
 use crate::{
     error::{Error, ErrorKind, Result},
-    interceptor::{ConsumeInterceptor, PublishInterceptor},
+    event::EventCodecs,
+    interceptor::{ConsumeInterceptor, PublishInterceptor, RequiredHeaders},
     telemetry::{ConnectionMeter, Meters},
     transport::{DialOptions, MemoryTransport, Transport},
     util::{
@@ -47,6 +48,8 @@ pub(crate) struct Options {
     pub(crate) confirms: bool,
     /// Whether `connect` would have failed without a broker.
     pub(crate) needs_broker_at_start: bool,
+    pub(crate) event_codecs: EventCodecs,
+    pub(crate) required_headers: RequiredHeaders,
 }
 
 impl Default for Options {
@@ -62,6 +65,8 @@ impl Default for Options {
             largest_body: None,
             confirms: true,
             needs_broker_at_start: false,
+            event_codecs: EventCodecs::default(),
+            required_headers: RequiredHeaders::default(),
         }
     }
 }
@@ -120,7 +125,7 @@ impl Default for Options {
 pub fn connect(url: impl Into<String>) -> Connect {
     Connect {
         urls: vec![url.into()],
-        #[cfg(feature = "amqp")]
+        #[cfg(feature = "_amqp")]
         access: Access::default(),
         options: Options::default(),
         publish_interceptors: Vec::new(),
@@ -140,9 +145,9 @@ pub fn connect_lazy(url: impl Into<String>) -> Result<Client> {
 #[must_use = "await this builder to connect"]
 pub struct Connect {
     urls: Vec<String>,
-    #[cfg(feature = "amqp")]
+    #[cfg(feature = "_amqp")]
     access: Access,
-    options: Options,
+    pub(crate) options: Options,
     publish_interceptors: Vec<Arc<dyn PublishInterceptor>>,
     consume_interceptors: Vec<Arc<dyn ConsumeInterceptor>>,
 }
@@ -182,7 +187,7 @@ impl Connect {
     /// is called on every connection attempt. Ignored for `memory://`.
     ///
     /// [`Credentials`]: crate::Credentials
-    #[cfg(feature = "amqp")]
+    #[cfg(feature = "_amqp")]
     pub fn credentials(mut self, provider: impl Into<CredentialsProvider>) -> Self {
         self.access.credentials = Some(provider.into());
         self
@@ -192,14 +197,14 @@ impl Connect {
     /// [`Tls::client_certificate_files`]. The broker needs the `rabbitmq_auth_mechanism_ssl` plugin
     /// and a user named after the certificate. Ignored for `memory://`.
     #[doc(alias = "sasl_external")]
-    #[cfg(feature = "amqp")]
+    #[cfg(feature = "_amqp")]
     pub fn external_login(mut self) -> Self {
         self.access.external = true;
         self
     }
 
     /// Configures TLS for `amqps://`. Default [`Tls::required`]. Ignored for `memory://`.
-    #[cfg(feature = "amqp")]
+    #[cfg(feature = "_amqp")]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.access.tls = Some(tls);
         self
@@ -279,7 +284,7 @@ impl Connect {
         self
     }
 
-    /// Adds an interceptor that sees every message that is sent.
+    /// Adds an interceptor that sees every message that is sent directly, but no outbox record.
     pub fn intercept_publish(mut self, interceptor: impl PublishInterceptor) -> Self {
         self.publish_interceptors.push(Arc::new(interceptor));
         self
@@ -361,9 +366,9 @@ impl Connect {
                 return Err(Error::new(ErrorKind::Config, why));
             }
         }
-        #[cfg(feature = "amqp")]
+        #[cfg(feature = "_amqp")]
         return Ok(Arc::new(crate::transport::AmqpTransport::at(urls, self.access.clone())?));
-        #[cfg(not(feature = "amqp"))]
+        #[cfg(not(feature = "_amqp"))]
         return Err(Error::new(
             ErrorKind::Config,
             "cannot connect to RabbitMQ: this build has no AMQP support; enable the feature `amqp`",

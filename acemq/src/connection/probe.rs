@@ -55,7 +55,8 @@ impl Client {
             _ => false,
         };
         // No short circuit, so that both start.
-        [&self.0.publishing, &self.0.consuming].map(connected).iter().all(|connected| *connected)
+        [&self.0.publishing, &self.0.consuming].map(connected) == [true; 2]
+            && !self.supervisor_exited()
     }
 
     /// Whether a connection's task has stopped although the client is open.

@@ -120,6 +120,9 @@ impl ConnectionSupervisor {
         if let Some(link) = self.current() {
             return Ok(link);
         }
+        if self.has_exited() {
+            return Err(exited());
+        }
         self.start();
         let mut links = self.shared.link.subscribe();
         let wait = links.wait_for(Option::is_some);
@@ -174,8 +177,8 @@ impl ConnectionSupervisor {
         if let Some(link) = &link {
             self.shared.connected(link);
         }
-        let shared = Arc::clone(&self.shared);
-        *task = Some(AbortOnDropHandle::new(tokio::spawn(async move { shared.run(link).await })));
+        let running = Running(Arc::clone(&self.shared));
+        *task = Some(AbortOnDropHandle::new(tokio::spawn(running.run(link))));
     }
 
     fn not_connected(&self) -> Error {
@@ -205,6 +208,29 @@ fn is_queue_error(kind: ErrorKind) -> bool {
 
 fn closed() -> Error {
     Error::new(ErrorKind::Closed, "the client is closed")
+}
+
+fn exited() -> Error {
+    Error::new(
+        ErrorKind::Closed,
+        "the client's connection task has stopped, usually because the tokio runtime on which it \
+         connected has shut down; connect again, and in tests use one client per test",
+    )
+}
+
+/// Withdraws the link when the task ends, which also happens if its runtime drops it.
+struct Running(Arc<Shared>);
+
+impl Running {
+    async fn run(self, first: Option<Arc<dyn Link>>) {
+        self.0.run(first).await;
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.set_link(None);
+    }
 }
 
 impl Shared {

@@ -76,7 +76,7 @@ impl Shared {
             // A message that has failed before would probably fail the batch.
             let is_risky = received.envelope.attempt() > 1 || self.timed_out.may_include(received);
             let is_rejected =
-                matches!(key, OrderKey::Invalid(_)) || self.skip_list.contains(received);
+                matches!(key, OrderKey::Invalid(_)) || self.skip_list.contains(received, key);
             if settler.is_open() && !is_risky && !is_rejected {
                 let job = Job { cx: &self.cx, source, offset: None, in_place: None, attempts: 1 };
                 members.push(Member { job, received: Arc::clone(received) });

@@ -56,7 +56,7 @@ pub struct ConsumerBuilder<T, C = AnyFormat> {
     store: Option<SharedIdempotencyStore>,
     key: MessageKey<T>,
     pub(super) order_key: Option<MakeOrderKey<T>>,
-    codec: C,
+    pub(crate) codec: C,
 }
 
 /// The parts of a builder whose handler is known.
@@ -184,7 +184,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// uses neither an attempt nor the delivery limit. Before that, a message whose last attempt
     /// failed is held for up to `cooldown`. It is dead-lettered unless the circuit opens first.
     ///
-    /// Return [`HandlerError::fatal`] for bad messages: enough transient failures in a row look like
+    /// Return [`fatal`](crate::fatal) for bad messages: enough transient failures in a row look like
     /// an outage. `failures` must not exceed the prefetch, and the consumer must not be ordered.
     pub fn circuit_breaker(mut self, failures: u16, cooldown: Duration) -> Self {
         self.settings.breaker = Some(Arc::new(Breaker::new(failures, cooldown)));
@@ -214,7 +214,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     ///     .consumer("orders")
     ///     .layer(async |message, next| match message.header("tenant") {
     ///         Some(_) => next.run().await,
-    ///         None => Err(HandlerError::fatal("the tenant is missing")),
+    ///         None => Err(acemq::fatal("the tenant is missing").into()),
     ///     })
     ///     .start(charge)
     ///     .await?;
@@ -261,9 +261,9 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// [`group`](StartConsumer::group) before awaiting to start a resizable group.
     ///
     /// The handler is an `async fn(Message<T>) -> Result<(), HandlerError>` or a closure. See also
-    /// [`with_state`](Self::with_state), [`try_start`](Self::try_start), [`batch`](Self::batch) and
-    /// [`route`](ConsumerBuilder::route). An error, panic or timeout fails only that message. Move blocking
-    /// or CPU-bound work to tokio's `spawn_blocking`, or it holds up other tasks.
+    /// [`with_state`](Self::with_state) and [`batch`](Self::batch). An error, panic or timeout fails
+    /// only that message. Move blocking or CPU-bound work to
+    /// [`spawn_blocking`](crate::spawn_blocking), or it holds up other tasks.
     ///
     /// Each handler runs in a `consume` tracing span that records the queue, message id, type,
     /// attempt and outcome.
@@ -287,6 +287,14 @@ impl<T, C> ConsumerBuilder<T, C> {
         R: Into<Ack>,
     {
         self.start_invoking(UserHandler(Arc::new(handler)))
+    }
+
+    pub(crate) fn is_idempotent(&self) -> bool {
+        self.store.is_some()
+    }
+
+    pub(crate) fn has_idempotency_key(&self) -> bool {
+        self.key.make.is_some()
     }
 
     pub(crate) fn start_invoking(self, handler: impl Invoke<T> + 'static) -> StartConsumer
@@ -316,8 +324,8 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// The handler is an `async fn(Message<T>, Transaction) -> Result<Transaction, HandlerError>`;
     /// it does not return an [`Ack`]. Returning the transaction commits it, including any outbox
     /// records, and then acknowledges the message. An error, panic or timeout rolls it back and
-    /// applies the retry policy; [`HandlerError::fatal`] dead-letters the message. For
-    /// `anyhow::Result`, use [`try_start_in_transaction`](Self::try_start_in_transaction).
+    /// applies the retry policy; [`fatal`](crate::fatal) dead-letters the message. For
+    /// `anyhow::Result`, wrap the handler in [`try_fn`](crate::try_fn).
     ///
     /// After a deadlock, serialization failure, lock timeout or lost transaction, the handler reruns
     /// immediately, up to five runs. Side effects outside the transaction must therefore be
@@ -371,7 +379,7 @@ impl<T, C> ConsumerBuilder<T, C> {
 
 impl<C> ConsumerBuilder<(), C> {
     /// The same settings for a payload type that the user's key functions cannot see.
-    pub(super) fn without_payload<T>(self) -> ConsumerBuilder<T, C> {
+    pub(crate) fn without_payload<T>(self) -> ConsumerBuilder<T, C> {
         let Self { mut settings, store, key, order_key, codec } = self;
         if order_key.is_some() {
             settings.fault = Some(

@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::Ordering};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::shared::Shared;
+use super::{order::HaltedKey, shared::Shared};
 use crate::{
     error::{Error, ErrorKind, Result},
     handler::{ConsumerState, HandlerContext},
@@ -40,8 +40,12 @@ impl Component for Shared {
         if self.cx.lifecycle.is_closing() {
             return None;
         }
-        let condition = match (self.cx.condition(), self.control.desired().halted) {
-            (up @ Condition::Up(_), _) => self.degraded().unwrap_or(up),
+        let (keys, partition) = (self.dispatcher.halted(), self.control.desired().halted);
+        let is_stopped = partition.is_some() || self.is_stopped_by(&keys);
+        let condition = match (self.cx.condition(), partition) {
+            (up @ Condition::Up(_), _) => {
+                self.degraded(&keys).or_else(|| self.processor.condition()).unwrap_or(up)
+            }
             (Condition::Degraded(_), Some(halt)) => halt.condition("halted"),
             (condition, _) => condition,
         };
@@ -51,7 +55,7 @@ impl Component for Shared {
         };
         // The shared counters identify the group.
         let group = self.is_group_member.then(|| Arc::as_ptr(&self.cx.counters).addr());
-        Some(Report { group, ..Report::new(kind, &self.cx.queue, condition) })
+        Some(Report { group, is_stopped, ..Report::new(kind, &self.cx.queue, condition) })
     }
 
     fn in_flight(&self) -> Option<String> {
@@ -68,16 +72,32 @@ impl Component for Shared {
 }
 
 impl Shared {
+    /// Whether no other message can run, because the halted ones fill the prefetch or the whole
+    /// partition is one key.
+    fn is_stopped_by(&self, halted: &[HaltedKey]) -> bool {
+        let prefetch = self.retry_waits.prefetch.load(Ordering::Relaxed);
+        let held: usize = halted.iter().map(|key| key.held).sum();
+        held > 0 && (held >= prefetch.into() || self.settings.is_one_key())
+    }
+
     /// A degradation that the consumer's state does not show.
-    fn degraded(&self) -> Option<Condition> {
-        if let [first, others @ ..] = &*self.dispatcher.halted()
+    fn degraded(&self, halted: &[HaltedKey]) -> Option<Condition> {
+        if let [first, others @ ..] = halted
             && let Some(halt) = self.dispatcher.halt_of(&first.key)
         {
             let key = &first.key;
-            return Some(halt.condition(&match others.len() {
-                0 if key.is_empty() && self.settings.is_partition() => "halted".to_owned(),
+            let keys = match others.len() {
+                0 if key.is_empty() && self.settings.is_partition() => {
+                    return Some(halt.condition("halted"));
+                }
                 0 => format!("key \"{key}\" has halted"),
                 others => format!("{} keys have halted, including \"{key}\"", others + 1),
+            };
+            return Some(halt.condition(&match self.is_stopped_by(halted) {
+                true => format!(
+                    "the queue has stopped, because halted messages fill the prefetch; {keys}"
+                ),
+                false => keys,
             }));
         }
         // A half-open consumer is subscribed, but the outage is not over.

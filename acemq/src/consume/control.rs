@@ -5,23 +5,33 @@ use std::sync::Arc;
 use tokio::{sync::watch, time::sleep_until};
 
 use super::{breaker::Trip, halt::Halt, settings::Settings};
-use crate::handler::ConsumerState;
+use crate::handler::{ConsumerState, Received};
 
 #[derive(Clone, Debug)]
 pub(super) struct DesiredState {
     pub(super) paused: bool,
     /// The failure that halted a partition.
     pub(super) halted: Option<Arc<Halt>>,
+    /// Set while the queue is left to other replicas.
+    pub(super) handover: Option<Arc<Handover>>,
     /// Why the circuit breaker is open.
     circuit_open: Option<String>,
     pub(super) prefetch: u16,
     version: u64,
 }
 
+/// Why the queue is left to other replicas. See [`super::handover`].
+#[derive(Debug)]
+pub(super) struct Handover {
+    /// The message that waited. Its stores are probed.
+    pub(super) received: Arc<Received>,
+    pub(super) reason: String,
+}
+
 impl DesiredState {
     /// Whether the consumer must not receive messages.
     pub(super) const fn is_suspended(&self) -> bool {
-        self.paused || self.halted.is_some() || self.is_circuit_open()
+        self.paused || self.halted.is_some() || self.handover.is_some() || self.is_circuit_open()
     }
 
     pub(super) const fn is_circuit_open(&self) -> bool {
@@ -30,10 +40,11 @@ impl DesiredState {
 
     /// The state of a suspended consumer.
     pub(super) fn state(&self) -> ConsumerState {
-        match (&self.halted, self.circuit_open.clone()) {
-            (Some(halt), _) => halt.state(),
-            (None, Some(reason)) if !self.paused => ConsumerState::CircuitOpen { reason },
-            (None, _) => ConsumerState::Paused,
+        match (&self.halted, &self.handover, self.circuit_open.clone()) {
+            (Some(halt), ..) => halt.state(),
+            _ if self.paused => ConsumerState::Paused,
+            (_, Some(handover), _) => ConsumerState::Waiting { reason: handover.reason.clone() },
+            (_, _, reason) => ConsumerState::CircuitOpen { reason: reason.unwrap_or_default() },
         }
     }
 }
@@ -50,6 +61,7 @@ impl Control {
             desired: watch::Sender::new(DesiredState {
                 paused,
                 halted: None,
+                handover: None,
                 circuit_open: None,
                 prefetch,
                 version: 0,
@@ -86,6 +98,17 @@ impl Control {
 
     pub(super) fn halt(&self, halt: Arc<Halt>) {
         self.desired.send_modify(|desired| desired.halted = Some(halt));
+    }
+
+    /// Begins or ends a handover, and returns whether that is a change.
+    pub(super) fn set_handover(&self, handover: Option<Handover>) -> bool {
+        self.desired.send_if_modified(|desired| {
+            let is_change = desired.handover.is_some() != handover.is_some();
+            if is_change {
+                desired.handover = handover.map(Arc::new);
+            }
+            is_change
+        })
     }
 
     pub(super) fn applied(&self, desired: &DesiredState) {

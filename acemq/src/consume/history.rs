@@ -9,12 +9,18 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::{handler::Received, interceptor::Settlement, runtime::Condition, util::sync::Mutex};
+use crate::{
+    handler::{Received, Verdict},
+    interceptor::Settlement,
+    runtime::Condition,
+    util::sync::Mutex,
+};
 
 /// The consumer is degraded if `FAILING` of its last `RECENT` messages were dead-lettered or parked.
 const RECENT: u32 = 20;
 const FAILING: u32 = 18;
-/// Without further dead letters, that lasts this long.
+/// Without further dead letters or mismatches, that lasts this long. It exceeds the longest retry
+/// delay of a subscription.
 const FAILING_FOR: Duration = Duration::from_secs(300);
 
 /// The most recent final outcomes.
@@ -23,6 +29,8 @@ pub(super) struct Outcomes {
     /// One bit each, set for a dead-lettered or parked message.
     bits: AtomicU32,
     last_failure: Mutex<Option<Instant>>,
+    /// When and why a message of an unknown type or shape last failed.
+    last_mismatch: Mutex<Option<(Instant, String)>>,
 }
 
 impl Outcomes {
@@ -39,7 +47,18 @@ impl Outcomes {
         let _ = self.bits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, push);
     }
 
+    pub(super) fn record_mismatch(&self, verdict: &Verdict) {
+        if let Verdict::Mismatch(reason) = verdict {
+            *self.last_mismatch.lock() = Some((Instant::now(), reason.clone()));
+        }
+    }
+
     pub(super) fn condition(&self) -> Option<Condition> {
+        if let Some((at, reason)) = &*self.last_mismatch.lock()
+            && at.elapsed() < FAILING_FOR
+        {
+            return Some(Condition::Degraded(reason.clone()));
+        }
         let failed = self.bits.load(Ordering::Relaxed).count_ones();
         let is_recent = self.last_failure.lock().is_some_and(|at| at.elapsed() < FAILING_FOR);
         (failed >= FAILING && is_recent).then(|| {

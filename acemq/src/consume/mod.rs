@@ -39,10 +39,12 @@ mod crashes;
 mod dispatch;
 mod group;
 mod halt;
+mod handover;
 mod history;
 mod isolation;
 mod order;
 mod order_builder;
+mod presets;
 mod rate;
 mod retry_wait;
 pub mod router;
@@ -69,6 +71,7 @@ pub use self::{
     start::StartConsumer,
     with_state::WithState,
 };
+pub(crate) use self::{presets::Presets, settings::Settings};
 pub use crate::{
     error::HandlerError,
     handler::{

@@ -44,7 +44,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     ///
     /// Later messages never overtake a failed one (see [`on_failure`](Self::on_failure)) or one
     /// that is in progress elsewhere. A message that is rejected, parked, undecodable or fails with
-    /// [`HandlerError::fatal`] is always dead-lettered or parked, and its key continues.
+    /// [`fatal`](crate::fatal) is always dead-lettered or parked, and its key continues.
     pub fn ordered_by_key(mut self) -> Self {
         self.settings.ordered_by = Some(OrderedBy::Key);
         self
@@ -61,6 +61,7 @@ impl<T, C> ConsumerBuilder<T, C> {
 
     /// Like [`ordered_by_key`](Self::ordered_by_key), keyed by the original [routing
     /// key](crate::Message::routing_key), which replays preserve.
+    #[doc(hidden)]
     pub fn ordered_by_routing_key(mut self) -> Self {
         self.settings.ordered_by = Some(OrderedBy::RoutingKey);
         self

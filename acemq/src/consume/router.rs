@@ -1,56 +1,64 @@
 //! One handler per message type.
 
-use std::{collections::BTreeSet, fmt, marker::PhantomData, sync::Arc};
+mod route;
 
-use futures_util::{FutureExt as _, TryFutureExt as _};
+use std::{collections::BTreeSet, fmt, future::ready, sync::Arc};
 
-use super::{builder::ConsumerBuilder, start::StartConsumer};
+pub(crate) use self::route::Borrows;
+use self::route::Output;
+pub use self::route::{InTransaction, Kind, Plain, Route};
+use super::{builder::ConsumerBuilder, settings::Settings, start::StartConsumer};
 use crate::{
-    codec::{AnyFormat, ByType, Decode},
-    error::HandlerError,
-    event::{self, Event},
-    handler::{Ack, Message, TransactionalStore},
+    codec::{AnyFormat, ByType, Decode, SharedCodec},
+    event::{self, Event, EventCodecs},
+    handler::{Message, TransactionalStore},
+    itinerary::Itinerary,
     topology::{Exchange, Queue, Topology},
-    util::BoxFuture,
 };
-
-type Output<O> = BoxFuture<'static, Result<O, HandlerError>>;
 
 /// A decoded payload with its handler, waiting for the message and the transaction.
 type Call<K> =
     Box<dyn FnOnce(Message<()>, <K as Kind>::Transaction) -> Output<<K as Kind>::Output> + Send>;
 
+/// Switches a route to its event's codec, once the consumer's client is known.
+type UseCodec<K, C> =
+    Box<dyn FnOnce(ByType<Call<K>, C>, &mut Settings) -> ByType<Call<K>, C> + Send + Sync>;
+
 /// Selects a handler by [message type](crate::Envelope::message_type). Each handler has its own
-/// payload type. Start it with [`route`](ConsumerBuilder::route) or
-/// [`route_in_transaction`](ConsumerBuilder::route_in_transaction).
+/// payload type. Pass it to [`Client::subscribe`](crate::Client::subscribe).
 ///
-/// A handler takes the state if it needs it, then the message, then the transaction if there is
-/// one. It may return any error that converts into [`HandlerError`]. Messages of other types are
-/// parked. [`on_event`](Self::on_event) takes the type from an [`Event`]. To decode by version, use
-/// [`ByType`].
+/// A handler is an async function. It takes the state if it needs it, then the message, then
+/// `&mut` the transaction if the subscription runs
+/// [in one](crate::Subscribe::in_transaction). It returns `Result<(), E>` with any error that
+/// converts into [`HandlerError`](crate::HandlerError), such as `anyhow::Error`.
 ///
 /// ```
-/// use acemq::{Client, Consumer, HandlerError, Message, consume::Router};
+/// use acemq::{Client, Consumer, Event, Message, consume::Router};
 ///
-/// async fn placed(shop: &'static str, message: Message<u64>) -> anyhow::Result<()> {
-///     println!("{shop} took {} cents", message.payload());
-///     Ok(())
+/// #[derive(serde::Deserialize)]
+/// struct OrderPlaced {
+///     cents: u64,
 /// }
 ///
-/// async fn cancelled(message: Message<String>) -> Result<(), HandlerError> {
-///     println!("{} is cancelled", message.payload());
+/// impl Event for OrderPlaced {
+///     const EXCHANGE: &str = "orders";
+///     const TYPE: &str = "order.placed";
+/// }
+///
+/// async fn placed(shop: &'static str, message: Message<OrderPlaced>) -> anyhow::Result<()> {
+///     println!("{shop} took {} cents", message.payload().cents);
 ///     Ok(())
 /// }
 ///
 /// async fn start(mq: &Client) -> acemq::Result<Consumer> {
-///     let router = Router::with_state("books").on("order.placed", placed).on("order.cancelled", cancelled);
-///     mq.consumer("orders").route(router).await
+///     mq.subscribe("billing", Router::with_state("books").on_event(placed)).await
 /// }
 /// ```
-#[must_use = "pass this to a consumer's `route`"]
+#[must_use = "pass this to `subscribe`"]
 pub struct Router<S = (), K: Kind = Plain, C = AnyFormat> {
     state: S,
     routes: ByType<Call<K>, C>,
+    codecs: Vec<UseCodec<K, C>>,
     types: Vec<String>,
     /// The exchange and routing key of each event.
     bindings: Vec<(&'static str, &'static str)>,
@@ -78,8 +86,15 @@ impl<S, K: Kind> Router<S, K> {
 
 impl<S, K: Kind, C> Router<S, K, C> {
     /// Like [`with_state`](Router::with_state), but decodes with `codec` instead of [`AnyFormat`].
+    /// An [event's codec](crate::Connect::event_codec) takes precedence.
     pub fn with_codec(state: S, codec: C) -> Self {
-        Self { state, routes: ByType::new(codec), types: Vec::new(), bindings: Vec::new() }
+        Self {
+            state,
+            routes: ByType::new(codec),
+            codecs: Vec::new(),
+            types: Vec::new(),
+            bindings: Vec::new(),
+        }
     }
 
     /// Adds the handler of a message type. If a type has two, the consumer fails to start.
@@ -93,19 +108,28 @@ impl<S, K: Kind, C> Router<S, K, C> {
         T: Send + 'static,
         C: Decode<T>,
     {
-        let route = Arc::new((handler, self.state.clone()));
+        let route = Arc::new((Arc::new(handler), self.state.clone()));
         let message_type = message_type.into();
         self.types.push(message_type.clone());
-        self.routes = self.routes.read(message_type, move |payload: T| -> Call<K> {
+        let into = move |payload: T| -> Call<K> {
             let route = Arc::clone(&route);
             Box::new(move |message, transaction| {
-                route.0.call(&route.1, message.map(|()| payload), transaction)
+                Route::call(&route.0, &route.1, message.map(|()| payload), transaction)
             })
-        });
+        };
+        self.routes = self.routes.read(message_type.clone(), into.clone());
+        self.codecs.push(Box::new(move |routes, settings| {
+            match settings.client.options().event_codecs.get::<T, SharedCodec<T>>() {
+                Some(codec) => routes.read_with(message_type, codec, into),
+                None => routes,
+            }
+        }));
         self
     }
 
-    /// Adds the handler of an [`Event`], which is inferred from the handler's `Message<E>`.
+    /// Adds the handler of an [`Event`], which is inferred from the handler's `Message<E>`. If the
+    /// event needs [a codec](Event::CUSTOM_CODEC) that the client lacks, the consumer fails to
+    /// start.
     pub fn on_event<E, A>(mut self, handler: impl Route<S, E, K, A>) -> Self
     where
         S: Clone + Send + Sync + 'static,
@@ -113,7 +137,29 @@ impl<S, K: Kind, C> Router<S, K, C> {
         C: Decode<E>,
     {
         self.bindings.push(event::names::<E>());
+        self.codecs.push(Box::new(|routes, settings| {
+            let codec = settings.client.options().event_codecs.get::<E, SharedCodec<E>>();
+            if E::CUSTOM_CODEC && codec.is_none() {
+                settings.missing_codec = Some(EventCodecs::missing::<E>);
+            }
+            routes
+        }));
         self.on(E::TYPE, handler)
+    }
+
+    /// Acknowledges messages of this type without handling them. Use it in place of a handler that
+    /// you remove, because the queue stays bound to the event and may still hold such messages.
+    pub fn ignore(mut self, message_type: impl Into<String>) -> Self
+    where
+        K::Output: Send,
+    {
+        let message_type = message_type.into();
+        self.types.push(message_type.clone());
+        let accept = || -> Call<K> {
+            Box::new(|_, transaction| Box::pin(ready(Ok(K::accept(transaction)))))
+        };
+        self.routes = self.routes.without_body(message_type, accept);
+        self
     }
 
     /// Returns `queue` with a binding for each event added with [`on_event`](Self::on_event), and
@@ -121,8 +167,8 @@ impl<S, K: Kind, C> Router<S, K, C> {
     /// [`Client::declare`](crate::Client::declare).
     ///
     /// A type added with [`on`](Self::on) has no exchange, so [`bind`](Topology::bind) it yourself.
-    /// Declaring never removes a binding: [`unbind`](crate::Client::unbind) an event that you no
-    /// longer handle.
+    /// Declaring never removes a binding: [`ignore`](Self::ignore) an event that you no longer
+    /// handle.
     pub fn topology(&self, queue: Queue) -> Topology {
         let name = queue.spec.name.clone();
         let exchanges: BTreeSet<_> = self.bindings.iter().map(|(exchange, _)| *exchange).collect();
@@ -147,7 +193,17 @@ impl<S, K: Kind, C> Router<S, K, C> {
             builder.settings.fault =
                 Some("the router has two handlers for one type; remove an `on`");
         }
-        builder.without_payload().codec(self.routes)
+        if builder.settings.waits_for_reader {
+            self.routes = self.routes.advising(|message_type| {
+                format!(
+                    "; if its handler was removed, add `.ignore({message_type:?})` to the router"
+                )
+            });
+        }
+        let use_codec =
+            |routes, use_codec: UseCodec<K, C>| use_codec(routes, &mut builder.settings);
+        let routes = self.codecs.into_iter().fold(self.routes, use_codec);
+        builder.without_payload().codec(routes)
     }
 }
 
@@ -160,9 +216,10 @@ impl ConsumerBuilder<()> {
     ///
     /// # Cancellation
     /// Dropping the future cancels the start.
+    #[doc(hidden)]
     pub fn route<S, C: Send + Sync + 'static>(self, router: Router<S, Plain, C>) -> StartConsumer {
         router.attach(self).start(|message| {
-            let metadata = Message::new((), message.received());
+            let metadata = metadata(&message);
             message.into_payload()(metadata, ())
         })
     }
@@ -175,90 +232,35 @@ impl ConsumerBuilder<()> {
     ///
     /// # Cancellation
     /// Dropping the future cancels the start.
+    #[doc(hidden)]
     pub fn route_in_transaction<D: TransactionalStore, S, C: Send + Sync + 'static>(
         self,
         store: D,
         router: Router<S, InTransaction<D::Transaction>, C>,
     ) -> StartConsumer {
         router.attach(self).start_in_transaction(store, |message, transaction| {
-            let metadata = Message::new((), message.received());
+            let metadata = metadata(&message);
             message.into_payload()(metadata, transaction)
         })
     }
 }
 
-/// Whether a [`Router`]'s handlers are [`Plain`] or run [`InTransaction`]. It is inferred.
-pub trait Kind: 'static {
-    #[doc(hidden)]
-    type Transaction: 'static;
-    #[doc(hidden)]
-    type Output: 'static;
+/// The message without its payload. A handler of a router ends the message's routing slip, which
+/// must not go unnoticed if stops remain.
+fn metadata<T>(message: &Message<T>) -> Message<()> {
+    if let Ok(Some(slip)) = Itinerary::of(message.envelope())
+        && let Some(next) = slip.steps().get(1)
+    {
+        tracing::warn!(
+            queue = message.queue(),
+            message_id = message.id(),
+            next = ?next.to_string(),
+            "a subscription does not forward to the next stop of a routing slip; make it the final \
+             stop, or a pipeline step"
+        );
+    }
+    Message::new((), message.received())
 }
-
-/// Marks a [`Router`] whose handlers take no transaction.
-#[derive(Debug)]
-pub struct Plain(());
-
-/// Marks a [`Router`] whose handlers take and return a transaction `X`.
-#[derive(Debug)]
-pub struct InTransaction<X>(PhantomData<X>);
-
-impl Kind for Plain {
-    type Transaction = ();
-    type Output = Ack;
-}
-
-impl<X: 'static> Kind for InTransaction<X> {
-    type Transaction = X;
-    type Output = X;
-}
-
-/// An async function that a [`Router`] accepts. `A` tells the signatures apart, and is inferred.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` is not a handler for this router",
-    note = "a handler is an async function that takes the state (optional), a `Message<T>` and, in \
-            `route_in_transaction`, the transaction; it returns `Result<(), E>` or \
-            `Result<Transaction, E>`"
-)]
-pub trait Route<S, T, K: Kind, A>: Send + Sync + 'static {
-    #[doc(hidden)]
-    fn call(
-        &self,
-        state: &S,
-        message: Message<T>,
-        transaction: K::Transaction,
-    ) -> Output<K::Output>;
-}
-
-macro_rules! routes {
-    ($($State:ident $state:ident)?) => {
-        impl<S: Clone, T, F, Fut, R, E> Route<S, T, Plain, ($($State,)?)> for F
-        where
-            F: Fn($($State,)? Message<T>) -> Fut + Send + Sync + 'static,
-            Fut: Future<Output = Result<R, E>> + Send + 'static,
-            R: Into<Ack> + 'static,
-            E: Into<HandlerError> + 'static,
-        {
-            fn call(&self, _state: &S, message: Message<T>, (): ()) -> Output<Ack> {
-                self($($State::$state(_state),)? message).ok_into().err_into().boxed()
-            }
-        }
-
-        impl<S: Clone, T, F, Fut, X: 'static, E> Route<S, T, InTransaction<X>, ($($State,)?)> for F
-        where
-            F: Fn($($State,)? Message<T>, X) -> Fut + Send + Sync + 'static,
-            Fut: Future<Output = Result<X, E>> + Send + 'static,
-            E: Into<HandlerError> + 'static,
-        {
-            fn call(&self, _state: &S, message: Message<T>, transaction: X) -> Output<X> {
-                self($($State::$state(_state),)? message, transaction).err_into().boxed()
-            }
-        }
-    };
-}
-
-routes!();
-routes!(S clone);
 
 impl<S, K: Kind, C> fmt::Debug for Router<S, K, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

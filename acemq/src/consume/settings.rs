@@ -2,17 +2,24 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{breaker::Breaker, crashes::SUSPECT, order::OrderedBy, rate::RateLimit};
+use super::{
+    breaker::Breaker,
+    crashes::SUSPECT,
+    order::{OrderKey, OrderedBy},
+    rate::RateLimit,
+};
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
-    handler::{BatchProcessor, HandlerContext, Middleware, OnFailure, Then},
+    handler::{BatchProcessor, HandlerContext, Middleware, OnFailure, Received},
     retry::RetryPolicy,
+    runtime::Phase,
     topology::check_names_of,
     transport::Order,
 };
 
 const DEFAULT_PREFETCH: u16 = 20;
+const MAX_FORWARDING_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) const NO_PREFETCH: &str = "the prefetch is 0; it must be at least 1";
 
@@ -21,6 +28,9 @@ pub(super) const NO_PREFETCH: &str = "the prefetch is 0; it must be at least 1";
 pub(crate) struct Settings {
     pub(super) client: Client,
     pub(crate) queue: Arc<str>,
+    /// The subscription of which `queue` is a partition. Its name is the queue that handlers and
+    /// idempotency keys see, so that a move to partitions changes neither.
+    pub(crate) subscription: Option<Arc<str>>,
     pub(super) prefetch: u16,
     /// Whether the user set the prefetch. A batch consumer has a different default.
     pub(super) is_prefetch_set: bool,
@@ -34,6 +44,11 @@ pub(crate) struct Settings {
     pub(super) on_failure: Option<OnFailure>,
     /// The consumer priority, by which the broker assigns a partition.
     pub(crate) priority: Option<i32>,
+    /// Whether a well-formed message that cannot be decoded fails its attempt, so that another
+    /// release can handle it. Otherwise it is parked at once.
+    pub(crate) waits_for_reader: bool,
+    /// When a closing client stops it.
+    pub(crate) phase: Phase,
     pub(super) crash_limit: Option<u32>,
     pub(super) breaker: Option<Arc<Breaker>>,
     pub(super) rate_limit: Option<RateLimit>,
@@ -41,6 +56,8 @@ pub(crate) struct Settings {
     pub(super) batching: Option<Batching>,
     /// A configuration error found by the builder, reported at start.
     pub(crate) fault: Option<&'static str>,
+    /// Makes the error of an event whose codec the client lacks, from the action that failed.
+    pub(super) missing_codec: Option<fn(&str) -> Error>,
 }
 
 #[derive(Clone)]
@@ -55,6 +72,7 @@ impl Settings {
         Self {
             client,
             queue,
+            subscription: None,
             prefetch: DEFAULT_PREFETCH,
             is_prefetch_set: false,
             concurrency: 1,
@@ -66,12 +84,37 @@ impl Settings {
             ordered_by: None,
             on_failure: None,
             priority: None,
+            waits_for_reader: false,
+            phase: Phase::Consumers,
             crash_limit: None,
             breaker: None,
             rate_limit: None,
             middleware: Vec::new(),
             batching: None,
             fault: None,
+            missing_codec: None,
+        }
+    }
+
+    /// The settings for forwarding this ordered consumer's messages instead of handling them. The
+    /// prefetch stays, because replicas that still handle them must agree on it.
+    pub(crate) fn for_forwarding(&self) -> Self {
+        let prefetch = self.capped(self.prefetch);
+        Self {
+            prefetch,
+            concurrency: prefetch.into(),
+            declares: self.declares,
+            ordered_by: self.ordered_by.clone(),
+            on_failure: Some(OnFailure::retry_forever(MAX_FORWARDING_DELAY)),
+            ..Self::new(self.client.clone(), Arc::clone(&self.queue))
+        }
+    }
+
+    /// The key by which a message is ordered, without decoding it. Empty if it has none.
+    pub(crate) fn key_of(&self, received: &Received) -> Arc<str> {
+        match self.ordered_by.as_ref().and_then(|source| source.key(&received.delivery())) {
+            Some(OrderKey::Key(key)) => key,
+            _ => Arc::default(),
         }
     }
 
@@ -84,11 +127,24 @@ impl Settings {
         matches!(self.ordered_by, Some(OrderedBy::Partition { .. }))
     }
 
+    /// Whether all messages share one ordering key.
+    pub(super) fn is_one_key(&self) -> bool {
+        matches!(self.ordered_by, Some(OrderedBy::Partition { by_key: false, .. }))
+    }
+
     pub(super) fn order(&self) -> Order {
         match self.ordered_by {
             None => Order::Preferred,
             Some(OrderedBy::Partition { single_active: true, .. }) => Order::SingleActive,
             Some(_) => Order::Required,
+        }
+    }
+
+    /// Raises the default prefetch to the concurrency. The replicas of an ordered queue must agree
+    /// on the prefetch, so it stays.
+    pub(crate) fn prefetch_for_concurrency(&mut self) {
+        if !self.is_prefetch_set && !self.is_ordered() {
+            self.prefetch = self.prefetch.max(self.concurrency.try_into().unwrap_or(u16::MAX));
         }
     }
 
@@ -100,7 +156,7 @@ impl Settings {
     pub(crate) fn check(&self) -> Result<()> {
         let breaker = self.breaker.as_deref();
         let batch = self.batching.as_ref().map(|batching| batching.size);
-        let OnFailure { max_backoff, then, .. } = self.on_failure.unwrap_or_default();
+        let invalid_policy = self.on_failure.and_then(OnFailure::fault);
         let faults = [
             (self.queue.is_empty(), "the queue has no name"),
             (batch == Some(0), "the batch size is 0; it must be at least 1"),
@@ -127,19 +183,7 @@ impl Settings {
                 "an ordered consumer cannot have a retry policy, because retries would reorder \
                  messages; use `on_failure` instead",
             ),
-            (
-                self.on_failure.is_some_and(|on_failure| on_failure.attempts == 0),
-                "`retry_in_place` needs at least 1 attempt",
-            ),
-            (
-                max_backoff.is_some_and(|max| max.is_zero()),
-                "the maximum delay of `retry_forever` must be greater than zero",
-            ),
-            (
-                max_backoff.is_some() && then == Then::Skip,
-                "`retry_forever` has no last attempt for `then_skip` to follow; use \
-                 `retry_in_place` instead",
-            ),
+            (invalid_policy.is_some(), invalid_policy.unwrap_or_default()),
             (
                 self.crash_limit.is_some_and(|limit| limit <= SUSPECT),
                 "`crash_limit` must be at least 3",
@@ -170,6 +214,9 @@ impl Settings {
         ];
         if let Some((_, why)) = faults.into_iter().find(|(is_fault, _)| *is_fault) {
             return Err(self.error(ErrorKind::Config, "start", why));
+        }
+        if let Some(missing) = self.missing_codec {
+            return Err(missing("handle").with_queue(&*self.queue));
         }
         self.policy.check()?;
         check_names_of(&self.queue, &self.policy)

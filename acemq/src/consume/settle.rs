@@ -96,7 +96,10 @@ impl<'t> AckToken<'t> {
             Verdict::Failed(..) if !self.settler.is_open() => {
                 return Settle::Done(Settlement::Returned);
             }
-            Verdict::Failed(reason, delay) => self.fail(received, reason, *delay),
+            Verdict::Failed(why, delay) => {
+                self.fail(received, why, *delay, Settlement::DeadLettered)
+            }
+            Verdict::Mismatch(why) => self.fail(received, why, None, Settlement::Parked),
             Verdict::Rejected(why) => {
                 move_to(dlq(), copies::with_reason, why, Settlement::Rejected)
             }
@@ -111,12 +114,14 @@ impl<'t> AckToken<'t> {
         Settle::Pending(pending)
     }
 
-    /// Settles a transient failure. During an outage it uses no attempt.
+    /// Settles a transient failure. During an outage it uses no attempt. `exhausted` follows the
+    /// last attempt.
     fn fail<'a>(
         &'a self,
         received: &'a Received,
         reason: &'a str,
         delay: Option<Duration>,
+        exhausted: Settlement,
     ) -> BoxFuture<'a, Settlement> {
         let (cx, envelope) = (self.cx, &received.envelope);
         let is_last = !self
@@ -138,7 +143,7 @@ impl<'t> AckToken<'t> {
             {
                 return self.requeue_copy(received, true).await;
             }
-            self.retry_or_give_up(received, reason, delay, is_last).await
+            self.retry_or_give_up(received, reason, delay, is_last.then_some(exhausted)).await
         })
     }
 
@@ -147,20 +152,23 @@ impl<'t> AckToken<'t> {
         received: &Received,
         reason: &str,
         delay: Option<Duration>,
-        is_last: bool,
+        exhausted: Option<Settlement>,
     ) -> Settlement {
         let (cx, policy) = (self.cx, &self.settings.policy);
         let attempt = received.envelope.attempt();
-        if is_last {
+        if let Some(settlement) = exhausted {
             let reason = if attempt < policy.max_attempts() {
                 format!("exceeded the maximum message age of {:?}: {reason}", policy.age_limit())
             } else {
                 let attempts = if attempt == 1 { "attempt" } else { "attempts" };
                 format!("exhausted {attempt} {attempts}: {reason}")
             };
-            let target = dead_letter_queue(&cx.queue);
+            let target = match settlement {
+                Settlement::Parked => parking_queue(&cx.queue),
+                _ => dead_letter_queue(&cx.queue),
+            };
             let copy = copies::with_reason(received, &target, &reason, cx.client.frame_max());
-            return self.dead_letter(received, copy, &reason, Settlement::DeadLettered).await;
+            return self.dead_letter(received, copy, &reason, settlement).await;
         }
         let waits = &self.consumer.retry_waits;
         let (copy, delay) =

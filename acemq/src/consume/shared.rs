@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, atomic::AtomicBool};
 
+use tokio::sync::OnceCell;
+
 use super::{
     control::Control,
     crashes::Crashes,
@@ -25,6 +27,8 @@ pub(super) struct Shared {
     pub(super) timed_out: TimedOut,
     pub(super) skip_list: SkipList,
     pub(super) outcomes: Outcomes,
+    /// Whether the queue has a single active consumer and no delivery limit. Asked when needed.
+    pub(super) may_hand_over: OnceCell<bool>,
     pub(super) is_group_member: bool,
     /// Whether the consumer closed before the broker had taken its last acks.
     pub(super) flush_timed_out: AtomicBool,

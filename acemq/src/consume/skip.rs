@@ -6,13 +6,15 @@
 
 use std::env;
 
+use super::order::OrderKey;
 use crate::handler::{Received, Verdict};
 
-/// Comma-separated entries of the form `{queue}/{message id}`. The queue is required, because an
-/// event has the same id in queues where it is healthy.
+/// Comma-separated entries of the form `{queue}/{message id}`, `{queue}/key={ordering key}` or
+/// `{queue}/type={message type}`. The queue is required, because an event has the same id in queues
+/// where it is healthy.
 const VARIABLE: &str = "ACEMQ_SKIP_MESSAGES";
 
-/// The ids of one queue's messages to dead-letter.
+/// The entries of one queue, without its name.
 pub(super) struct SkipList(Vec<String>);
 
 impl SkipList {
@@ -21,35 +23,49 @@ impl SkipList {
     }
 
     fn parse(entries: &str, queue: &str) -> Self {
-        let mut ids = Vec::new();
+        let mut selectors = Vec::new();
         for entry in entries.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
             match entry.strip_prefix(queue).and_then(|rest| rest.strip_prefix('/')) {
-                Some(message_id) => {
+                // An unset shell variable must not select every message without a key or type.
+                Some("key=" | "type=") => {
+                    tracing::warn!(%queue, entry, "ignoring an entry of {VARIABLE} without a value");
+                }
+                Some(selector) => {
                     tracing::warn!(
-                        %queue, message_id,
-                        "{VARIABLE} dead-letters this message; unset it before a replay"
+                        %queue, selector,
+                        "{VARIABLE} dead-letters these messages; unset it before a replay"
                     );
-                    ids.push(message_id.to_owned());
+                    selectors.push(selector.to_owned());
                 }
                 None if entry.contains('/') => {
                     tracing::info!(%queue, entry, "an entry of {VARIABLE} is for another queue");
                 }
                 None => tracing::warn!(
                     %queue, entry,
-                    "ignoring an entry of {VARIABLE}; write it as QUEUE/MESSAGE_ID"
+                    "ignoring an entry of {VARIABLE}; write it as QUEUE/MESSAGE_ID, QUEUE/key=KEY or \
+                     QUEUE/type=TYPE"
                 ),
             }
         }
-        Self(ids)
+        Self(selectors)
     }
 
-    pub(super) fn contains(&self, received: &Received) -> bool {
-        self.0.iter().any(|id| id == received.envelope.id())
+    /// `lane` is the key by which the consumer orders, which may come from a header or the payload.
+    pub(super) fn contains(&self, Received { envelope, .. }: &Received, lane: &OrderKey) -> bool {
+        let is_key = |key: &str| match lane {
+            OrderKey::Key(lane) if !lane.is_empty() => **lane == *key,
+            _ => envelope.ordering_key() == Some(key),
+        };
+        self.0.iter().any(|selector| {
+            selector == envelope.id()
+                || selector.strip_prefix("key=").is_some_and(is_key)
+                || selector.strip_prefix("type=") == Some(envelope.message_type())
+        })
     }
 
     /// The verdict that replaces the handler's, if the message is listed.
-    pub(super) fn verdict(&self, received: &Received) -> Option<Verdict> {
-        self.contains(received).then(|| Verdict::Rejected(format!("skipped by {VARIABLE}")))
+    pub(super) fn verdict(&self, received: &Received, lane: &OrderKey) -> Option<Verdict> {
+        self.contains(received, lane).then(|| Verdict::Rejected(format!("skipped by {VARIABLE}")))
     }
 }
 
@@ -62,6 +78,7 @@ mod tests {
         let entries = "orders/a, orders.p1/b,,c,eu/orders/d,orders/e/1\n";
         assert_eq!(SkipList::parse(entries, "orders").0, ["a", "e/1"]);
         assert_eq!(SkipList::parse(entries, "eu/orders").0, ["d"]);
+        assert_eq!(SkipList::parse("orders/key=,orders/key=a,orders/type=", "orders").0, ["key=a"]);
         assert!(SkipList::parse("", "orders").0.is_empty());
     }
 }

@@ -6,6 +6,8 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
+use tokio::sync::OnceCell;
+
 use super::{
     consumer::Consumer,
     control::Control,
@@ -22,8 +24,7 @@ use super::{
 use crate::{
     error::{ErrorKind, Result},
     handler::{ConsumerState, Counters, HandlerContext, Processor},
-    runtime::Phase,
-    topology::{has_competing_consumers, require_delay_queue},
+    topology::{has_competing_consumers, is_ordered_queue, require_delay_queue},
     transport::Order,
     util::BoxFuture,
 };
@@ -56,6 +57,7 @@ impl StartConsumer {
         self.settings.check()?;
         self.warn_about_retention();
         self.warn_about_pool_size();
+        self.warn_about_prefetch();
         let rungs = policy.rungs(queue);
         if rungs.iter().any(|rung| !rung.is_quorum) {
             tracing::warn!(
@@ -67,6 +69,7 @@ impl StartConsumer {
         for rung in rungs.iter().filter(|_| !declares) {
             require_delay_queue(&*client.consuming_link().await?, &rung.name).await?;
         }
+        self.warn_about_ordered_queue().await;
         self.check_store().await
     }
 
@@ -109,6 +112,30 @@ impl StartConsumer {
         }
     }
 
+    fn warn_about_prefetch(&self) {
+        let Settings { queue, concurrency, prefetch, .. } = &self.settings;
+        if *concurrency > usize::from(*prefetch) {
+            tracing::warn!(
+                %queue, concurrency, prefetch,
+                "the prefetch limits how many handlers run; raise `prefetch` to the concurrency, on \
+                 every replica of an ordered queue"
+            );
+        }
+    }
+
+    async fn warn_about_ordered_queue(&self) {
+        let Settings { client, queue, declares, concurrency, policy, .. } = &self.settings;
+        let reorders =
+            !self.settings.is_ordered() && (*concurrency > 1 || policy.max_attempts() > 1);
+        if reorders && *declares && is_ordered_queue(client, queue).await.is_ok_and(|it| it) {
+            tracing::warn!(
+                %queue,
+                "this consumer handles the messages of an ordered queue out of order; use \
+                 `subscribe(…).ordered()`"
+            );
+        }
+    }
+
     /// Runs after subscribing, so that the later of two simultaneous starts sees the other.
     async fn warn_about_competing_consumers(&self) {
         let Settings { client, queue, declares, .. } = &self.settings;
@@ -137,6 +164,7 @@ impl StartConsumer {
         let (client, queue) = (settings.client.clone(), Arc::clone(&settings.queue));
         let mut cx = HandlerContext::new(client, queue, settings.handler_timeout);
         cx.in_progress_wait = settings.in_progress_wait;
+        cx.waits_for_reader = settings.waits_for_reader;
         let is_group_member = counters.is_some();
         cx.counters = counters.unwrap_or_default();
         cx.middleware.clone_from(&settings.middleware);
@@ -159,6 +187,7 @@ impl StartConsumer {
             timed_out: TimedOut::default(),
             skip_list: SkipList::from_env(&settings.queue),
             outcomes: Outcomes::default(),
+            may_hand_over: OnceCell::new(),
             is_group_member,
             flush_timed_out: AtomicBool::new(false),
         });
@@ -171,7 +200,7 @@ impl StartConsumer {
             },
         );
         let consumer = Consumer { shared };
-        if !settings.client.register(Phase::Consumers, &consumer.shared) {
+        if !settings.client.register(settings.phase, &consumer.shared) {
             consumer.shared.cx.lifecycle.stop();
             return Err(settings.error(ErrorKind::Closed, "start", "the client is closed"));
         }

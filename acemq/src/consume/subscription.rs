@@ -36,7 +36,9 @@ impl Subscribed {
         let link = client.consuming_link().await?;
         // The broker deletes an exclusive or auto-delete queue with its last consumer.
         client.recorded_topology().restore(&*link, queue).await?;
-        if settings.declares {
+        // Whoever restores a lost queue also declares its dead-letter queues, maybe of another type.
+        let is_lost = async || is_recovery && matches!(link.inspect_queue(queue).await, Ok(None));
+        if settings.declares && !is_lost().await {
             match declare(settings, processor, &*link).await {
                 // RabbitMQ does not respond for a classic queue on an unresponsive node. If the
                 // queue is gone, it is declared again when a copy is returned.
@@ -103,5 +105,5 @@ pub(super) async fn redeclare(settings: &Settings, processor: &dyn Processor) ->
 
 async fn declare(settings: &Settings, processor: &dyn Processor, link: &dyn Link) -> Result<()> {
     processor.declare().await?;
-    declare_for_consumer(link, &settings.queue, &settings.policy).await
+    declare_for_consumer(&settings.client, link, &settings.queue, &settings.policy).await
 }

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     connection::ResubscribeBackoff,
     error::{Error, ErrorKind, Result},
-    handler::{ConsumerState, Verdict, count},
+    handler::{ConsumerState, KeyError, Outage, count},
     runtime::GRACE,
     transport::{ConsumeEnd, ConsumeEvent, Delivery, QueueType, Settler},
 };
@@ -79,17 +79,18 @@ impl Supervisor {
             if desired.is_suspended() {
                 cx.state.send_replace(desired.state());
                 control.applied(&desired);
-                cx.lifecycle.unless_closing(changes.changed()).await;
+                tokio::select! {
+                    biased;
+                    _ = cx.lifecycle.unless_closing(changes.changed()) => {}
+                    () = shared.take_back(&desired) => {}
+                }
                 continue;
             }
             let Some(subscribed) = &mut open else {
                 open = self.recover(&mut changes, cancelled.take()).await;
                 continue;
             };
-            cx.state.send_if_modified(|state| match state {
-                ConsumerState::Receiving | ConsumerState::Waiting { .. } => false,
-                _ => std::mem::replace(state, ConsumerState::Receiving) != *state,
-            });
+            cx.set_receiving();
             control.applied(&desired);
             let end = match self.pump(subscribed, &mut changes).await {
                 Stop::Changed => continue,
@@ -342,19 +343,15 @@ impl Supervisor {
     /// because they may have the same key.
     async fn payload_key(&self, delivery: &Delivery, settler: &dyn Settler) -> OrderKey {
         let received = self.shared.read(delivery.clone());
-        let mut backoff = ResubscribeBackoff::new(&self.shared.cx.client);
-        while settler.is_open() && !self.shared.skip_list.contains(&received) {
+        let mut outage = Outage::new(&self.shared.cx);
+        while settler.is_open() && !self.shared.skip_list.contains(&received, &OrderKey::Unordered)
+        {
             match self.shared.processor.order_key(&received).await {
                 Ok(Some(key)) => return OrderKey::Key(key.into()),
-                Err(Verdict::Rejected(reason)) => return OrderKey::Invalid(reason),
-                Err(Verdict::Failed(reason, _)) => tracing::warn!(
-                    queue = %received.queue, message_id = received.envelope.id(), reason,
-                    "cannot read a message's ordering key yet; later messages are waiting"
-                ),
-                // Its attempt fails to decode it too, and parks it.
-                Ok(None) | Err(_) => break,
+                Ok(None) => break,
+                Err(KeyError::Invalid(reason)) => return OrderKey::Invalid(reason),
+                Err(KeyError::Outage(error)) => outage.pause(&error).await,
             }
-            backoff.pause().await;
         }
         OrderKey::Unordered
     }

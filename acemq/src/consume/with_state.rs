@@ -39,6 +39,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     ///
     /// # Cancellation
     /// Dropping the future cancels the start.
+    #[doc(hidden)]
     pub fn try_start<F, Fut, R, E>(self, handler: F) -> StartConsumer
     where
         T: Send + 'static,
@@ -59,6 +60,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     ///
     /// # Cancellation
     /// Dropping the future cancels the start.
+    #[doc(hidden)]
     pub fn try_start_in_transaction<S, F, Fut, E>(self, store: S, handler: F) -> StartConsumer
     where
         T: Send + 'static,

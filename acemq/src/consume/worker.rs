@@ -23,11 +23,14 @@ use super::{
 };
 use crate::{
     envelope::HeaderValue,
-    handler::{self, Job, OnFailure, Received, Settle, Source, Then, Verdict},
+    handler::{self, AfterFailure, Job, OnFailure, Received, Settle, Source, Verdict},
     interceptor::Settlement,
     telemetry::SpanEvent,
     transport::{Delivery, Settler},
-    util::sync::{Mutex, TryLockGuard},
+    util::{
+        BoxFuture,
+        sync::{Mutex, TryLockGuard},
+    },
 };
 
 /// How long a worker runs before it yields. Tasks that it has woken, such as the connection, may be
@@ -45,7 +48,8 @@ impl Shared {
     }
 
     pub(super) fn read(&self, delivery: Delivery) -> Received {
-        Received::read(delivery, Arc::clone(&self.cx.queue), self.cx.client.clock())
+        let queue = self.settings.subscription.as_ref().unwrap_or(&self.cx.queue);
+        Received::read(delivery, Arc::clone(queue), self.cx.client.clock())
     }
 
     /// Moves deliveries to the tail of the queue without using an attempt or the delivery limit.
@@ -108,12 +112,13 @@ impl Shared {
                 shared: &self,
                 settler: &settler,
                 key: &key,
+                received: &received,
                 token,
                 suspect: Mutex::new(suspect),
                 released: AtomicBool::new(false),
                 halt: OnceLock::new(),
             };
-            slot.process(&received, failures.saturating_add(1)).await;
+            slot.process(failures.saturating_add(1)).await;
             match slot.halt.take() {
                 Some(halt) => Box::pin(slot.hold(halt)).await,
                 None => self.dispatcher.done(&key),
@@ -138,6 +143,7 @@ struct WorkerSlot<'a> {
     shared: &'a Arc<Shared>,
     settler: &'a Arc<dyn Settler>,
     key: &'a OrderKey,
+    received: &'a Arc<Received>,
     token: AckToken<'a>,
     /// Held until a suspect is settled.
     suspect: Mutex<Option<TryLockGuard>>,
@@ -147,7 +153,8 @@ struct WorkerSlot<'a> {
 }
 
 impl WorkerSlot<'_> {
-    async fn process(&self, received: &Arc<Received>, attempt: u32) {
+    async fn process(&self, attempt: u32) {
+        let received = self.received;
         let Shared { cx, processor, settings, timed_out, skip_list, .. } = &**self.shared;
         if settings.breaker.as_ref().is_some_and(|breaker| breaker.is_open()) {
             self.release_slot();
@@ -158,7 +165,7 @@ impl WorkerSlot<'_> {
             let (preset, attempts) = match (self.key, timed_out.take(received)) {
                 (OrderKey::Invalid(reason), _) => (Some(Verdict::Rejected(reason.clone())), 1),
                 (_, Some(attempts)) => (Some(Verdict::broker_timeout()), attempts),
-                (_, None) => (skip_list.verdict(received), attempt),
+                (_, None) => (skip_list.verdict(received, self.key), attempt),
             };
             let job = Job { cx, source: self, offset: None, in_place: self.on_failure(), attempts };
             let handle = handler::handle(&**processor, job, Arc::clone(received), preset);
@@ -179,24 +186,23 @@ impl WorkerSlot<'_> {
             .then(|| self.shared.settings.on_failure.unwrap_or_default())
     }
 
-    /// Holds the delivery, and all later ones with its key, until the key is resumed. `requested`
-    /// is the handler's `retry_after`.
+    /// Holds the delivery, and all later ones with its key, until the key is resumed or its
+    /// `backoff` has passed.
     fn halt(
         &self,
         key: &str,
         received: &Received,
         attempts: u32,
         reason: &str,
-        requested: Option<Duration>,
+        backoff: Option<Duration>,
     ) -> Settlement {
         let cx = &self.shared.cx;
-        let backoff = self.on_failure().and_then(|on_failure| on_failure.backoff(attempts));
         let requeues = received.properties.headers.get("x-delivery-count");
         let halt = Arc::new(Halt {
             message_id: received.envelope.id().to_owned(),
             attempts,
             reason: reason.to_owned(),
-            backoff: backoff.map(|delay| delay.max(requested.unwrap_or_default())),
+            backoff,
             requeues: requeues.and_then(HeaderValue::as_i64).unwrap_or(0),
             _gauged: cx.meter.halted(),
         });
@@ -253,10 +259,15 @@ impl Source for WorkerSlot<'_> {
         verdict: &'a Verdict,
         attempts: u32,
     ) -> Settle<'a> {
-        if let (Verdict::Failed(reason, requested), OrderKey::Key(key)) = (verdict, self.key)
-            && self.on_failure().is_some_and(|on_failure| on_failure.then == Then::Stop)
-        {
-            return Settle::Done(self.halt(key, received, attempts, reason, *requested));
+        match (verdict.failure(), self.key, self.on_failure()) {
+            (Some((reason, requested)), OrderKey::Key(key), Some(policy)) if !policy.skips() => {
+                let backoff = match policy.after(attempts, requested) {
+                    AfterFailure::Backoff(delay) => Some(delay),
+                    _ => None,
+                };
+                return Settle::Done(self.halt(key, received, attempts, reason, backoff));
+            }
+            _ => self.shared.outcomes.record_mismatch(verdict),
         }
         let suspect = if self.token.is_suspect { self.suspect.lock().take() } else { None };
         match self.token.settle(received, verdict) {
@@ -274,6 +285,14 @@ impl Source for WorkerSlot<'_> {
                 })))
             }
         }
+    }
+
+    fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if self.is_open() {
+                self.shared.hand_over(self.received).await;
+            }
+        })
     }
 
     fn timed_out(&self, received: &Received, attempts: u32) {

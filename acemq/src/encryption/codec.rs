@@ -1,20 +1,26 @@
 //! The encrypting codec.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::{frame, keyring::Keyring};
 use crate::{
-    codec::{Decode, Encode, framed, is_type},
+    codec::{
+        Cipher, Decode, Encode,
+        framed::{self, ENCRYPTED_TYPE as CONTENT_TYPE},
+        is_type,
+        redact::without_plaintext,
+    },
     envelope::Envelope,
-    error::{Error, ErrorKind, Result},
+    error::Result,
 };
-
-const CONTENT_TYPE: &str = "application/vnd.acemq.encrypted";
 
 /// A codec wrapper that encrypts bodies, with content type `application/vnd.acemq.encrypted`.
 ///
 /// The key ID, headers, routing key and message type are not encrypted. A message is parked if its
-/// body or key ID was modified, or if its key is unknown.
+/// body was modified. An unknown key may be one that a newer release has, so it counts as a message
+/// of another shape. Decode errors name fields and schemas, but never quote the plaintext.
 ///
 /// The inner format is not recorded, so publishers and consumers must use the same inner codec. It
 /// decodes with its [`Decode::native_type`].
@@ -52,21 +58,14 @@ impl<C> Encrypted<C> {
     pub fn new(inner: C, keys: Keyring) -> Self {
         Self { inner, keys }
     }
-
-    fn open(&self, body: &[u8]) -> Result<Bytes> {
-        let frame = frame::read(body)?;
-        let key = self.keys.decryption_key(frame.key_id)?;
-        key.open(frame.nonce, frame.head, &body[frame.sealed_from..]).ok_or_else(|| {
-            frame::refused(
-                "the body was modified, or encrypted with a different key that has the same ID",
-            )
-        })
-    }
 }
 
 impl Encrypted<()> {
     /// Returns the key ID of a body without decrypting it, or `None` if it is not a valid frame.
     /// Useful for inspecting dead letters before retiring a key.
+    ///
+    /// It looks inside an inline claim check. For a [stored one](crate::ClaimCheck::key_of), pass
+    /// the payload from the store.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -82,26 +81,37 @@ impl Encrypted<()> {
     /// ```
     #[must_use]
     pub fn key_id_of(body: &[u8]) -> Option<&str> {
-        frame::read_key_id(body).ok().map(|(key_id, _)| key_id)
+        frame::read_key_id(framed::without_inline_frame(body)).ok().map(|(key_id, _)| key_id)
     }
 }
 
-/// Withholds the inner codec's decode error, which may quote the plaintext. Frame hints are kept.
-fn redact_error(error: Error) -> Error {
-    match error.kind() {
-        ErrorKind::Decode => frame::refused(&match framed::hint_of(&error) {
-            Some(hint) => format!("decrypted, but cannot be decoded: {hint}"),
-            None => "decrypted, but the inner codec failed; its error is withheld because it may \
-                 quote the plaintext"
-                .to_owned(),
-        }),
-        _ => error,
+impl Cipher for Keyring {
+    fn encrypt_reply(&self, request: &[u8], reply: &[u8]) -> Result<Bytes> {
+        let named = Encrypted::key_id_of(request).and_then(|id| self.decryption_key(id).ok());
+        let key = named.unwrap_or_else(|| self.encryption_key());
+        let (mut frame, nonce) = key.begin()?;
+        frame.extend_from_slice(reply);
+        key.seal(frame, nonce)
+    }
+
+    fn decrypt(&self, body: &[u8]) -> Result<Bytes> {
+        let frame = frame::read(body)?;
+        let key = self.decryption_key(frame.key_id)?;
+        key.open(frame.nonce, frame.head, &body[frame.sealed_from..]).ok_or_else(|| {
+            frame::refused(
+                "the body was modified, or encrypted with a different key that has the same ID",
+            )
+        })
     }
 }
 
 impl<T: Sync + ?Sized, C: Encode<T>> Encode<T> for Encrypted<C> {
     fn content_type(&self) -> &str {
         CONTENT_TYPE
+    }
+
+    fn encrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+        Some(Arc::new(self.keys.clone()))
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {
@@ -120,6 +130,10 @@ impl<T, C: Decode<T>> Decode<T> for Encrypted<C> {
         Some(CONTENT_TYPE)
     }
 
+    fn decrypts_with(&self) -> Option<Arc<dyn Cipher>> {
+        Some(Arc::new(self.keys.clone()))
+    }
+
     fn decompression_limit(&self, _content_type: Option<&str>) -> Option<usize> {
         // A compressed frame is of no use to any inner codec.
         self.inner
@@ -128,8 +142,8 @@ impl<T, C: Decode<T>> Decode<T> for Encrypted<C> {
     }
 
     async fn decode(&self, body: Bytes, _content_type: Option<&str>) -> Result<T> {
-        let plain = self.open(&body)?;
-        self.inner.decode(plain, self.inner.native_type()).await.map_err(redact_error)
+        let plain = self.keys.decrypt(&body)?;
+        self.inner.decode(plain, self.inner.native_type()).await.map_err(without_plaintext)
     }
 
     async fn decode_message(
@@ -138,10 +152,10 @@ impl<T, C: Decode<T>> Decode<T> for Encrypted<C> {
         _content_type: Option<&str>,
         envelope: &Envelope,
     ) -> Result<T> {
-        let plain = self.open(&body)?;
+        let plain = self.keys.decrypt(&body)?;
         self.inner
             .decode_message(plain, self.inner.native_type(), envelope)
             .await
-            .map_err(redact_error)
+            .map_err(without_plaintext)
     }
 }

@@ -57,10 +57,9 @@ pub(super) fn read_key_id(body: &[u8]) -> Result<(&str, usize)> {
         return Err(refused("too short for an encrypted frame"));
     };
     if magic != MAGIC {
-        return Err(refused(
-            framed::hint(body)
-                .unwrap_or("not an encrypted frame; check that the publisher encrypts"),
-        ));
+        let why = framed::hint(body)
+            .unwrap_or("not an encrypted frame; check that the publisher encrypts");
+        return Err(framed::mismatch_if_hinted(refused(why)));
     }
     if version != VERSION {
         return Err(refused(&format!(

@@ -37,9 +37,9 @@ pub(super) const TAG_LEN: usize = 16;
 /// ```
 ///
 /// To rotate, add the new key to every consumer, then call [`use_key`](Self::use_key) on the
-/// publishers. Keep the old key until no message uses it, including in dead-letter queues and
-/// outboxes. Nonces are random, so encrypt at most 2^32 messages per key ([NIST SP 800-38D,
-/// 8.3](https://doi.org/10.6028/NIST.SP.800-38D)).
+/// publishers. [`remove`](Self::remove) the old key once no message uses it, including dead letters,
+/// streams, scheduled messages and outbox records. Nonces are random, so encrypt at most 2^32
+/// messages per key ([NIST SP 800-38D, 8.3](https://doi.org/10.6028/NIST.SP.800-38D)).
 ///
 /// Keys are zeroized when the last clone is dropped, and `Debug` shows only their IDs. The caller
 /// must zeroize its own copy.
@@ -100,6 +100,23 @@ impl Keyring {
         Ok(())
     }
 
+    /// Retires a key. Messages that still use it can no longer be decrypted.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] if the ID is unknown, or is that of the encryption key.
+    pub fn remove(&self, id: &str) -> Result<()> {
+        let mut keys = self.0.write();
+        let fault = if keys.current.id == id {
+            "it is the encryption key; call `use_key` with another one first".to_owned()
+        } else if keys.find(id).is_none() {
+            keys.describe_ids()
+        } else {
+            keys.all.retain(|key| key.id != id);
+            return Ok(());
+        };
+        Err(Error::new(ErrorKind::Config, format!("cannot remove the key '{id}': {fault}")))
+    }
+
     /// Returns the ID of the encryption key.
     #[must_use]
     pub fn current(&self) -> String {
@@ -129,9 +146,10 @@ impl Keyring {
 
     pub(super) fn decryption_key(&self, id: &str) -> Result<Arc<Key>> {
         let keys = self.0.read();
+        // A replica that is further into a rotation may have the key.
         keys.find(id).ok_or_else(|| {
             let id = id.escape_debug();
-            frame::refused(&format!("unknown key '{id}'; {}", keys.describe_ids()))
+            frame::refused(&format!("unknown key '{id}'; {}", keys.describe_ids())).mismatch()
         })
     }
 }

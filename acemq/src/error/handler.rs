@@ -2,23 +2,26 @@
 
 use std::{fmt, time::Duration};
 
-use super::{BoxError, chain};
+use super::{
+    BoxError, chain,
+    marked::{Mark, marks},
+};
 
-/// The error that a handler returns.
+/// The error that a handler's error is converted into.
 ///
-/// `?` converts a standard error, `anyhow::Error`, `Box<dyn Error + Send + Sync>` or a string into a
-/// transient error, to which the retry policy applies. [`HandlerError::fatal`] dead-letters without
-/// retrying.
+/// `?` converts a standard error, `anyhow::Error`, `Box<dyn Error + Send + Sync>` or a string. The
+/// result is transient, so the retry policy applies, unless the error was marked with
+/// [`fatal`](crate::fatal), [`in_doubt`](crate::in_doubt) or [`retry_after`](crate::retry_after).
 ///
 /// ```
 /// use acemq::HandlerError;
 ///
 /// fn charge(cents: &str) -> Result<u64, HandlerError> {
-///     let cents: u64 = cents.parse().map_err(HandlerError::fatal)?;
+///     let cents: u64 = cents.parse().map_err(acemq::fatal)?;
 ///     std::fs::metadata("/")?; // transient
 ///     Ok(cents)
 /// }
-/// # assert!(charge("12").is_ok());
+/// # assert!(charge("12").is_ok() && charge("x").unwrap_err().is_fatal());
 /// ```
 pub struct HandlerError {
     fatal: bool,
@@ -28,34 +31,26 @@ pub struct HandlerError {
 }
 
 impl HandlerError {
-    /// Creates an error to which the retry policy applies.
+    /// Like `into`, but ignores marks.
+    #[doc(hidden)]
     pub fn transient(cause: impl Into<BoxError>) -> Self {
         Self { fatal: false, in_doubt: false, retry_after: None, cause: cause.into() }
     }
 
-    /// Creates an error that dead-letters the message without retrying.
+    /// Like [`crate::fatal`], but an `anyhow::Error` made from it is transient.
+    #[doc(hidden)]
     pub fn fatal(cause: impl Into<BoxError>) -> Self {
         Self { fatal: true, ..Self::transient(cause) }
     }
 
-    /// Creates a transient error for a call that may have taken effect, such as an HTTP request
-    /// that timed out or got a 504.
-    ///
-    /// A saga step that returns it stays in doubt until an attempt succeeds. If none does, its
-    /// [`when_in_doubt`](crate::SagaStepBuilder::when_in_doubt) function runs, or the saga needs
-    /// attention. Consumers and compensations treat it like any transient error.
+    /// Like [`crate::in_doubt`], but an `anyhow::Error` made from it is not in doubt.
+    #[doc(hidden)]
     pub fn in_doubt(cause: impl Into<BoxError>) -> Self {
         Self { in_doubt: true, ..Self::transient(cause) }
     }
 
-    /// Replaces the delay before this message's next attempt, for example with an HTTP
-    /// `Retry-After`. The consumer's retry policy or [`OnFailure`](crate::OnFailure) still limits
-    /// the attempts, so without one the message is not retried. Sagas ignore the delay.
-    ///
-    /// A delay that [waits in the broker](crate::RetryPolicy::wait_in_broker_from) is rounded up, so
-    /// that few delay queues are needed: to 1, 2, 5, 10, 15 or 30 seconds or minutes, or to 1, 2, 4,
-    /// 8, 12 or 24 hours. The maximum is 24 hours. A consumer that may not declare uses its policy's
-    /// next longer delay queue, or else waits up to 15 minutes in the consumer.
+    /// Like [`crate::retry_after`], but an `anyhow::Error` made from it has no delay.
+    #[doc(hidden)]
     #[must_use]
     pub fn retry_after(mut self, delay: Duration) -> Self {
         self.retry_after = Some(delay.min(Duration::from_secs(24 * 3_600)));
@@ -68,7 +63,7 @@ impl HandlerError {
         self.fatal
     }
 
-    /// Whether the failed call [may have taken effect](Self::in_doubt).
+    /// Whether the failed call [may have taken effect](crate::in_doubt).
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.in_doubt
@@ -81,7 +76,14 @@ impl HandlerError {
 
 impl<E: Into<BoxError>> From<E> for HandlerError {
     fn from(cause: E) -> Self {
-        Self::transient(cause)
+        let cause = cause.into();
+        let marks: Vec<_> = marks(&*cause).collect();
+        // The outermost delay is applied last, and wins.
+        marks.into_iter().rfold(Self::transient(cause), |error, mark| match mark {
+            Mark::Fatal => Self { fatal: true, ..error },
+            Mark::InDoubt => Self { in_doubt: true, ..error },
+            Mark::RetryAfter(delay) => error.retry_after(delay),
+        })
     }
 }
 

@@ -6,6 +6,7 @@
 //! [`source`](std::error::Error::source).
 
 mod handler;
+mod marked;
 mod text;
 mod try_fn;
 
@@ -14,6 +15,7 @@ use std::{fmt, iter::successors, sync::Arc};
 pub(crate) use self::text::{chain, panic_text};
 pub use self::{
     handler::HandlerError,
+    marked::{MarkedError, fatal, in_doubt, retry_after},
     try_fn::{TryFn, try_fn},
 };
 
@@ -132,6 +134,7 @@ struct Details {
     routing_key: Option<String>,
     queue: Option<String>,
     queue_is_down: bool,
+    is_mismatch: bool,
     conflict: Option<Conflict>,
     cause: Option<Arc<dyn std::error::Error + Send + Sync>>,
     /// Whether the message quotes the cause.
@@ -153,6 +156,7 @@ impl Error {
             routing_key: None,
             queue: None,
             queue_is_down: false,
+            is_mismatch: false,
             conflict: None,
             cause: None,
             quotes_cause: false,
@@ -212,7 +216,7 @@ impl Error {
         self
     }
 
-    #[cfg(feature = "amqp")]
+    #[cfg(feature = "_amqp")]
     pub(crate) fn with_queue_down(mut self) -> Self {
         self.0.queue_is_down = true;
         self
@@ -221,6 +225,17 @@ impl Error {
     /// Whether the queue exists but is unavailable, usually because its node is down.
     pub(crate) fn queue_is_down(&self) -> bool {
         self.0.queue_is_down
+    }
+
+    pub(crate) fn mismatch(mut self) -> Self {
+        self.0.is_mismatch = true;
+        self
+    }
+
+    /// Whether the body that was not decoded is well formed, but has another type, shape or format.
+    /// Another release of the service may be able to read it.
+    pub(crate) fn is_mismatch(&self) -> bool {
+        self.0.is_mismatch
     }
 
     pub(crate) fn with_conflict(mut self, conflict: Conflict) -> Self {

@@ -6,7 +6,7 @@ use super::HandlerError;
 
 /// Adapts an async function that returns `anyhow::Result`, a boxed error or its own error type, for
 /// a saga step, a compensation or any other place that expects a [`HandlerError`]. Those errors are
-/// transient.
+/// transient unless they are marked, for example with [`fatal`](crate::fatal).
 ///
 /// The function takes one to three arguments. A closure must state their types.
 ///

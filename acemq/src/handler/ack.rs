@@ -43,11 +43,13 @@ impl Ack {
     }
 
     /// Fails this attempt. The retry policy decides whether and when to retry.
+    #[doc(hidden)]
     pub fn retry(reason: impl Into<BoxError>) -> Self {
         Self(AckKind::Retry(reason.into()))
     }
 
     /// Dead-letters the message without retrying.
+    #[doc(hidden)]
     pub fn reject(reason: impl Into<BoxError>) -> Self {
         Self(AckKind::Reject(reason.into()))
     }

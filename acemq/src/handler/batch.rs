@@ -11,7 +11,7 @@ use tracing::Instrument as _;
 
 use super::{
     attempt::Attempt,
-    decode::decode,
+    decode::payload_of,
     invoke::guard,
     job::Job,
     key::MessageKey,
@@ -23,6 +23,7 @@ use super::{
 use crate::{
     codec::Decode,
     error::Result,
+    idempotency::TypedKey,
     telemetry::{Cause, ConsumeOutcome, MessageSpan},
     util::BoxFuture,
 };
@@ -44,7 +45,7 @@ pub(crate) trait BatchStages<T, H>: Send + Sync {
     fn claim_batch(
         &self,
         job: &Job<'_>,
-        keys: &[&str],
+        keys: &[TypedKey],
     ) -> impl Future<Output = Result<(Self::Claim, Vec<KeyClaim>)>> + Send;
 
     /// Runs the handler, then confirms or commits all of the claim, or releases it. The message
@@ -121,7 +122,6 @@ impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<
         if decoded.is_empty() {
             return Verdict::Accepted;
         }
-        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
         let (claim, found) = match stages.claim_batch(job, &keys).await {
             Ok(claimed) => claimed,
             Err(error) => return Verdict::failed(error.to_string()),
@@ -161,15 +161,15 @@ impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<
     async fn decode<'a>(
         &self,
         members: &'a [Member<'a>],
-    ) -> (Vec<String>, Vec<(&'a Member<'a>, T)>) {
+    ) -> (Vec<TypedKey>, Vec<(&'a Member<'a>, T)>) {
         let Pipeline { codec, stages, .. } = &*self.pipeline;
         let (mut keys, mut decoded, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
         for member in members {
-            let Ok(payload) = decode(codec, &member.received).await else { continue };
+            let Ok(payload) = payload_of(codec, &member.received).await else { continue };
             let (key, payload) = match stages.key() {
-                None => (String::new(), payload),
+                None => (TypedKey::default(), payload),
                 Some(key) => match key.of(payload, &member.received) {
-                    Ok((key, payload)) if seen.insert(key.clone()) => (key, payload),
+                    Ok((key, payload)) if seen.insert(key.key().to_owned()) => (key, payload),
                     _ => continue,
                 },
             };

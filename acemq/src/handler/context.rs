@@ -29,6 +29,8 @@ pub(crate) struct HandlerContext {
     pub(crate) queue: Arc<str>,
     pub(crate) handler_timeout: Option<Duration>,
     pub(crate) in_progress_wait: Duration,
+    /// Whether a message of an unknown type or shape is retried instead of parked at once.
+    pub(crate) waits_for_reader: bool,
     pub(crate) middleware: Vec<Middleware>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) meter: Arc<ConsumeMeter>,
@@ -61,6 +63,7 @@ impl HandlerContext {
             queue,
             handler_timeout,
             in_progress_wait: Self::DEFAULT_IN_PROGRESS_WAIT,
+            waits_for_reader: false,
             middleware: Vec::new(),
             counters: Arc::default(),
             state: watch::Sender::new(ConsumerState::Receiving),

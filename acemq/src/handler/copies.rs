@@ -193,7 +193,7 @@ fn fits(id: &str) -> bool {
     id.len() <= MAX_ID
 }
 
-fn is_dropped(name: &str) -> bool {
+pub(crate) fn is_dropped(name: &str) -> bool {
     matches!(name, "CC" | "BCC" | "x-death" | "x-delivery-count" | "x-acquired-count")
         || matches!(name, CRASHES | DEFERRED_AT | FAILED_AT)
         || name.starts_with("x-first-death-")

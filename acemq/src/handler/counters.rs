@@ -38,7 +38,7 @@ pub struct ConsumerCounters {
     pub losses: u64,
     /// Deliveries received and not yet settled.
     pub in_flight: u64,
-    /// In-flight deliveries waiting for an unavailable idempotency store.
+    /// In-flight deliveries waiting for an unavailable store or schema registry.
     pub waiting_for_store: u64,
 }
 

@@ -1,6 +1,6 @@
 //! The decode stage.
 
-use super::{message::Received, verdict::Verdict};
+use super::{job::Job, message::Received, store_outage::wait_for_store, verdict::Verdict};
 use crate::{
     codec::{Decode, decode_encoded, has_encoding, no_codec_reads},
     error::{Error, chain},
@@ -24,13 +24,31 @@ pub(crate) async fn payload_of<T, C: Decode<T>>(
     codec.decode_message(body.clone(), content_type, envelope).await
 }
 
-/// Decodes the payload. A transient error, such as a claim-check outage, fails the attempt.
-pub(super) async fn decode<T, C: Decode<T>>(codec: &C, received: &Received) -> Result<T, Verdict> {
-    payload_of(codec, received).await.map_err(|error| {
-        if error.is_transient() {
-            Verdict::failed(format!("the body could not be read: {}", chain(&error)))
+/// Decodes the payload, waiting out an outage of a claim-check store or schema registry.
+pub(super) async fn decode<T, C: Decode<T>>(
+    job: &Job<'_>,
+    codec: &C,
+    received: &Received,
+) -> Result<T, Verdict> {
+    let call = || async {
+        match payload_of(codec, received).await {
+            Err(error) if error.is_transient() => Err(error),
+            decoded => Ok(decoded),
+        }
+    };
+    // The first call is not a wait, however long a large payload takes to download.
+    let decoded = match call().await {
+        Ok(decoded) => decoded,
+        // Boxed, so that healthy messages do not carry room for it.
+        Err(_) => Box::pin(wait_for_store(job, call)).await?,
+    };
+    decoded.map_err(|error| {
+        let cause = chain(&error);
+        if error.is_mismatch() && job.cx.waits_for_reader {
+            let message_type = received.envelope.message_type();
+            Verdict::Mismatch(format!("this release cannot decode type {message_type:?}: {cause}"))
         } else {
-            Verdict::Undecodable(format!("could not be decoded: {}", chain(&error)))
+            Verdict::Undecodable(format!("could not be decoded: {cause}"))
         }
     })
 }

@@ -1,12 +1,16 @@
 //! The exchange and routing key that a message was originally published with.
 //!
-//! Retries, dead letters and replays are routed by queue name, so they carry both in headers.
+//! Retries, dead letters and replays are routed by queue name, so they carry both in headers. So does
+//! a message that queue federation has moved from another broker.
 
 use crate::{
     envelope::{HeaderValue, Headers, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY},
     topology::{DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE},
     transport::{Delivery, Properties, properties_frame_len},
 };
+
+const FEDERATED_EXCHANGE: &str = "x-original-exchange";
+const FEDERATED_ROUTING_KEY: &str = "x-original-routing-key";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Destination<'a> {
@@ -18,7 +22,14 @@ impl<'a> Destination<'a> {
     /// The original destination, if the delivery is a retry, dead letter or replay. The headers are
     /// stale if another client has since republished the message to an exchange.
     pub(crate) fn of_copy(delivery: &'a Delivery) -> Option<Self> {
-        Self::recorded(delivery.properties.headers.others()).filter(|_| is_routed_by_name(delivery))
+        if !is_routed_by_name(delivery) {
+            return None;
+        }
+        let headers = delivery.properties.headers.others();
+        // With another dead-letter exchange, the first queue may have been a mere delay.
+        let is_dead_letter = &*delivery.exchange == DEAD_LETTER_EXCHANGE;
+        Self::recorded(headers)
+            .or_else(|| Self::before_first_death(headers).filter(|_| is_dead_letter))
     }
 
     /// The original destination of a message in `queue`, which the broker may have dead-lettered.
@@ -43,10 +54,12 @@ impl<'a> Destination<'a> {
     }
 
     fn recorded(headers: &'a Headers) -> Option<Self> {
-        Some(Self {
-            exchange: headers.get(ORIGINAL_EXCHANGE)?.as_str()?,
-            routing_key: headers.get(ORIGINAL_ROUTING_KEY)?.as_str()?,
-        })
+        let read = |exchange, routing_key| {
+            let text = |name| headers.get(name).and_then(HeaderValue::as_str);
+            Some(Self { exchange: text(exchange)?, routing_key: text(routing_key)? })
+        };
+        read(ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY)
+            .or_else(|| read(FEDERATED_EXCHANGE, FEDERATED_ROUTING_KEY))
     }
 
     /// `x-death` lists the oldest event last.

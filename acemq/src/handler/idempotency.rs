@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     error::{ErrorKind, Result},
-    idempotency::{Claim, IdempotencyStore, Lease, SharedIdempotencyStore},
+    idempotency::{Claim, IdempotencyStore, Lease, SharedIdempotencyStore, TypedClaim, TypedKey},
     runtime::{
         renew_periodically,
         store_call::{self, bounded},
@@ -32,7 +32,7 @@ const MAX_CLAIM_DELAY: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct Idempotency {
     store: SharedIdempotencyStore,
-    claims: Coalescer<String, Claim>,
+    claims: Coalescer<TypedKey, Claim>,
     confirmations: Coalescer<Lease, ()>,
     /// Cleared once the store reports that it cannot claim several keys in one call.
     claims_batches: AtomicBool,
@@ -65,61 +65,61 @@ impl Idempotency {
     }
 
     /// Claims a key, waiting out any store outage.
-    pub(super) async fn claim(&self, job: &Job<'_>, key: &str) -> Result<Claim, Verdict> {
-        wait_for_store(job, || self.try_claim(key)).await
+    pub(super) async fn claim(&self, job: &Job<'_>, key: &TypedKey) -> Result<Claim, Verdict> {
+        Ok(wait_for_store(job, || self.try_claim(key)).await??)
     }
 
-    async fn try_claim(&self, key: &str) -> Result<Claim> {
+    async fn try_claim(&self, key: &TypedKey) -> TypedClaim<Claim> {
         if self.has_run(key) {
-            return Ok(Claim::InProgress);
+            return Ok(Ok(Claim::InProgress));
         }
         let coalesced = match self.claims_batches.load(Ordering::Relaxed) {
-            true => self.claims.call(|| key.to_owned(), |keys| self.claim_merged(keys)).await,
+            true => self.claims.call(|| key.clone(), |keys| self.claim_merged(keys)).await,
             false => Coalesced::Alone(None),
         };
         let claim = match coalesced {
-            Coalesced::Done(claim) => claim,
-            Coalesced::Alone(_turn) => bounded(|| self.store.try_claim(key)).await?,
+            Coalesced::Done(claim) => Ok(claim),
+            Coalesced::Alone(_turn) => bounded(|| self.store.try_claim_typed(key)).await?,
         };
         // An earlier handler may have finished during the call, after its lease expired.
-        let has_run = matches!(claim, Claim::Owned(_)) && self.has_run(key);
-        Ok(if has_run { Claim::InProgress } else { claim })
+        let has_run = matches!(claim, Ok(Claim::Owned(_))) && self.has_run(key);
+        Ok(if has_run { Ok(Claim::InProgress) } else { claim })
     }
 
-    fn has_run(&self, key: &str) -> bool {
-        self.unconfirmed.lock().contains(key)
+    fn has_run(&self, key: &TypedKey) -> bool {
+        self.unconfirmed.lock().contains(key.key())
     }
 
     /// After a failure each handler claims its own key, and reports its own error.
-    async fn claim_merged(&self, keys: Vec<String>) -> Vec<Option<Claim>> {
-        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    async fn claim_merged(&self, keys: Vec<TypedKey>) -> Vec<Option<Claim>> {
         self.claim_in_one_call(&keys).await.unwrap_or_default()
     }
 
     /// Leaves a key undecided if it is repeated or its handler has run here.
-    async fn claim_in_one_call(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+    async fn claim_in_one_call(&self, keys: &[TypedKey]) -> Result<Vec<Option<Claim>>> {
         let mut seen = HashSet::with_capacity(keys.len());
-        let (places, distinct): (Vec<usize>, Vec<&str>) = (keys.iter().copied().enumerate())
-            .filter(|(_, key)| seen.insert(*key) && !self.has_run(key))
+        let (places, distinct): (Vec<usize>, Vec<TypedKey>) = (keys.iter().enumerate())
+            .filter(|(_, key)| seen.insert(key.key()) && !self.has_run(key))
+            .map(|(place, key)| (place, key.clone()))
             .unzip();
-        let found = bounded(|| self.store.try_claim_batch(&distinct)).await;
+        let found = bounded(|| self.store.try_claim_batch_typed(&distinct)).await;
         if found.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unsupported) {
             self.claims_batches.store(false, Ordering::Relaxed);
         }
         let mut claims = vec![None; keys.len()];
         for (place, claim) in places.into_iter().zip(found?) {
-            claims[place] = claim.filter(|_| !self.has_run(keys[place]));
+            claims[place] = claim.filter(|_| !self.has_run(&keys[place]));
         }
         Ok(claims)
     }
 
     /// Claims the keys of a batch. It does not wait out an outage, during which the leases that it
     /// already has would expire.
-    pub(super) async fn claim_batch(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+    pub(super) async fn claim_batch(&self, keys: &[TypedKey]) -> Result<Vec<Option<Claim>>> {
         match self.claim_in_one_call(keys).await {
             Err(error) if error.kind() == ErrorKind::Unsupported => {
                 let claims = join_all(keys.iter().map(|key| self.try_claim(key))).await;
-                Ok(claims.into_iter().map(Result::ok).collect())
+                Ok(claims.into_iter().map(|claim| claim.ok()?.ok()).collect())
             }
             claims => claims,
         }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{job::Job, message::Received, pacing::COMMIT, verdict::Verdict};
+use super::{
+    job::Job, message::Received, on_failure::AfterFailure, pacing::COMMIT, verdict::Verdict,
+};
 use crate::{envelope::Envelope, interceptor::Settlement, telemetry::SpanEvent};
 
 /// The decision to run another attempt without settling the delivery.
@@ -19,12 +21,6 @@ pub(super) fn retry(job: &Job<'_>, received: &Received, verdict: &Verdict) -> Op
     let on_failure = job.in_place?;
     let (cx, message_id) = (job.cx, received.envelope.id());
     let (settlement, delay, envelope) = match verdict {
-        Verdict::Failed(reason, delay) if job.attempts < on_failure.attempts => {
-            let (attempt, delay) = (received.envelope.attempt(), delay.unwrap_or(on_failure.delay));
-            tracing::info!(queue = %cx.queue, message_id, reason, "a message failed; retrying in place");
-            SpanEvent::Retried { attempt, delay, reason }.add();
-            (Settlement::Retried, delay, Some(received.envelope.next_attempt()))
-        }
         Verdict::InProgress => (Settlement::InProgress, cx.in_progress_wait, None),
         Verdict::CommitUnknown => (Settlement::Returned, cx.pacing.failed(COMMIT), None),
         Verdict::ForwardFailed { target, reason } => {
@@ -35,7 +31,15 @@ pub(super) fn retry(job: &Job<'_>, received: &Received, verdict: &Verdict) -> Op
             );
             (Settlement::Returned, delay, None)
         }
-        _ => return None,
+        _ => {
+            let (reason, requested) = verdict.failure()?;
+            let AfterFailure::Retry(delay) = on_failure.after(job.attempts, requested) else {
+                return None;
+            };
+            tracing::info!(queue = %cx.queue, message_id, reason, "a message failed; retrying in place");
+            SpanEvent::Retried { attempt: received.envelope.attempt(), delay, reason }.add();
+            (Settlement::Retried, delay, Some(received.envelope.next_attempt()))
+        }
     };
     Some(Box::new(Retry { delay, settlement, envelope }))
 }

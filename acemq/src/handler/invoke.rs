@@ -1,35 +1,46 @@
 //! Running user code with panics caught and its time bounded.
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc};
 
 use futures_util::{FutureExt as _, TryFutureExt as _, future::Either};
 
 use super::{job::Job, message::Received, middleware, verdict::Verdict, watchdog};
 use crate::{
     error::{HandlerError, panic_text},
-    runtime::GRACE,
+    runtime::{GRACE, track_blocking},
 };
 
 /// Runs a handler inside the consumer's middleware. Returns a verdict instead of its result if it
-/// panics, times out, is aborted or is skipped.
+/// panics, times out, is aborted or is skipped. Unless aborted, it waits for the handler's blocking
+/// work.
 pub(crate) async fn invoke<T: Send + 'static>(
     job: &Job<'_>,
     received: &Arc<Received>,
     handler: impl Future<Output = Result<T, HandlerError>> + Send + 'static,
 ) -> Result<Result<T, HandlerError>, Verdict> {
-    let handler = match &*job.cx.middleware {
-        [] => Either::Left(handler.map_ok(Some)),
-        layers => Either::Right(middleware::wrap(layers, received, handler)),
+    let (result, blocking) = {
+        let handler = pin!(match &*job.cx.middleware {
+            [] => Either::Left(handler.map_ok(Some)),
+            layers => Either::Right(middleware::wrap(layers, received, handler)),
+        });
+        let run = pin!(async {
+            tokio::select! {
+                biased;
+                finished = AssertUnwindSafe(handler).catch_unwind() => match finished {
+                    Ok(result) => result.transpose().ok_or(Verdict::Accepted),
+                    Err(panic) => {
+                        Err(Verdict::failed(format!("the handler panicked: {}", panic_text(&*panic))))
+                    }
+                },
+                () = job.cx.lifecycle.abort.cancelled() => Err(Verdict::Returned),
+                verdict = watchdog::watch(job, received) => Err(verdict),
+            }
+        });
+        track_blocking(run).await
     };
-    tokio::select! {
-        biased;
-        finished = AssertUnwindSafe(handler).catch_unwind() => match finished {
-            Ok(result) => result.transpose().ok_or(Verdict::Accepted),
-            Err(panic) => Err(Verdict::failed(format!("the handler panicked: {}", panic_text(&*panic)))),
-        },
-        () = job.cx.lifecycle.abort.cancelled() => Err(Verdict::Returned),
-        verdict = watchdog::watch(job, received) => Err(verdict),
-    }
+    let Some(blocking) = blocking else { return result };
+    // Boxed, because few handlers get here.
+    Box::pin(watchdog::outlast(job.cx, received, blocking)).await.and(result)
 }
 
 /// Runs the stages before settlement, in which a custom codec or store may panic or hang. After an

@@ -14,6 +14,11 @@ pub(crate) trait Source: Sync {
     /// Records that the broker's consumer timeout ended this attempt.
     fn timed_out(&self, _received: &Received, _attempts: u32) {}
 
+    /// Leaves the queue to another replica if that is safe, because this one cannot reach a store.
+    fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
     /// Settles the delivery after its last attempt. `attempts` counts those made in place.
     fn settle<'a>(
         &'a self,

@@ -9,7 +9,7 @@ use super::{
     message::{Message, Received, stream_offset},
     verdict::Verdict,
 };
-use crate::{error::panic_text, util::sha256_hex};
+use crate::{envelope::KnownHeader, error::panic_text, idempotency::TypedKey, util::sha256_hex};
 
 /// The longest key that a store has to hold, in bytes.
 const MAX_KEY: usize = 255;
@@ -40,21 +40,37 @@ impl<T> MessageKey<T> {
 
     /// Returns the key and gives the payload back. A failed `make` never falls back to the id,
     /// because the message's duplicates would then be handled.
-    pub(super) fn of(&self, payload: T, received: &Arc<Received>) -> Result<(String, T), Verdict> {
+    pub(super) fn of(
+        &self,
+        payload: T,
+        received: &Arc<Received>,
+    ) -> Result<(TypedKey, T), Verdict> {
         let scoped = |id: &str| self.scoped(received, id);
         let Some(make) = &self.make else {
-            return Ok((scoped(received.envelope.id()), payload));
+            return Ok((self.typed(scoped(received.envelope.id()), received), payload));
         };
         let message = Message::new(payload, Arc::clone(received));
         match catch_unwind(AssertUnwindSafe(|| make(&message))) {
             Ok(id) if id.is_empty() => {
                 Err(Verdict::Rejected("the idempotency key made of it is empty".to_owned()))
             }
-            Ok(id) => Ok((scoped(&id), message.into_payload())),
+            Ok(id) => Ok((TypedKey::untyped(scoped(&id)), message.into_payload())),
             Err(panic) => Err(Verdict::Rejected(format!(
                 "making its idempotency key panicked: {}",
                 panic_text(&*panic)
             ))),
+        }
+    }
+
+    /// Only an id that is scoped by queue promises one type. A bare routing key does not count as a
+    /// type, because it can differ between the copies of a message.
+    fn typed(&self, key: String, Received { envelope, properties, .. }: &Received) -> TypedKey {
+        let is_stated = envelope.implied_types.is_some()
+            || properties.headers.text(KnownHeader::Type).is_some();
+        let [_, stated] = envelope.type_candidates();
+        match self.scope == KeyScope::Queue && is_stated {
+            true => TypedKey::new(key, stated),
+            false => TypedKey::untyped(key),
         }
     }
 

@@ -60,10 +60,11 @@ pub(crate) use self::{
     key::{KeyScope, MessageKey},
     message::{Received, stream_offset},
     middleware::Middleware,
-    on_failure::Then,
+    on_failure::AfterFailure,
     pacing::COMMIT,
     plain::{Invoke, Plain, UserHandler},
-    stages::{MakeOrderKey, Pipeline, Processor, handle},
+    stages::{KeyError, MakeOrderKey, Pipeline, Processor, handle},
+    store_outage::{HAND_OVER_AFTER, Outage},
     transactional::Transactional,
     verdict::{REJECTED, Verdict},
 };

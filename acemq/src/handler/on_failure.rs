@@ -23,16 +23,29 @@ const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "pass this to a consumer's `on_failure`"]
-pub struct OnFailure {
-    pub(crate) attempts: u32,
-    pub(crate) delay: Duration,
-    pub(crate) then: Then,
-    /// Set if a halted key resumes by itself, after at most this long.
-    pub(crate) max_backoff: Option<Duration>,
-}
+pub struct OnFailure(Policy);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Then {
+enum Policy {
+    Limited {
+        attempts: u32,
+        delay: Duration,
+        then: AfterFailure,
+    },
+    Forever {
+        max_delay: Duration,
+    },
+    /// The consumer fails to start with this reason.
+    Invalid(&'static str),
+}
+
+/// What follows a failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AfterFailure {
+    /// Retry after this delay, keeping the concurrency slot.
+    Retry(Duration),
+    /// Halt the key for this long, so that other keys can use the slot.
+    Backoff(Duration),
     Skip,
     Stop,
 }
@@ -40,7 +53,7 @@ pub(crate) enum Then {
 impl OnFailure {
     /// Halts the key or partition after one failed attempt, until it is resumed.
     pub const fn stop() -> Self {
-        Self { attempts: 1, delay: Duration::ZERO, then: Then::Stop, max_backoff: None }
+        Self::retry_in_place(1, Duration::ZERO)
     }
 
     /// Dead-letters the message after one failed attempt and continues with the next.
@@ -51,37 +64,79 @@ impl OnFailure {
     /// Makes up to `attempts` attempts in total, `delay` apart, then halts. Meanwhile the message
     /// blocks its key and occupies one concurrency slot.
     pub const fn retry_in_place(attempts: u32, delay: Duration) -> Self {
-        Self { attempts, delay, ..Self::stop() }
+        Self(match attempts {
+            0 => Policy::Invalid("`retry_in_place` allows no attempt; it needs at least 1 attempt"),
+            _ => Policy::Limited { attempts, delay, then: AfterFailure::Stop },
+        })
     }
 
     /// Retries the message until it succeeds, while later messages with its key wait. The delay
     /// doubles from 100 ms up to `max_delay`, and jitter shortens it by up to half. A handler's
-    /// [`retry_after`](crate::HandlerError::retry_after) can extend it.
+    /// [`retry_after`](crate::retry_after) can extend it.
     ///
     /// Meanwhile health is degraded and [`Consumer::halted`](crate::Consumer::halted) lists the key.
     /// Other keys continue until the waiting messages fill the prefetch. The delay occupies no
     /// concurrency slot, and a pause or shutdown does not wait for it.
     ///
     /// To dead-letter a message that will never succeed, restart the service with the environment
-    /// variable `ACEMQ_SKIP_MESSAGES` set to `{queue}/{message id}`.
+    /// variable `ACEMQ_SKIP_MESSAGES` set to `{queue}/{message id}`, `{queue}/key={key}` or
+    /// `{queue}/type={message type}`.
     ///
     /// The consumer fails to start if `max_delay` is zero, with [`then_skip`](Self::then_skip), or
     /// on a stream.
     pub const fn retry_forever(max_delay: Duration) -> Self {
-        Self { max_backoff: Some(max_delay), ..Self::stop() }
+        Self(match max_delay.is_zero() {
+            true => {
+                Policy::Invalid("the maximum delay of `retry_forever` must be greater than zero")
+            }
+            false => Policy::Forever { max_delay },
+        })
     }
 
     /// Skips the message after the last attempt, instead of stopping.
-    pub const fn then_skip(mut self) -> Self {
-        self.then = Then::Skip;
-        self
+    pub const fn then_skip(self) -> Self {
+        Self(match self.0 {
+            Policy::Limited { attempts, delay, .. } => {
+                Policy::Limited { attempts, delay, then: AfterFailure::Skip }
+            }
+            Policy::Forever { .. } => Policy::Invalid(
+                "`retry_forever` has no last attempt for `then_skip` to follow; use \
+                 `retry_in_place` instead",
+            ),
+            invalid @ Policy::Invalid(_) => invalid,
+        })
     }
 
-    /// How long a key stays halted after this many attempts; `None` if it has to be resumed.
-    pub(crate) fn backoff(self, attempts: u32) -> Option<Duration> {
-        let factor = 2_u32.saturating_pow(attempts.saturating_sub(1));
-        let delay = FIRST_DELAY.saturating_mul(factor).min(self.max_backoff?);
-        Some(delay.mul_f64(0.5 + fastrand::f64() / 2.0))
+    /// Decides what follows the failure of attempt number `attempt`. `requested` is the handler's
+    /// [`retry_after`](crate::retry_after).
+    pub(crate) fn after(self, attempt: u32, requested: Option<Duration>) -> AfterFailure {
+        match self.0 {
+            Policy::Limited { attempts, delay, .. } if attempt < attempts => {
+                AfterFailure::Retry(requested.unwrap_or(delay))
+            }
+            Policy::Limited { then, .. } => then,
+            Policy::Forever { max_delay } => {
+                let factor = 2_u32.saturating_pow(attempt.saturating_sub(1));
+                let delay = FIRST_DELAY.saturating_mul(factor).min(max_delay);
+                let delay = delay.mul_f64(0.5 + fastrand::f64() / 2.0);
+                AfterFailure::Backoff(delay.max(requested.unwrap_or_default()))
+            }
+            Policy::Invalid(_) => AfterFailure::Stop,
+        }
+    }
+
+    /// Whether the last attempt is followed by a skip.
+    pub(crate) const fn skips(self) -> bool {
+        matches!(self.0, Policy::Limited { then: AfterFailure::Skip, .. })
+    }
+
+    pub(crate) const fn is_forever(self) -> bool {
+        matches!(self.0, Policy::Forever { .. })
+    }
+
+    /// Why no consumer can start with this policy.
+    pub(crate) const fn fault(self) -> Option<&'static str> {
+        if let Policy::Invalid(why) = self.0 { Some(why) } else { None }
     }
 }
 

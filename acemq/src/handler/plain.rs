@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     error::{Result, chain},
-    idempotency::{Claim, Lease, SharedIdempotencyStore},
+    idempotency::{Claim, Lease, SharedIdempotencyStore, TypedKey},
     util::BoxFuture,
 };
 
@@ -171,7 +171,11 @@ impl<T: Send, H: Invoke<T>, B: Invoke<Vec<Message<T>>>> BatchStages<T, B> for Pl
         self.idempotency.as_ref().map(|_| &self.key)
     }
 
-    async fn claim_batch(&self, _: &Job<'_>, keys: &[&str]) -> Result<(Vec<Lease>, Vec<KeyClaim>)> {
+    async fn claim_batch(
+        &self,
+        _: &Job<'_>,
+        keys: &[TypedKey],
+    ) -> Result<(Vec<Lease>, Vec<KeyClaim>)> {
         let mut leases = Vec::new();
         let Some(idempotency) = &self.idempotency else {
             return Ok((leases, vec![KeyClaim::Owned; keys.len()]));

@@ -14,7 +14,7 @@ use super::{
     attempt::Attempt,
     context::HandlerContext,
     counters::count,
-    decode::decode,
+    decode::{decode, payload_of},
     in_place::Retry,
     invoke::guard,
     job::Job,
@@ -23,8 +23,9 @@ use super::{
 };
 use crate::{
     codec::Decode,
-    error::{Result, panic_text},
+    error::{Error, Result, panic_text},
     runtime::Backoff,
+    runtime::Condition,
     util::BoxFuture,
 };
 
@@ -93,6 +94,14 @@ pub(crate) struct Conflict {
 
 pub(crate) type MakeOrderKey<T> = Box<dyn Fn(&T) -> String + Send + Sync>;
 
+/// Why a payload has no ordering key.
+pub(crate) enum KeyError {
+    /// A store behind the codec is unavailable.
+    Outage(Error),
+    /// The message is dead-lettered with this reason.
+    Invalid(String),
+}
+
 pub(crate) struct Pipeline<T, C, S> {
     pub(crate) codec: C,
     pub(crate) stages: S,
@@ -109,7 +118,7 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
             let mut is_contended = false;
             let mut failure = None;
             loop {
-                let payload = decode(codec, &received).await?;
+                let payload = decode(job, codec, &received).await?;
                 let (mut claim, payload) = stages.claim(job, &received, payload).await?;
                 if let Some(failure) = failure {
                     return Ok(failure);
@@ -158,9 +167,14 @@ pub(crate) trait Processor: Send + Sync {
         attempt: Attempt<'a>,
     ) -> BoxFuture<'a, Option<Box<Retry>>>;
 
-    /// The ordering key in the payload, or the verdict that prevents reading it.
-    fn order_key<'a>(&'a self, _: &'a Received) -> BoxFuture<'a, Result<Option<String>, Verdict>> {
+    /// The ordering key in the payload; `None` if the attempt has to decide about the message.
+    fn order_key<'a>(&'a self, _: &'a Received) -> BoxFuture<'a, Result<Option<String>, KeyError>> {
         Box::pin(async { Ok(None) })
+    }
+
+    /// Waits until the stores that this message needs respond, without handling it.
+    fn probe<'a>(&'a self, _: &'a Job<'a>, _: &'a Arc<Received>) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
     }
 
     fn check_store(&self) -> BoxFuture<'_, Result<()>> {
@@ -182,6 +196,11 @@ pub(crate) trait Processor: Send + Sync {
         None
     }
 
+    /// A fault that the verdicts do not show.
+    fn condition(&self) -> Option<Condition> {
+        None
+    }
+
     /// Declares topology beyond the consumer's own queues.
     fn declare(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async { Ok(()) })
@@ -200,18 +219,34 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Processor for Pipeline<T, C, S> {
     fn order_key<'a>(
         &'a self,
         received: &'a Received,
-    ) -> BoxFuture<'a, Result<Option<String>, Verdict>> {
+    ) -> BoxFuture<'a, Result<Option<String>, KeyError>> {
         Box::pin(async {
             let Some(make) = &self.order_key else { return Ok(None) };
-            // A codec that panics does so again in the attempt, which reports it.
-            let decoded = AssertUnwindSafe(decode(&self.codec, received)).catch_unwind().await;
-            let Some(payload) = decoded.ok().transpose()? else { return Ok(None) };
+            let decoded = AssertUnwindSafe(payload_of(&self.codec, received)).catch_unwind().await;
+            let payload = match decoded {
+                Ok(Ok(payload)) => payload,
+                Ok(Err(error)) if error.is_transient() => return Err(KeyError::Outage(error)),
+                // The codec fails or panics again in the attempt, which reports it.
+                Ok(Err(_)) | Err(_) => return Ok(None),
+            };
             catch_unwind(AssertUnwindSafe(|| Some(make(&payload)))).map_err(|panic| {
                 let panic = panic_text(&*panic);
-                Verdict::Rejected(format!(
+                KeyError::Invalid(format!(
                     "it cannot be put in order: making its key panicked: {panic}"
                 ))
             })
+        })
+    }
+
+    fn probe<'a>(&'a self, job: &'a Job<'a>, received: &'a Arc<Received>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let claim_and_release = async {
+                let payload = decode(job, &self.codec, received).await?;
+                let (claim, _) = self.stages.claim(job, received, payload).await?;
+                let _ = self.stages.confirm(job, claim, Verdict::Returned).await;
+                Ok(Verdict::Returned)
+            };
+            guard(job, pin!(claim_and_release)).await;
         })
     }
 

@@ -8,8 +8,9 @@ use crate::{runtime::Condition, util::counted};
 pub enum ConsumerState {
     /// Subscribed and receiving messages.
     Receiving,
-    /// Subscribed, but the idempotency or checkpoint store is failing. Messages wait while the
-    /// store call is retried.
+    /// The idempotency, checkpoint or claim-check store or the schema registry is failing. Messages
+    /// wait while the call is retried. After 10 seconds, the consumer of an
+    /// [ordered queue](crate::Queue::ordered) leaves them to another replica until it succeeds.
     Waiting {
         /// The store's error.
         reason: String,

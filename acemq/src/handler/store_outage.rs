@@ -1,6 +1,8 @@
 //! Holding deliveries during a store outage, and reporting it in the consumer's state.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{future::pending, sync::atomic::Ordering, time::Duration};
+
+use tokio::time::sleep;
 
 use super::{
     context::HandlerContext, counters::count, job::Job, state::ConsumerState, verdict::Verdict,
@@ -13,8 +15,31 @@ use crate::{
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
+/// How long an ordered consumer waits for a store before it leaves its queue to another replica.
+pub(crate) const HAND_OVER_AFTER: Duration = Duration::from_secs(10);
+
 /// Calls the store until it succeeds, the consumer closes or the broker takes the delivery back.
 pub(super) async fn wait_for_store<T, F: Future<Output = Result<T>>>(
+    job: &Job<'_>,
+    call: impl Fn() -> F,
+) -> Result<T, Verdict> {
+    // It runs beside the calls, because one call to an unreachable store can take 30 seconds.
+    let handed_over = async {
+        if job.in_place.is_none() {
+            return pending().await;
+        }
+        sleep(HAND_OVER_AFTER).await;
+        job.source.hand_over().await;
+        job.cx.interrupted().await;
+    };
+    tokio::select! {
+        biased;
+        result = retry(job, call) => result,
+        () = handed_over => Err(Verdict::Returned),
+    }
+}
+
+async fn retry<T, F: Future<Output = Result<T>>>(
     job: &Job<'_>,
     call: impl Fn() -> F,
 ) -> Result<T, Verdict> {
@@ -34,20 +59,32 @@ pub(super) async fn wait_for_store<T, F: Future<Output = Result<T>>>(
     }
 }
 
+impl HandlerContext {
+    /// Reports that the consumer is subscribed. An outage stays reported while deliveries wait.
+    pub(crate) fn set_receiving(&self) {
+        self.state.send_if_modified(|state| match state {
+            ConsumerState::Waiting { .. } if self.store_waiters.load(Ordering::Relaxed) > 0 => {
+                false
+            }
+            _ => std::mem::replace(state, ConsumerState::Receiving) != *state,
+        });
+    }
+}
+
 /// Counts a delivery as waiting for the store, from its first failure until dropped.
-pub(super) struct Outage<'a> {
+pub(crate) struct Outage<'a> {
     cx: &'a HandlerContext,
     backoff: Backoff,
     is_waiting: bool,
 }
 
 impl<'a> Outage<'a> {
-    pub(super) fn new(cx: &'a HandlerContext) -> Self {
+    pub(crate) fn new(cx: &'a HandlerContext) -> Self {
         Self { cx, backoff: Backoff::new(MIN_BACKOFF, MAX_BACKOFF), is_waiting: false }
     }
 
     /// Reports a failure and backs off.
-    pub(super) async fn pause(&mut self, error: &Error) {
+    pub(crate) async fn pause(&mut self, error: &Error) {
         let cx = self.cx;
         let is_first = !std::mem::replace(&mut self.is_waiting, true);
         if is_first {

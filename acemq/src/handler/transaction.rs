@@ -2,7 +2,10 @@
 
 use std::{future::Future, time::Duration};
 
-use crate::error::{Error, Result};
+use crate::{
+    error::{Error, Result},
+    idempotency::{TypedClaim, TypedKey},
+};
 
 /// A database that commits a handler's writes together with the idempotency record, so that each
 /// message takes effect exactly once.
@@ -30,6 +33,17 @@ pub trait TransactionalStore: Send + Sync + 'static {
         key: &str,
         wait: Duration,
     ) -> impl Future<Output = Result<TransactionClaim<Self::Transaction, Self::Hold>>> + Send;
+
+    /// Like `begin`, for a store that records message types.
+    #[doc(hidden)]
+    fn begin_typed(
+        &self,
+        key: &TypedKey,
+        wait: Duration,
+    ) -> impl Future<Output = TypedClaim<TransactionClaim<Self::Transaction, Self::Hold>>> + Send
+    {
+        async move { self.begin(key.key(), wait).await.map(Ok) }
+    }
 
     /// Commits the handler's writes and the confirmation.
     ///
@@ -127,6 +141,16 @@ pub trait BatchTransactionalStore: TransactionalStore {
         keys: &[&str],
         wait: Duration,
     ) -> impl Future<Output = Result<BatchClaim<Self::Transaction, Self::Hold>>> + Send;
+
+    /// Like `begin_batch`, for a store that records message types. A collision is undecided.
+    #[doc(hidden)]
+    fn begin_batch_typed(
+        &self,
+        keys: &[TypedKey],
+        wait: Duration,
+    ) -> impl Future<Output = Result<BatchClaim<Self::Transaction, Self::Hold>>> + Send {
+        async move { self.begin_batch(&Vec::from_iter(keys.iter().map(TypedKey::key)), wait).await }
+    }
 }
 
 /// The result of [`BatchTransactionalStore::begin_batch`].

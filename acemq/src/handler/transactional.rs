@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     error::{HandlerError, Result, chain},
+    idempotency::TypedKey,
     runtime::store_call::{self, bounded},
 };
 
@@ -98,7 +99,7 @@ where
     ) -> Result<(Open<S>, T), Verdict> {
         let (key, payload) = self.key.of(payload, received)?;
         let (store, wait) = (&self.store, lock_wait(job));
-        match wait_for_store(job, || bounded(|| store.begin(&key, wait))).await? {
+        match wait_for_store(job, || bounded(|| store.begin_typed(&key, wait))).await?? {
             TransactionClaim::Owned { transaction, hold } => {
                 Ok((Open { hold, transaction: Some(transaction), cause: None }, payload))
             }
@@ -147,10 +148,14 @@ where
         Some(&self.key)
     }
 
-    async fn claim_batch(&self, job: &Job<'_>, keys: &[&str]) -> Result<(Open<S>, Vec<KeyClaim>)> {
+    async fn claim_batch(
+        &self,
+        job: &Job<'_>,
+        keys: &[TypedKey],
+    ) -> Result<(Open<S>, Vec<KeyClaim>)> {
         let wait = lock_wait(job);
         let BatchClaim { transaction, hold, keys } =
-            bounded(|| self.store.begin_batch(keys, wait)).await?;
+            bounded(|| self.store.begin_batch_typed(keys, wait)).await?;
         Ok((Open { hold, transaction: Some(transaction), cause: None }, keys))
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::error::HandlerError;
+use crate::{error::HandlerError, idempotency::Collision};
 
 /// The prefix of the reason when a handler rejects a message.
 pub(crate) const REJECTED: &str = "the handler rejected it: ";
@@ -18,6 +18,9 @@ pub(crate) enum Verdict {
     InProgress,
     /// A transient failure, to which the retry policy applies. The handler may have set the delay.
     Failed(String, Option<Duration>),
+    /// Well formed, but of an unknown type or shape. It is retried like `Failed`, because another
+    /// release may read it, and parked after its last attempt.
+    Mismatch(String),
     /// Dead-letter it without retrying.
     Rejected(String),
     /// Dead-letter it with its headers unchanged.
@@ -45,9 +48,19 @@ impl Verdict {
         Self::failed("the handler outlasted the broker's consumer_timeout and was cancelled".into())
     }
 
+    /// The reason and requested delay of a failure that can be retried.
+    pub(crate) fn failure(&self) -> Option<(&str, Option<Duration>)> {
+        match self {
+            Self::Failed(reason, requested) => Some((reason, *requested)),
+            Self::Mismatch(reason) => Some((reason, None)),
+            _ => None,
+        }
+    }
+
     pub(crate) fn reason(&self) -> Option<&str> {
         match self {
             Self::Failed(reason, _)
+            | Self::Mismatch(reason)
             | Self::Rejected(reason)
             | Self::Invalid(reason)
             | Self::Parked(reason)
@@ -60,6 +73,12 @@ impl Verdict {
             | Self::Returned
             | Self::CommitUnknown => None,
         }
+    }
+}
+
+impl From<Collision> for Verdict {
+    fn from(collision: Collision) -> Self {
+        Self::Parked(collision.to_string())
     }
 }
 

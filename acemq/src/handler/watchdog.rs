@@ -3,11 +3,12 @@
 use std::{future::pending, sync::atomic::Ordering, time::Duration};
 
 use tokio::time::{Instant, sleep};
+use tokio_util::task::TaskTracker;
 
 use super::{
     context::HandlerContext, counters::count, job::Job, message::Received, verdict::Verdict,
 };
-use crate::{runtime::Condition, util::counted};
+use crate::{runtime::Condition, telemetry::Gauged, util::counted};
 
 /// A handler without a timeout counts as stalled after this long.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
@@ -39,8 +40,7 @@ pub(super) async fn watch(job: &Job<'_>, received: &Received) -> Verdict {
 
 async fn report_stall(cx: &HandlerContext, received: &Received) -> Verdict {
     sleep(STALLED_AFTER).await;
-    count(&cx.stalled);
-    let _stalled = (Stalled(cx), cx.meter.stalled());
+    let _stalled = Stalled::new(cx);
     tracing::warn!(
         queue = %cx.queue, message_id = received.envelope.id(),
         "a handler has run for {STALLED_AFTER:?}; set handler_timeout to limit it"
@@ -48,11 +48,35 @@ async fn report_stall(cx: &HandlerContext, received: &Received) -> Verdict {
     pending().await
 }
 
-struct Stalled<'a>(&'a HandlerContext);
+/// Waits for the blocking work that a handler has left running, until the consumer is aborted.
+pub(super) async fn outlast(
+    cx: &HandlerContext,
+    received: &Received,
+    blocking: TaskTracker,
+) -> Result<(), Verdict> {
+    let _stalled = Stalled::new(cx);
+    tracing::warn!(
+        queue = %cx.queue, message_id = received.envelope.id(),
+        "blocking work has outlasted its handler; waiting for it to end (raise handler_timeout)"
+    );
+    cx.lifecycle.abort.run_until_cancelled(blocking.wait()).await.ok_or(Verdict::Returned)
+}
+
+struct Stalled<'a> {
+    cx: &'a HandlerContext,
+    _gauged: Gauged,
+}
+
+impl<'a> Stalled<'a> {
+    fn new(cx: &'a HandlerContext) -> Self {
+        count(&cx.stalled);
+        Self { cx, _gauged: cx.meter.stalled() }
+    }
+}
 
 impl Drop for Stalled<'_> {
     fn drop(&mut self) {
-        self.0.stalled.fetch_sub(1, Ordering::Relaxed);
+        self.cx.stalled.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -66,8 +90,9 @@ impl HandlerContext {
     pub(crate) fn condition(&self) -> Condition {
         match (self.state.borrow().condition(), self.stalled.load(Ordering::Relaxed)) {
             (Condition::Up(_), stalled @ 1..) => Condition::Degraded(format!(
-                "stalled: {} running for over {STALLED_AFTER:?}",
-                counted(stalled, "handler")
+                "stalled: {} running for over {:?}",
+                counted(stalled, "handler"),
+                self.handler_timeout.unwrap_or(STALLED_AFTER)
             )),
             (up @ Condition::Up(None), _) => {
                 self.deferrals.condition(self.in_progress_wait).unwrap_or(up)

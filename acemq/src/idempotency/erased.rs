@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use super::{Claim, IdempotencyStore, Lease};
+use super::{Claim, IdempotencyStore, Lease, TypedClaim, TypedKey};
 use crate::{error::Result, util::erased_trait};
 
 erased_trait! {
@@ -14,6 +14,8 @@ erased_trait! {
         async fn release(&self, lease: &'a Lease) -> Result<()>;
         async fn try_claim(&self, key: &'a str) -> Result<Claim>;
         async fn try_claim_batch(&self, keys: &'a [&'a str]) -> Result<Vec<Option<Claim>>>;
+        async fn try_claim_typed(&self, key: &'a TypedKey) -> TypedClaim<Claim>;
+        async fn try_claim_batch_typed(&self, keys: &'a [TypedKey]) -> Result<Vec<Option<Claim>>>;
         async fn renew(&self, lease: &'a Lease) -> Result<bool>;
         async fn check(&self) -> Result<()>;
         async fn purge_expired(&self) -> Result<u64>;
@@ -75,6 +77,14 @@ impl IdempotencyStore for SharedIdempotencyStore {
 
     async fn try_claim_batch(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
         self.0.try_claim_batch(keys).await
+    }
+
+    async fn try_claim_typed(&self, key: &TypedKey) -> TypedClaim<Claim> {
+        self.0.try_claim_typed(key).await
+    }
+
+    async fn try_claim_batch_typed(&self, keys: &[TypedKey]) -> Result<Vec<Option<Claim>>> {
+        self.0.try_claim_batch_typed(keys).await
     }
 
     async fn renew(&self, lease: &Lease) -> Result<bool> {

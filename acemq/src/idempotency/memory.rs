@@ -9,7 +9,9 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{Claim, DEFAULT_LEASE, DEFAULT_RETENTION, IdempotencyStore, Lease};
+use super::{
+    Claim, DEFAULT_LEASE, DEFAULT_RETENTION, IdempotencyStore, Lease, TypedClaim, TypedKey,
+};
 use crate::{
     error::{Error, ErrorKind, Result},
     util::{
@@ -65,6 +67,7 @@ struct Keys {
 struct Entry {
     /// The claim's fencing token, or `None` once confirmed.
     token: Option<String>,
+    tag: Option<String>,
     expires_at: SystemTime,
 }
 
@@ -145,7 +148,7 @@ impl IdempotencyStore for MemoryIdempotencyStore {
         let now = self.clock.now();
         let mut keys = self.keys.lock();
         keys.make_room(lease.key(), now, self.capacity);
-        keys.put(lease.key(), None, now + self.retention);
+        keys.put(lease.typed_key(), None, now + self.retention);
         Ok(())
     }
 
@@ -158,13 +161,20 @@ impl IdempotencyStore for MemoryIdempotencyStore {
     }
 
     async fn try_claim(&self, key: &str) -> Result<Claim> {
+        Ok(self.try_claim_typed(&TypedKey::untyped(key)).await?.unwrap_or(Claim::AlreadyConfirmed))
+    }
+
+    async fn try_claim_typed(&self, typed: &TypedKey) -> TypedClaim<Claim> {
+        let key = typed.key();
         check_key(key)?;
         let now = self.clock.now();
         let token = Uuid::new_v4().to_string();
         let mut keys = self.keys.lock();
         match keys.live(key, now) {
-            Some(Entry { token: None, .. }) => return Ok(Claim::AlreadyConfirmed),
-            Some(_) => return Ok(Claim::InProgress),
+            Some(Entry { token: None, tag, .. }) => {
+                return Ok(typed.check(tag.as_deref()).map(|()| Claim::AlreadyConfirmed));
+            }
+            Some(_) => return Ok(Ok(Claim::InProgress)),
             None => {}
         }
         if keys.entries.get(key).is_some_and(|expired| expired.token.is_some()) {
@@ -174,8 +184,8 @@ impl IdempotencyStore for MemoryIdempotencyStore {
             );
         }
         keys.make_room(key, now, self.capacity);
-        keys.put(key, Some(token.clone()), now + self.held_for());
-        Ok(Claim::Owned(Lease::new(key, token)))
+        keys.put(typed, Some(token.clone()), now + self.held_for());
+        Ok(Ok(Claim::Owned(Lease::typed(typed.clone(), token))))
     }
 
     async fn renew(&self, lease: &Lease) -> Result<bool> {
@@ -184,7 +194,7 @@ impl IdempotencyStore for MemoryIdempotencyStore {
         // An expired claim can be renewed until another consumer takes it over.
         let held = keys.is_held_by(lease);
         if held {
-            keys.put(lease.key(), Some(lease.token().to_owned()), now + self.held_for());
+            keys.put(lease.typed_key(), Some(lease.token().to_owned()), now + self.held_for());
         }
         Ok(held)
     }
@@ -218,11 +228,12 @@ impl Keys {
             .is_some_and(|entry| entry.token.as_deref() == Some(lease.token()))
     }
 
-    fn put(&mut self, key: &str, token: Option<String>, expires_at: SystemTime) {
-        let key = self.remove(key).unwrap_or_else(|| Arc::from(key));
+    fn put(&mut self, key: &TypedKey, token: Option<String>, expires_at: SystemTime) {
+        let tag = key.tag().map(str::to_owned);
+        let key = self.remove(key.key()).unwrap_or_else(|| Arc::from(key.key()));
         let index = if token.is_some() { &mut self.claims } else { &mut self.confirmations };
         index.insert((expires_at, Arc::clone(&key)));
-        self.entries.insert(key, Entry { token, expires_at });
+        self.entries.insert(key, Entry { token, tag, expires_at });
     }
 
     fn remove(&mut self, key: &str) -> Option<Arc<str>> {

@@ -36,9 +36,12 @@
 
 mod erased;
 mod memory;
+mod typed;
 
 use std::{future::Future, time::Duration};
 
+#[doc(hidden)]
+pub use self::typed::{Collision, TypedClaim, TypedKey};
 pub use self::{erased::SharedIdempotencyStore, memory::MemoryIdempotencyStore};
 use crate::error::{Error, ErrorKind, Result};
 
@@ -66,7 +69,7 @@ pub enum Claim {
 /// another consumer's claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
-    key: String,
+    key: TypedKey,
     token: String,
 }
 
@@ -74,13 +77,26 @@ impl Lease {
     /// Creates a lease. Pass an empty `token` if the store has no fencing tokens.
     #[must_use]
     pub fn new(key: impl Into<String>, token: impl Into<String>) -> Self {
-        Self { key: key.into(), token: token.into() }
+        Self::typed(TypedKey::untyped(key), token)
+    }
+
+    /// A lease whose confirmation records the message type.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn typed(key: TypedKey, token: impl Into<String>) -> Self {
+        Self { key, token: token.into() }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn typed_key(&self) -> &TypedKey {
+        &self.key
     }
 
     /// The claimed key.
     #[must_use]
     pub fn key(&self) -> &str {
-        &self.key
+        self.key.key()
     }
 
     /// The claim's fencing token.
@@ -151,6 +167,21 @@ pub trait IdempotencyStore: Send + Sync + 'static {
         _keys: &[&str],
     ) -> impl Future<Output = Result<Vec<Option<Claim>>>> + Send {
         async { Err(unsupported("claim several keys")) }
+    }
+
+    /// Like `try_claim`, for a store that records message types.
+    #[doc(hidden)]
+    fn try_claim_typed(&self, key: &TypedKey) -> impl Future<Output = TypedClaim<Claim>> + Send {
+        async move { self.try_claim(key.key()).await.map(Ok) }
+    }
+
+    /// Like `try_claim_batch`, for a store that records message types. A collision is undecided.
+    #[doc(hidden)]
+    fn try_claim_batch_typed(
+        &self,
+        keys: &[TypedKey],
+    ) -> impl Future<Output = Result<Vec<Option<Claim>>>> + Send {
+        async move { self.try_claim_batch(&Vec::from_iter(keys.iter().map(TypedKey::key))).await }
     }
 
     /// Extends a claim by one lease period. Returns `false` if the claim was lost.

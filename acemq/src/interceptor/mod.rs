@@ -5,7 +5,9 @@
 
 mod consume;
 mod publish;
+mod required;
 
+pub(crate) use self::required::RequiredHeaders;
 pub use self::{
     consume::{ConsumeContext, ConsumeInterceptor, Settlement},
     publish::{PublishContext, PublishInterceptor, Receipt},

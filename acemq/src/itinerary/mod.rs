@@ -148,6 +148,12 @@ impl Itinerary {
         json::write(self)
     }
 
+    /// Replaces the next `count` stops with one step of a pipeline.
+    pub(crate) fn replace_next(&mut self, count: usize, pipeline: &str, step: &str) {
+        let replacement = Self::empty().then(pipeline, step, step).steps;
+        self.steps.splice(..count.min(self.steps.len()), replacement);
+    }
+
     /// Returns an upper bound on the header's length. Each completed stop adds a timestamp.
     pub(crate) fn max_header_len(&self) -> usize {
         let times = self.steps.len() * (r#","completedAt":"2026-01-01T00:00:00Z""#.len());

@@ -14,7 +14,7 @@ use reqwest::{
     header::{CONTENT_TYPE, DATE},
     redirect,
 };
-use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
+use rustls::{ClientConfig, RootCertStore};
 use serde::{Deserialize, de::DeserializeOwned};
 use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 use url::Url;
@@ -317,8 +317,7 @@ fn client_config(target: &Target, set: Option<&Tls>) -> Result<ClientConfig> {
         if tls.is_some_and(|tls| !tls.is_disabled()) {
             return refuse("TLS is set, but the URL is http; use https");
         }
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        return ClientConfig::builder_with_provider(provider)
+        return ClientConfig::builder_with_provider(Tls::provider())
             .with_safe_default_protocol_versions()
             .map(|it| it.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
             .map_err(|error| Error::new(ErrorKind::Config, error.to_string()));

@@ -21,6 +21,7 @@
 mod address;
 mod http;
 mod json;
+mod progress;
 mod responses;
 #[cfg(test)]
 mod tests;

@@ -46,6 +46,7 @@ pub mod store;
 #[doc(hidden)]
 pub mod timer;
 mod traits;
+mod transactional;
 
 #[doc(hidden)]
 pub use self::store::{
@@ -59,4 +60,5 @@ pub use self::{
     relay::{OutboxRelay, OutboxRelayBuilder, RelayState},
     sample::OutboxSample,
     traits::{Discard, OutboxCounts, OutboxStore, StuckRecord},
+    transactional::TransactionalOutbox,
 };

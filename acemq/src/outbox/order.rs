@@ -27,7 +27,7 @@ pub enum RelayOrder {
     /// published. Different keys are published concurrently.
     ///
     /// This mode ignores ordering keys; see [`PerOrderingKey`](Self::PerOrderingKey).
-    #[doc(alias = "PerRoutingKey")]
+    #[doc(hidden)]
     PerKey,
     /// Sequential across the table: each record is confirmed before the next is published.
     Strict,

@@ -6,10 +6,12 @@
 //! - `task` is the background loop, and `engine` holds what it shares with `drain` and `close`.
 //! - `batch` publishes the records of one claim, and `outcome` classifies each result.
 //! - `marks` keeps the results until the store has accepted them.
+//! - `idle` spaces out expensive claims that find nothing.
 
 mod batch;
 mod engine;
 mod gauges;
+mod idle;
 mod marks;
 mod outcome;
 mod status;
@@ -89,8 +91,7 @@ impl OutboxRelayBuilder {
     /// 10,000.
     ///
     /// By default a batch has up to 100 records. Under a backlog, a started relay on a built-in store
-    /// takes up to 1,000, unless its order is [`PerKey`](RelayOrder::PerKey) or
-    /// [`Strict`](RelayOrder::Strict).
+    /// takes up to 1,000, unless its order is `PerKey` or [`Strict`](RelayOrder::Strict).
     pub fn batch(mut self, records: usize) -> Self {
         self.settings.batch = Some(records.clamp(1, 10_000));
         self
@@ -119,6 +120,9 @@ impl OutboxRelayBuilder {
     /// The default is 1 second. With [`PerOrderingKey`](RelayOrder::PerOrderingKey) or
     /// [`Strict`](RelayOrder::Strict) it is 40 ms, because the leader also publishes what the
     /// standby replicas write.
+    ///
+    /// If claims are slow and find nothing, as behind a stuck record, the interval grows to 12 times
+    /// their duration, up to 10 seconds.
     pub fn poll(mut self, interval: Duration) -> Self {
         self.settings.poll = Some(interval.max(MIN_POLL_INTERVAL));
         self

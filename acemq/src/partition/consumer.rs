@@ -129,8 +129,8 @@ impl<T, C> PartitionedConsumerBuilder<T, C> {
     /// Starts one consumer per partition. Resolves once all are subscribed.
     ///
     /// With [`without_delivery_limit`](super::DeclarePartitions::without_delivery_limit) on RabbitMQ
-    /// 4.1.2 or later, each process takes over a random share of the partitions. Otherwise the
-    /// first process to subscribe to a partition keeps it until it closes.
+    /// 4.1.2 or later, each process takes over a random share of partitions that are known to have
+    /// no limit. Otherwise the first process to subscribe to a partition keeps it until it closes.
     ///
     /// # Errors
     /// See [`ConsumerBuilder::start`]. Consumers already started are stopped.
@@ -201,11 +201,12 @@ impl StartPartitionedConsumer {
             .await?;
         consumers.sort_by_key(|(partition, _)| *partition);
         let consumers = consumers.into_iter().map(|(_, consumer)| consumer).collect();
-        Ok(PartitionedConsumer { partitions: self.partitions, consumers })
+        Ok(PartitionedConsumer { partitions: self.partitions, consumers, forwarder: None })
     }
 }
 
-/// The running consumers of all partitions. Created by [`PartitionedConsumerBuilder::start`].
+/// The running consumers of all partitions. Created by
+/// [`Subscribe::partitions`](crate::Subscribe::partitions) or [`PartitionedConsumerBuilder::start`].
 ///
 /// As with a [`Consumer`], dropping it stops them immediately; [`close`](Self::close) shuts them
 /// down gracefully.
@@ -214,6 +215,8 @@ pub struct PartitionedConsumer {
     partitions: Partitions,
     /// Indexed by partition.
     consumers: Vec<Consumer>,
+    /// The consumer of a subscription's own queue.
+    pub(super) forwarder: Option<Consumer>,
 }
 
 /// A partition that halted after a failure. Returned by [`PartitionedConsumer::halted`].
@@ -246,7 +249,8 @@ impl PartitionedConsumer {
         self.consumers.iter().map(Consumer::counters).sum()
     }
 
-    /// The partitions that have halted in this process. See [`OnFailure`].
+    /// The partitions that have halted in this process. See [`OnFailure`]. A subscription halts only
+    /// keys, which [`Consumer::halted`] of each [`partition`](Self::partition) lists.
     #[must_use]
     pub fn halted(&self) -> Vec<HaltedPartition> {
         let halted = (0..).zip(&self.consumers).filter_map(|(partition, consumer)| {
@@ -288,7 +292,8 @@ impl PartitionedConsumer {
     /// The operation continues if the future is dropped.
     pub async fn close(&self) -> Result<()> {
         let deadline = Instant::now() + self.partitions.client.options().drain_timeout;
-        let closed = join_all(self.consumers.iter().map(|consumer| consumer.close_by(deadline)));
+        let consumers = self.forwarder.iter().chain(&self.consumers);
+        let closed = join_all(consumers.map(|consumer| consumer.close_by(deadline)));
         closed.await.into_iter().collect()
     }
 }

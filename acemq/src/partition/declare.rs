@@ -12,7 +12,7 @@ use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
     retry::RetryPolicy,
-    topology::{Exchange, NO_DELIVERY_LIMIT, Queue, Topology, check_names_of},
+    topology::{Exchange, NO_DELIVERY_LIMIT, Queue, Topology, check_names_of, is_ordered_queue},
     util::BoxFuture,
 };
 
@@ -20,7 +20,7 @@ use crate::{
 const MAX_PARTITIONS: u32 = 1_024;
 
 /// The maximum number of concurrent queue declarations.
-const CONCURRENT_DECLARES: usize = 16;
+pub(super) const CONCURRENT_DECLARES: usize = 16;
 
 /// Declares partitions when awaited. Created by [`Client::partitions`].
 #[must_use = "nothing is declared until this is awaited"]
@@ -31,6 +31,7 @@ pub struct DeclarePartitions {
     rust_only: bool,
     shared: bool,
     unlimited: bool,
+    assumes_unlimited: bool,
     declares: bool,
 }
 
@@ -81,6 +82,21 @@ pub struct Partitions {
     pub(super) spreads: bool,
 }
 
+/// What a partition's queue is known to be, from the least to the most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Found {
+    Shared,
+    SingleActive,
+    /// It has a single active consumer, and no delivery limit.
+    Unlimited,
+}
+
+impl Found {
+    fn may_spread(self, assumes_unlimited: bool) -> bool {
+        self == Self::Unlimited || self == Self::SingleActive && assumes_unlimited
+    }
+}
+
 impl Client {
     /// Declares `count` partitions if they do not exist. The count limits parallelism.
     ///
@@ -109,6 +125,7 @@ impl Client {
             rust_only: false,
             shared: false,
             unlimited: false,
+            assumes_unlimited: false,
             declares: true,
         }
     }
@@ -126,12 +143,21 @@ impl DeclarePartitions {
     /// failing message however often the service restarts. From RabbitMQ 4.1.2, this also spreads
     /// the partitions over the consuming processes, which is only safe without that limit.
     ///
-    /// Existing queues keep their limit, and a warning is logged. Lift it first, with the policy
-    /// that `acemq doctor` prints. This cannot be combined with
+    /// Existing queues keep their limit, so a warning is logged and they are not spread. Neither are
+    /// they with [`declare(false)`](Self::declare). See
+    /// [`assume_no_delivery_limit`](Self::assume_no_delivery_limit). This cannot be combined with
     /// [`shared_with_family`](Self::shared_with_family).
     pub fn without_delivery_limit(mut self) -> Self {
         self.unlimited = true;
         self
+    }
+
+    /// Like [`without_delivery_limit`](Self::without_delivery_limit), but also spreads partitions
+    /// whose limit acemq cannot see to be lifted: by the policy that `acemq doctor` prints, or by
+    /// their declaration elsewhere. If a limit does apply, RabbitMQ 4.2 can stall a partition.
+    pub fn assume_no_delivery_limit(mut self) -> Self {
+        self.assumes_unlimited = true;
+        self.without_delivery_limit()
     }
 
     /// Declares plain quorum queues as the Java library does, so either can declare first. They
@@ -151,17 +177,12 @@ impl DeclarePartitions {
 
     async fn run(self) -> Result<Partitions> {
         self.check()?;
-        let mut partitions = Partitions {
-            client: self.client.clone(),
-            name: self.name.clone(),
-            count: self.count,
-            single_active: false,
-            spreads: self.unlimited,
-        };
+        let mut partitions = self.partitions();
         if self.declares {
             partitions.declare_count_marker().await?;
-            partitions.single_active = self.declare_all(&partitions).await?;
-            partitions.spreads &= partitions.single_active;
+            let found = self.declare_all(&partitions).await?;
+            partitions.single_active = found >= Found::SingleActive;
+            partitions.spreads = found.may_spread(self.assumes_unlimited);
             partitions.check_no_extra_partitions().await?;
             if !partitions.single_active && !self.shared {
                 tracing::warn!(
@@ -170,16 +191,36 @@ impl DeclarePartitions {
                      process may consume them"
                 );
             }
-        } else if !partitions.exist().await? {
-            return Err(self.error(
-                ErrorKind::NotFound,
-                "they do not exist; declare them first, or remove `declare(false)`",
-            ));
+        } else {
+            self.require(&partitions).await?;
+        }
+        // Queues without a single active consumer have their own warning.
+        if self.unlimited && !partitions.spreads && (partitions.single_active || !self.declares) {
+            partitions.warn_not_spread();
         }
         Ok(partitions)
     }
 
-    fn check(&self) -> Result<()> {
+    /// The partitions, before anything is known about their queues.
+    pub(super) fn partitions(&self) -> Partitions {
+        Partitions {
+            client: self.client.clone(),
+            name: self.name.clone(),
+            count: self.count,
+            single_active: false,
+            spreads: self.assumes_unlimited,
+        }
+    }
+
+    pub(super) async fn require(&self, partitions: &Partitions) -> Result<()> {
+        if partitions.exist().await? {
+            return Ok(());
+        }
+        let why = "they do not exist; declare them first, or remove `declare(false)`";
+        Err(self.error(ErrorKind::NotFound, why))
+    }
+
+    pub(super) fn check(&self) -> Result<()> {
         let count = self.count;
         let fault = if self.name.is_empty() {
             "the name is empty".to_owned()
@@ -203,33 +244,37 @@ impl DeclarePartitions {
     }
 
     /// Declares partition 0 last, so its existence implies that all partitions exist. Returns
-    /// whether every queue has a single active consumer.
-    async fn declare_all(&self, partitions: &Partitions) -> Result<bool> {
+    /// what holds for every queue.
+    async fn declare_all(&self, partitions: &Partitions) -> Result<Found> {
         self.client.declare(&Exchange::direct(&*self.name).into()).await?;
         let others = stream::iter(1..self.count)
             .map(|partition| self.declare_one(partitions, partition))
             .buffer_unordered(CONCURRENT_DECLARES)
-            .try_fold(true, |all, one| ready(Ok(all && one)))
+            .try_fold(Found::Unlimited, |all, one| ready(Ok(all.min(one))))
             .await?;
-        Ok(self.declare_one(partitions, 0).await? && others)
+        Ok(self.declare_one(partitions, 0).await?.min(others))
     }
 
-    async fn declare_one(&self, partitions: &Partitions, partition: u32) -> Result<bool> {
+    async fn declare_one(&self, partitions: &Partitions, partition: u32) -> Result<Found> {
         let name = partitions.queue(partition);
-        let queue = Queue::new(&*name);
-        let single_active = if self.shared {
-            self.try_declare(queue).await?;
-            false
+        let limited = Queue::new(&*name).dead_letters().single_active_consumer();
+        let unlimited = limited.clone().delivery_limit(NO_DELIVERY_LIMIT);
+        let found = if self.shared {
+            self.try_declare(Queue::new(&*name)).await?;
+            Found::Shared
+        } else if !self.unlimited && self.try_declare(limited).await? {
+            Found::SingleActive
+        // Another service may have declared the partitions with `without_delivery_limit`.
+        } else if !self.try_declare(unlimited).await? {
+            Found::Shared
+        } else if self.unlimited && is_ordered_queue(&self.client, &name).await? {
+            Found::Unlimited
         } else {
-            let limited = queue.dead_letters().single_active_consumer();
-            let unlimited = limited.clone().delivery_limit(NO_DELIVERY_LIMIT);
-            // Another service may have declared the partitions with `without_delivery_limit`.
-            !self.unlimited && self.try_declare(limited).await?
-                || self.try_declare(unlimited).await?
+            Found::SingleActive
         };
         let bound = Topology::new().bind(name, &*self.name, routing_key(partition));
         self.client.declare(&bound).await?;
-        Ok(single_active)
+        Ok(found)
     }
 
     /// Returns `false` if the queue exists with other arguments, such as another library's.
@@ -278,6 +323,14 @@ impl Partitions {
     /// Creates a builder for a consumer of all partitions.
     pub fn consumer<T>(&self) -> PartitionedConsumerBuilder<T> {
         PartitionedConsumerBuilder::new(self)
+    }
+
+    pub(super) fn warn_not_spread(&self) {
+        tracing::warn!(
+            partitions = self.name,
+            "the partitions may have a delivery limit, so the first replica keeps all of them; if \
+             `acemq doctor` finds no limit, add `assume_no_delivery_limit()` to spread them"
+        );
     }
 }
 

@@ -1,9 +1,12 @@
 //! Per-key ordering across processes.
 //!
-//! [`Client::partitions`](crate::Client::partitions) declares a fixed number of queues. A
-//! [`PartitionedPublisher`] hashes each key to one of them, and a [`PartitionedConsumer`] handles
-//! each queue in order. Within a single process,
-//! [`ordered_by_key`](crate::ConsumerBuilder::ordered_by_key) needs no extra queues.
+//! Start with [`Subscribe::partitions`](crate::Subscribe::partitions), which needs no change to
+//! publishers or handlers.
+//!
+//! [`Client::partitions`](crate::Client::partitions) is for publishers that choose the partition
+//! themselves, which saves a hop and works with the other AceMQ libraries. A
+//! [`PartitionedPublisher`] hashes each key to one of a fixed number of queues, and a
+//! [`PartitionedConsumer`] handles each queue in order.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -22,8 +25,10 @@ mod batch;
 mod consumer;
 mod count;
 mod declare;
+mod forward;
 mod hash;
 mod publisher;
+mod subscription;
 
 pub use self::{
     batch::PartitionedBatchBuilder,
@@ -32,4 +37,5 @@ pub use self::{
     },
     declare::{DeclarePartitions, Partitions},
     publisher::PartitionedPublisher,
+    subscription::SubscribePartitions,
 };

@@ -1,11 +1,12 @@
-//! The pipeline builder.
+//! The pipeline builder without presets, on which [`Steps`](super::Steps) builds.
 
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use super::{
-    encoder::{Encoder, Shared},
-    handler::{self, MakeConsumer},
+    encoder::Encoder,
+    handler::{self, MakeConsumer, MakeConsumerOf, StepHandler},
     options::StepOptions,
+    output,
     start::{StartPipeline, StartStep},
     state::{
         AfterFilter, AfterJoin, AfterJoinLast, AfterLast, AfterStep, Entry, HasFormat, HasStep,
@@ -26,109 +27,19 @@ use crate::{
 /// The default codec between steps: encodes JSON and decodes any enabled format.
 pub type StepCodec = (Json, AnyFormat);
 
-/// Configures a pipeline. Created by [`Client::pipeline`]. `In` is the pipeline's input type and
-/// `Cur` is the next step's.
-///
-/// ```
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> acemq::Result<()> {
-/// use std::time::Duration;
-/// use acemq::{HandlerError, Message, RetryPolicy};
-/// use serde::{Deserialize, Serialize};
-///
-/// #[derive(Serialize, Deserialize)]
-/// struct Order {
-///     id: String,
-///     quantity: u32,
-/// }
-///
-/// #[derive(Serialize, Deserialize)]
-/// struct Reservation {
-///     order: String,
-/// }
-///
-/// /// An order of nothing ends here. That is a decision and no failure.
-/// async fn validate(order: Message<Order>) -> Result<bool, HandlerError> {
-///     Ok(order.payload().quantity > 0)
-/// }
-///
-/// async fn reserve(order: Message<Order>) -> Result<Option<Reservation>, HandlerError> {
-///     Ok(Some(Reservation { order: order.into_payload().id }))
-/// }
-///
-/// async fn dispatch(reservation: Message<Reservation>) -> Result<(), HandlerError> {
-///     println!("dispatching {}", reservation.payload().order);
-///     Ok(())
-/// }
-///
-/// let mq = acemq::connect("memory://pipeline-example").await?;
-/// let fulfilment = mq
-///     .pipeline("fulfilment")
-///     .filter("validate", validate)
-///     .step("reserve", reserve)
-///     .described_as("hold stock for 15 minutes so payment cannot oversell")
-///     .retry(RetryPolicy::exponential(4, Duration::from_secs(1), Duration::from_secs(60)))
-///     .concurrency(4)
-///     .last("dispatch", dispatch)
-///     .start()
-///     .await?;
-///
-/// let run = fulfilment.send(&Order { id: "o-1".to_owned(), quantity: 2 }).await?;
-/// println!("sent as {}", run.run_id);
-/// # while fulfilment.counters().completed < 1 {
-/// #     tokio::task::yield_now().await;
-/// # }
-/// fulfilment.close().await?; // when the service stops
-/// # mq.close().await
-/// # }
-/// ```
-///
-/// A step's input type must match the previous step's output:
-///
-/// ```compile_fail,E0631
-/// # use acemq::{Client, HandlerError, Message};
-/// # // promise: PL-2
-/// async fn count(words: Message<String>) -> Result<Option<usize>, HandlerError> {
-///     Ok(Some(words.payload().len()))
-/// }
-/// async fn print(words: Message<String>) -> Result<(), HandlerError> {
-///     Ok(println!("{}", words.payload()))
-/// }
-/// fn example(mq: &Client) {
-///     let _ = mq.pipeline::<String>("words").step("count", count).last("print", print);
-/// }
-/// ```
-///
-/// Step options must follow a step, and no step can follow the last:
-///
-/// ```compile_fail,E0599
-/// # use acemq::Client;
-/// # // promise: PL-2
-/// fn example(mq: &Client) {
-///     let _ = mq.pipeline::<String>("words").concurrency(4);
-/// }
-/// ```
-///
-/// ```compile_fail,E0599
-/// # use acemq::{Client, HandlerError, Message};
-/// # // promise: PL-2
-/// async fn print(words: Message<String>) -> Result<(), HandlerError> {
-///     Ok(println!("{}", words.payload()))
-/// }
-/// fn example(mq: &Client) {
-///     let _ = mq.pipeline("words").last("print", print).last("again", print);
-/// }
-/// ```
+/// The builder without presets, from [`Client::pipeline`]. Prefer [`Steps`](super::Steps). `In` is
+/// the pipeline's input type and `Cur` is the next step's.
+#[doc(hidden)]
 #[must_use = "a pipeline does nothing until it is started"]
 pub struct PipelineBuilder<In, Cur = In, State = Entry, C = StepCodec> {
-    steps: Steps<In>,
-    state: State,
-    codec: Arc<C>,
-    types: PhantomData<fn() -> Cur>,
+    pub(super) steps: Declaration<In>,
+    pub(super) state: State,
+    pub(super) codec: Arc<C>,
+    pub(super) types: PhantomData<fn() -> Cur>,
 }
 
 /// The steps added so far.
-pub struct Steps<In> {
+pub struct Declaration<In> {
     pub(super) client: Client,
     pub(super) name: String,
     pub(super) declares: bool,
@@ -141,9 +52,11 @@ pub struct Steps<In> {
 
 impl Client {
     /// Creates a builder for a pipeline with input type `In`. Its exchange has the same name.
+    /// Prefer [`Pipeline::builder`](super::Pipeline::builder), whose steps have presets.
+    #[doc(hidden)]
     pub fn pipeline<In>(&self, name: impl Into<String>) -> PipelineBuilder<In> {
         PipelineBuilder {
-            steps: Steps {
+            steps: Declaration {
                 client: self.clone(),
                 name: name.into(),
                 declares: true,
@@ -228,7 +141,7 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
     {
         let state = AfterJoin {
             options: StepOptions::new(name.into()),
-            make: handler::step(Shared(Arc::clone(&self.codec)), handler),
+            make: transforming(&self.codec, handler),
         };
         PipelineBuilder { steps: self.steps, state, codec: self.codec, types: PhantomData }
     }
@@ -247,7 +160,7 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
     {
         let state = AfterJoinLast {
             options: StepOptions::new(name.into()),
-            make: handler::last(Shared(Arc::clone(&self.codec)), handler),
+            make: passing(&self.codec, handler, |()| true),
         };
         PipelineBuilder { steps: self.steps, state, codec: self.codec, types: PhantomData }
     }
@@ -278,7 +191,7 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
         Fut: Future<Output = Result<Option<N>, HandlerError>> + Send + 'static,
     {
         let (steps, codec) = self.settled();
-        let make = handler::step(Shared(Arc::clone(&codec)), handler);
+        let make = transforming(&codec, handler);
         let state = AfterStep { options: StepOptions::new(name.into()), make };
         PipelineBuilder { steps, state, codec, types: PhantomData }
     }
@@ -297,7 +210,7 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
         Fut: Future<Output = Result<bool, HandlerError>> + Send + 'static,
     {
         let (steps, codec) = self.settled();
-        let make = handler::filter(Shared(Arc::clone(&codec)), handler);
+        let make = passing(&codec, handler, |passes| passes);
         let state = AfterFilter { options: StepOptions::new(name.into()), make };
         PipelineBuilder { steps, state, codec, types: PhantomData }
     }
@@ -318,12 +231,12 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
         let (steps, codec) = self.settled();
-        let make = handler::last(Shared(Arc::clone(&codec)), handler);
+        let make = passing(&codec, handler, |()| true);
         let state = AfterLast { options: StepOptions::new(name.into()), make };
         PipelineBuilder { steps, state, codec, types: PhantomData }
     }
 
-    fn settled(self) -> (Steps<In>, Arc<C>)
+    pub(super) fn settled(self) -> (Declaration<In>, Arc<C>)
     where
         C: Encode<Cur>,
     {
@@ -331,6 +244,22 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
         state.settle(&codec, &mut steps);
         (steps, codec)
     }
+}
+
+fn transforming<T: 'static, N: Send + Sync + 'static>(
+    codec: &Arc<impl Decode<T>>,
+    handler: impl StepHandler<(), (), T, Option<N>, ()>,
+) -> MakeConsumerOf<N> {
+    let codec = Arc::clone(codec);
+    Box::new(|encoder| handler::consumer(handler, ((), ()), codec, output::encoded(encoder)))
+}
+
+fn passing<T: 'static, R: 'static>(
+    codec: &Arc<impl Decode<T>>,
+    handler: impl StepHandler<(), (), T, R, ()>,
+    passes: fn(R) -> bool,
+) -> MakeConsumer {
+    handler::consumer(handler, ((), ()), Arc::clone(codec), output::unchanged(passes))
 }
 
 /// Output format.
@@ -475,10 +404,10 @@ impl<In, Cur, State: fmt::Debug, C> fmt::Debug for PipelineBuilder<In, Cur, Stat
     }
 }
 
-impl<In> fmt::Debug for Steps<In> {
+impl<In> fmt::Debug for Declaration<In> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let labels: Vec<String> = self.declared.iter().map(|(step, _)| step.label()).collect();
-        f.debug_struct("Steps")
+        f.debug_struct("Declaration")
             .field("pipeline", &self.name)
             .field("declared", &labels)
             .finish_non_exhaustive()

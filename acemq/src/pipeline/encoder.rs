@@ -28,6 +28,19 @@ impl<T: Sync, C: Encode<T>> Encoder<T> for C {
     }
 }
 
+/// The encoder of a pipeline's input, as a publisher's codec.
+pub(super) struct Erased<T>(pub(super) Arc<dyn Encoder<T>>);
+
+impl<T: Sync + 'static> Encode<T> for Erased<T> {
+    fn content_type(&self) -> &str {
+        self.0.content_type()
+    }
+
+    async fn encode(&self, payload: &T) -> Result<Bytes> {
+        self.0.encode(payload).await
+    }
+}
+
 /// A codec shared by adjacent steps: one encodes with it and the next decodes.
 pub(super) struct Shared<C>(pub(super) Arc<C>);
 

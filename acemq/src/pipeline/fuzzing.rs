@@ -8,8 +8,7 @@ use crate::{connection::Client, envelope::Envelope};
 /// Checks that every hop leaves exactly one step fewer on the route.
 pub(crate) fn follow(client: &Client, mut envelope: Envelope) {
     const HOPS: usize = 8;
-    let plan =
-        Plan::new(client.clone(), "orders".into(), vec!["a".into(), "b".into()], false, false);
+    let plan = Plan::new(client.clone(), "orders".into(), vec!["a".into(), "b".into()], false);
     let mut before = None;
     for _ in 0..HOPS {
         let Ok(slip) = Slip::of(&envelope, &plan, Some(0)) else { return };

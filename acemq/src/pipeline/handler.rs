@@ -1,180 +1,140 @@
-//! A step's handler: reads the slip, runs the step and forwards its output.
+//! The forms of a step's handler, and the consumer that runs each.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-use futures_util::TryFutureExt as _;
+use std::{marker::PhantomData, sync::Arc};
 
 use super::{
     encoder::{Encoder, Shared},
-    hop_id,
-    slip::Slip,
+    hop::Hop,
+    output::Output,
     step::StepCore,
 };
 use crate::{
-    codec::{Decode, remove_compression_header},
-    consume::StartConsumer,
-    error::{HandlerError, Result},
-    handler::{Ack, Message, Received},
-    telemetry::RunOutcome,
+    codec::Decode,
+    consume::{ConsumerBuilder, StartConsumer, router::Borrows},
+    error::HandlerError,
+    handler::{Message, TransactionalStore},
+    outbox::TransactionalOutbox,
 };
 
-/// Builds a step's consumer.
-pub(super) type MakeConsumer = Box<dyn FnOnce(Arc<StepCore>) -> StartConsumer + Send>;
+/// Builds a step's consumer from its settings.
+pub(super) type MakeConsumer =
+    Box<dyn FnOnce(Arc<StepCore>, ConsumerBuilder<()>) -> StartConsumer + Send>;
 
 /// Returns a [`MakeConsumer`] once the encoder for the step's output `N` is known.
 pub(super) type MakeConsumerOf<N> = Box<dyn FnOnce(Arc<dyn Encoder<N>>) -> MakeConsumer + Send>;
 
-/// The body to forward.
-enum Content {
-    Encoded {
-        content_type: String,
-        body: Bytes,
-    },
-    /// The received body, byte for byte.
-    Unchanged,
-}
-
-/// A step that returns an output `N`, or `None` to end the run.
-pub(super) fn step<T, N, C, F, Fut>(codec: Shared<C>, handler: F) -> MakeConsumerOf<N>
-where
-    T: Send + 'static,
-    N: Send + Sync + 'static,
-    C: Decode<T>,
-    F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<Option<N>, HandlerError>> + Send + 'static,
-{
-    Box::new(move |encoder: Arc<dyn Encoder<N>>| {
-        let handler = Arc::new(handler);
-        consumer(codec, move |core, message: Message<T>| {
-            let (handler, encoder) = (Arc::clone(&handler), Arc::clone(&encoder));
-            async move {
-                let received = message.received();
-                let slip = core.slip_of(&received)?;
-                let output = handler(message).await?;
-                let content = output.map(|payload| async move {
-                    let body = encoder.encode(&payload).await?;
-                    Ok(Content::Encoded { content_type: encoder.content_type().to_owned(), body })
-                });
-                core.forward(&received, slip, content).await
-            }
-        })
+pub(super) fn consumer<S: Send + 'static, D: Send + 'static, T: 'static, R: 'static, A>(
+    handler: impl StepHandler<S, D, T, R, A>,
+    (state, inbox): (S, D),
+    codec: Arc<impl Decode<T>>,
+    output: Output<R>,
+) -> MakeConsumer {
+    Box::new(move |core, consumer| {
+        let consumer = consumer.without_payload().codec(Shared(codec));
+        handler.attach(state, inbox, consumer, Hop { core, output })
     })
 }
 
-/// A step that decides whether its input is forwarded unchanged.
-pub(super) fn filter<T, C, F, Fut>(codec: Shared<C>, handler: F) -> MakeConsumer
-where
-    T: Send + 'static,
-    C: Decode<T>,
-    F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<bool, HandlerError>> + Send + 'static,
-{
-    let handler = Arc::new(handler);
-    consumer(codec, move |core, message: Message<T>| {
-        let handler = Arc::clone(&handler);
-        async move {
-            let received = message.received();
-            let slip = core.slip_of(&received)?;
-            let passes = handler(message).await?;
-            let content = passes.then(|| std::future::ready(Ok(Content::Unchanged)));
-            core.forward(&received, slip, content).await
-        }
-    })
+/// An async function that [`Steps`](super::Steps) accepts as a step from `T` to `R`. `S` is the
+/// state and `D` the inbox. `A` tells the signatures apart, and is inferred.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a handler for this step",
+    label = "expected a handler of `Message<{T}>` that returns `Result<{R}, _>`",
+    note = "a step is an async function that takes the state (optional, after `with_state`), a \
+            `Message` of the previous step's output, and `&mut Tx` (optional, after `with_inbox`)",
+    note = "`step` returns `Result<Option<Output>>`, `filter` returns `Result<bool>` and `last` \
+            returns `Result<()>`; the future must be `Send`"
+)]
+pub trait StepHandler<S, D, T, R, A>: Send + Sync + 'static {
+    #[doc(hidden)]
+    fn attach<C: Decode<T>>(
+        self,
+        state: S,
+        inbox: D,
+        consumer: ConsumerBuilder<T, C>,
+        hop: Hop<R>,
+    ) -> StartConsumer;
 }
 
-/// A step without output. If the routing slip continues, its input is forwarded unchanged.
-pub(super) fn last<T, C, F, Fut>(codec: Shared<C>, handler: F) -> MakeConsumer
-where
-    T: Send + 'static,
-    C: Decode<T>,
-    F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
-{
-    filter(codec, move |message| handler(message).map_ok(|()| true))
-}
+/// Marks the handlers that take a transaction.
+#[derive(Debug)]
+pub struct InTransaction<E>(PhantomData<E>);
 
-fn consumer<T, C, R, Fut>(codec: Shared<C>, run: R) -> MakeConsumer
-where
-    T: Send + 'static,
-    C: Decode<T>,
-    R: Fn(Arc<StepCore>, Message<T>) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<Ack, HandlerError>> + Send + 'static,
-{
-    Box::new(move |core| {
-        let consumer = core.plan.client.consumer::<T>(&*core.queue).codec(codec);
-        let mut consumer = core.options.apply(consumer).declare(core.plan.declares);
-        if core.options.store.is_some() {
-            let core = Arc::clone(&core);
-            consumer = consumer.idempotency_key(move |message| core.key_of(&message.received()));
-        }
-        consumer.start(move |message| run(Arc::clone(&core), message))
-    })
-}
-
-impl StepCore {
-    fn slip_of(&self, received: &Received) -> Result<Slip, HandlerError> {
-        Slip::of(&received.envelope, &self.plan, self.position)
-    }
-
-    /// Returns the idempotency key: the message id, plus the visit number on a repeat visit. The id
-    /// alone would make a repeat visit look like a duplicate.
-    fn key_of(&self, received: &Received) -> String {
-        let id = received.envelope.id();
-        match self.slip_of(received).map_or(0, |slip| slip.earlier_visits()) {
-            0 => id.to_owned(),
-            visits => format!("{id}#{}", visits + 1),
-        }
-    }
-
-    /// Forwards the step's output to the next stop, or records the end of the run. The output is
-    /// encoded only if it is forwarded.
-    async fn forward(
-        &self,
-        received: &Received,
-        slip: Slip,
-        content: Option<impl Future<Output = Result<Content>>>,
-    ) -> Result<Ack, HandlerError> {
-        // Checked first: a last step without output has completed the run, not ended it early.
-        let Some(next) = slip.next(&self.plan) else {
-            self.run_ended(RunOutcome::Completed, received);
-            return Ok(Ack::accept());
-        };
-        let Some(content) = content else {
-            self.run_ended(RunOutcome::EndedEarly, received);
-            return Ok(Ack::accept());
-        };
-        let (stop, publisher) =
-            (next.to_string(), self.plan.publisher(next.exchange, next.routing_key));
-        let content = content.await.map_err(|error| {
-            if error.is_transient() { error.into() } else { HandlerError::fatal(error) }
-        })?;
-        let mut envelope = received.envelope.clone();
-        envelope.attempt = 1;
-        // A replayed message can still carry its dead-letter reason.
-        envelope.error = None;
-        envelope.causation_id = Some(envelope.id.clone());
-        if self.plan.derives_hop_ids {
-            envelope.id = hop_id::derive(&envelope.id, &self.queue, slip.position(), next);
-        }
-        slip.advance(&mut envelope, received.clock.now());
-        let prepared = match content {
-            Content::Encoded { content_type, body } => {
-                remove_compression_header(&mut envelope.headers);
-                publisher.prepare(envelope, (content_type, body), |message| {
-                    received.carry_over(message);
+macro_rules! handlers {
+    ($($State:ident)?) => {
+        impl<S, D, T, R, F, Fut, E> StepHandler<S, D, T, R, ($($State,)?)> for F
+        where
+            F: Fn($($State,)? Message<T>) -> Fut + Send + Sync + 'static,
+            Fut: Future<Output = Result<R, E>> + Send + 'static,
+            S: Clone + Send + Sync + 'static,
+            T: Send + 'static,
+            R: Send + 'static,
+            E: Into<HandlerError>,
+        {
+            fn attach<C: Decode<T>>(
+                self,
+                state: S,
+                _: D,
+                consumer: ConsumerBuilder<T, C>,
+                hop: Hop<R>,
+            ) -> StartConsumer {
+                let consumer = if consumer.is_idempotent() { hop.keyed(consumer) } else { consumer };
+                let step = Arc::new((self, state, hop));
+                consumer.start(move |message| {
+                    let step = Arc::clone(&step);
+                    async move {
+                        let (handler, _state, hop) = &*step;
+                        let received = message.received();
+                        let slip = hop.slip_of(&received)?;
+                        let result =
+                            handler($($State::clone(_state),)? message).await.map_err(E::into)?;
+                        hop.publish(&received, slip, result).await
+                    }
                 })
             }
-            Content::Unchanged => {
-                let content = (String::new(), received.body.clone());
-                publisher.prepare(envelope, content, |message| {
-                    received.carry_over(message);
-                    let own = &mut message.properties;
-                    own.content_type.clone_from(&received.properties.content_type);
-                    own.content_encoding.clone_from(&received.properties.content_encoding);
+        }
+
+        impl<S, I, O, T, R, F, E> StepHandler<S, (I, O), T, R, InTransaction<(E, $($State)?)>> for F
+        where
+            F: for<'a> Borrows<'a, ($($State,)?), T, I::Transaction, E, R> + Send + Sync + 'static,
+            S: Clone + Send + Sync + 'static,
+            I: TransactionalStore,
+            O: TransactionalOutbox<I::Transaction>,
+            T: Send + 'static,
+            R: Send + 'static,
+            E: Into<HandlerError> + 'static,
+        {
+            fn attach<C: Decode<T>>(
+                self,
+                state: S,
+                (inbox, outbox): (I, O),
+                consumer: ConsumerBuilder<T, C>,
+                hop: Hop<R>,
+            ) -> StartConsumer {
+                let consumer = hop.keyed(consumer);
+                let step = Arc::new((self, state, hop, outbox));
+                consumer.start_in_transaction(inbox, move |message, mut transaction| {
+                    let step = Arc::clone(&step);
+                    async move {
+                        let (handler, _state, hop, outbox) = &*step;
+                        let received = message.received();
+                        let slip = hop.slip_of(&received)?;
+                        let state = ($($State::clone(_state),)?);
+                        let result = Borrows::call(handler, state, message, &mut transaction)
+                            .await
+                            .map_err(E::into)?;
+                        // A redelivery after the commit is a duplicate and produces no output, so
+                        // the output has to commit too.
+                        if let Some(record) = hop.record(&received, slip, result).await? {
+                            outbox.add_in(&mut transaction, &record).await?;
+                        }
+                        Ok(transaction)
+                    }
                 })
             }
-        };
-        Ok(Ack::after(prepared?, stop))
-    }
+        }
+    };
 }
+
+handlers!();
+handlers!(S);

@@ -5,10 +5,7 @@ use crate::error::{Error, ErrorKind, Result};
 /// Validates a step name. Every AceMQ library uses it as a routing key, a queue suffix and an entry
 /// in a comma-separated route.
 pub(super) fn check(action: &str, step: &str) -> Result<()> {
-    let mut letters = step.bytes();
-    let starts_alphanumeric = letters.next().is_some_and(|first| first.is_ascii_alphanumeric());
-    if starts_alphanumeric && letters.all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-'))
-    {
+    if is_valid(step) {
         return Ok(());
     }
     Err(Error::new(
@@ -19,4 +16,10 @@ pub(super) fn check(action: &str, step: &str) -> Result<()> {
             step.escape_debug()
         ),
     ))
+}
+
+pub(super) fn is_valid(step: &str) -> bool {
+    let mut letters = step.bytes();
+    letters.next().is_some_and(|first| first.is_ascii_alphanumeric())
+        && letters.all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-'))
 }

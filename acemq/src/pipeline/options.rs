@@ -1,17 +1,24 @@
 //! Type-independent step options.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
-use crate::{consume::ConsumerBuilder, idempotency::SharedIdempotencyStore, retry::RetryPolicy};
+use crate::{
+    connection::Client,
+    consume::{ConsumerBuilder, Presets},
+    idempotency::SharedIdempotencyStore,
+    retry::RetryPolicy,
+    topology::Queue,
+};
 
 /// The minimum default prefetch. It lets several forwarded messages await their confirms at once.
 const MIN_PREFETCH: usize = 20;
 
 /// A step's name and settings.
-#[derive(Clone, Debug)]
 pub struct StepOptions {
     pub(super) name: String,
     pub(super) description: Option<String>,
+    /// Replaces the settings below, which are those of the builder without presets.
+    pub(super) presets: Option<Presets>,
     pub(super) retry: RetryPolicy,
     pub(super) consumers: usize,
     pub(super) concurrency: usize,
@@ -27,6 +34,7 @@ impl StepOptions {
         Self {
             name,
             description: None,
+            presets: None,
             retry: RetryPolicy::none(),
             consumers: 1,
             concurrency: 1,
@@ -38,16 +46,27 @@ impl StepOptions {
         }
     }
 
-    /// Returns the name for logs, with the description if there is one.
     pub(super) fn label(&self) -> String {
-        match &self.description {
-            Some(description) => format!("{} ({description})", self.name),
-            None => self.name.clone(),
+        label(&self.name, self.description.as_deref())
+    }
+
+    /// Returns the declaration of the step's queue, and the settings of its consumer.
+    pub(super) fn build(
+        self,
+        client: &Client,
+        queue: &str,
+        declares: bool,
+    ) -> (Queue, ConsumerBuilder<()>) {
+        match self.presets {
+            Some(presets) => presets.build(client, queue),
+            None => (
+                Queue::new(queue).dead_letters(),
+                self.apply(client.consumer(queue).declare(declares)),
+            ),
         }
     }
 
-    /// Applies these options to the step's consumer.
-    pub(super) fn apply<T, C>(&self, consumer: ConsumerBuilder<T, C>) -> ConsumerBuilder<T, C> {
+    fn apply(&self, consumer: ConsumerBuilder<()>) -> ConsumerBuilder<()> {
         let prefetch = self.prefetch.unwrap_or_else(|| {
             let wanted = self.concurrency.saturating_mul(2).max(MIN_PREFETCH);
             wanted.try_into().unwrap_or(u16::MAX)
@@ -67,5 +86,16 @@ impl StepOptions {
             consumer = consumer.handler_timeout(limit);
         }
         consumer
+    }
+}
+
+/// Returns a step's name for logs, with the description if there is one.
+pub(super) fn label(name: &str, description: Option<&str>) -> String {
+    description.map_or_else(|| name.to_owned(), |description| format!("{name} ({description})"))
+}
+
+impl fmt::Debug for StepOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StepOptions").field("step", &self.label()).finish_non_exhaustive()
     }
 }

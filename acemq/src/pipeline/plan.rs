@@ -1,5 +1,6 @@
 //! A pipeline's shared state: its name, steps and their destinations.
 
+use super::changes::Changes;
 use crate::{connection::Client, publish::Publisher};
 
 /// A pipeline as declared in this process.
@@ -8,8 +9,9 @@ pub(super) struct Plan {
     pub(super) name: String,
     /// The step names, in order. Empty when joining a pipeline declared elsewhere.
     pub(super) steps: Vec<String>,
-    /// Whether queues are declared.
-    pub(super) declares: bool,
+    /// The pipeline and its steps, as `name:first,second`.
+    pub(super) declared: String,
+    pub(super) changes: Changes,
     /// Whether each hop gets its own message id.
     pub(super) derives_hop_ids: bool,
     /// One publisher per step.
@@ -21,17 +23,17 @@ impl Plan {
         client: Client,
         name: String,
         steps: Vec<String>,
-        declares: bool,
         derives_hop_ids: bool,
     ) -> Self {
         // The default message type is the pipeline's name, as for its input.
         let publisher = |step: &String| client.publisher(&*name, step).message_type(&*name);
         Self {
             publishers: steps.iter().map(publisher).collect(),
+            declared: format!("{name}:{}", steps.join(",")),
+            changes: Changes::default(),
             client,
             name,
             steps,
-            declares,
             derives_hop_ids,
         }
     }
@@ -45,6 +47,10 @@ impl Plan {
             }
         }
         self.client.publisher(exchange, routing_key)
+    }
+
+    pub(super) fn declares_step(&self, name: &str) -> bool {
+        self.steps.iter().any(|step| step == name)
     }
 
     pub(super) fn queue_of(&self, step: &str) -> String {

@@ -8,8 +8,16 @@ use std::{
     },
 };
 
-use super::{encoder::Encoder, plan::Plan, send::SendRun, step::PipelineStep};
-use crate::error::{Error, ErrorKind, Result};
+use super::{
+    encoder::{Encoder, Erased},
+    plan::Plan,
+    send::SendRun,
+    step::PipelineStep,
+};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    publish::{MakeRecord, Publisher},
+};
 
 /// A snapshot of this process's counters, from [`Pipeline::counters`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,16 +34,28 @@ pub struct PipelineCounters {
 }
 
 /// A running pipeline with input type `In`. Created by
-/// [`PipelineBuilder::start`](super::PipelineBuilder::start).
+/// [`Pipeline::builder`].
 ///
 /// Dropping it stops all steps immediately and requeues unacknowledged messages. Use
 /// [`close`](Self::close) for a graceful shutdown.
 #[must_use = "dropping a pipeline stops its steps"]
 pub struct Pipeline<In> {
     plan: Arc<Plan>,
+    _watching: Watching,
     entry: Arc<dyn Encoder<In>>,
+    /// Builds the records of runs.
+    recorder: Publisher<In, Erased<In>>,
     entered: AtomicU64,
     steps: Vec<PipelineStep>,
+}
+
+/// Stops the task that watches for changed steps when the pipeline is dropped.
+struct Watching(Arc<Plan>);
+
+impl Drop for Watching {
+    fn drop(&mut self) {
+        self.0.changes.stop();
+    }
 }
 
 impl<In> Pipeline<In> {
@@ -44,7 +64,17 @@ impl<In> Pipeline<In> {
         entry: Arc<dyn Encoder<In>>,
         steps: Vec<PipelineStep>,
     ) -> Self {
-        Self { plan, entry, entered: AtomicU64::new(0), steps }
+        let recorder = plan.client.publisher(&*plan.name, "").message_type(&*plan.name);
+        let recorder = recorder.codec(Erased(Arc::clone(&entry)));
+        plan.watch_changes();
+        Self {
+            _watching: Watching(Arc::clone(&plan)),
+            plan,
+            entry,
+            recorder,
+            entered: AtomicU64::new(0),
+            steps,
+        }
     }
 
     /// The name of the pipeline and its exchange.
@@ -64,6 +94,23 @@ impl<In> Pipeline<In> {
     pub fn send<'a>(&'a self, payload: &'a In) -> SendRun<'a> {
         let content_type = self.entry.content_type().to_owned();
         SendRun::new(&self.plan, &self.entered, content_type, self.entry.encode(payload))
+    }
+
+    /// Builds an outbox record that starts a run once its transaction commits. Set options, such as
+    /// a [custom route](MakeRecord::through), before awaiting. The run is not counted in
+    /// [`entered`](PipelineCounters::entered).
+    ///
+    /// # Errors
+    /// See [`Publisher::record`]. Also fails if the route is invalid.
+    pub fn record<'a>(&'a self, payload: &'a In) -> MakeRecord<'a>
+    where
+        In: Sync + 'static,
+    {
+        let record = self.recorder.record(payload).readdress(|envelope, pipeline, step| {
+            self.plan.stamp(envelope);
+            Ok((pipeline.to_owned(), step.to_owned()))
+        });
+        record.through(&self.plan.steps)
     }
 
     /// The steps, in declaration order.
@@ -111,6 +158,7 @@ impl<In> Pipeline<In> {
     /// # Cancellation
     /// Steps that have begun closing continue to close.
     pub async fn close(&self) -> Result<()> {
+        self.plan.changes.stop();
         let closing = self.steps.iter().map(PipelineStep::close);
         futures_util::future::join_all(closing).await.into_iter().collect()
     }

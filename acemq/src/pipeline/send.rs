@@ -11,10 +11,14 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{name, plan::Plan};
+use super::{
+    name,
+    plan::Plan,
+    slip::{retype, start_route},
+};
 use crate::{
     connection::WaitBudget,
-    envelope::{self, Envelope, Route},
+    envelope::{self, Envelope},
     error::{Error, ErrorKind, Result},
     itinerary::Itinerary,
     publish::{Draft, Publisher, draft_options},
@@ -31,8 +35,8 @@ pub struct RunReceipt {
     /// The run id, preserved across steps, dead-lettering and replay. For an itinerary this is the
     /// correlation id.
     pub run_id: String,
-    /// The message id at the first step. Later steps see the same id unless
-    /// [hop ids are derived](super::PipelineBuilder::derive_hop_ids) or another language forwards it.
+    /// The message id at the first step. Later steps see the same id unless an earlier one ran in a
+    /// transaction, or the pipeline is [shared](super::Steps::shared_with_family) with another language.
     pub message_id: String,
 }
 
@@ -88,6 +92,7 @@ impl<'a> SendRun<'a> {
     async fn run(self) -> Result<RunReceipt> {
         let Self { plan, entered, content_type, encode, draft, route_choice } = self;
         let mut envelope = draft.finish()?;
+        plan.stamp(&mut envelope);
         let (publisher, run_id) = match route_choice {
             RouteChoice::Declared => declared(plan, &mut envelope, plan.steps.clone())?,
             RouteChoice::Through(steps) => {
@@ -116,9 +121,7 @@ fn declared(
 ) -> Result<(Publisher<()>, String)> {
     let Some(first) = steps.first() else { return Err(empty_route(plan, envelope)) };
     let publisher = plan.publisher(&plan.name, first);
-    let run_id = uuid::Uuid::new_v4().to_string();
-    envelope.route = Some(Route { steps, position: 0, run_id: run_id.clone() });
-    Ok((publisher, run_id))
+    Ok((publisher, start_route(envelope, steps)))
 }
 
 /// Sets an itinerary on the envelope. Returns the first stop's publisher and the run id.
@@ -147,6 +150,7 @@ fn along(
         )
         .with_message_id(envelope.id()));
     }
+    retype(envelope, &plan.name, &plan.steps, first.into());
     let publisher = plan.publisher(first.exchange(), first.routing_key());
     Ok((publisher, envelope.correlation_id().to_owned()))
 }

@@ -6,6 +6,7 @@ use super::plan::Plan;
 use crate::{
     envelope::{Envelope, Route},
     error::HandlerError,
+    handler::Received,
     itinerary::{self, Itinerary, Stop},
 };
 
@@ -18,7 +19,7 @@ pub(super) enum Slip {
     Carried(Itinerary),
 }
 
-/// A message's next destination.
+/// A stop on a route.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Next<'a> {
     pub(super) exchange: &'a str,
@@ -67,12 +68,64 @@ impl Slip {
                 let step = route.steps.get(route.position.checked_add(1)?)?;
                 Some(Next { exchange: &plan.name, routing_key: step, name: step })
             }
-            Self::Carried(itinerary) => {
-                let stop = itinerary.steps().get(1)?;
-                let (exchange, routing_key) = (stop.exchange(), stop.routing_key());
-                Some(Next { exchange, routing_key, name: stop.name() })
+            Self::Carried(itinerary) => itinerary.steps().get(1).map(Next::from),
+        }
+    }
+
+    /// Returns all stops, including the completed ones.
+    pub(super) fn stops<'a>(&'a self, plan: &'a Plan) -> Vec<Next<'a>> {
+        match self {
+            Self::Declared(route) => (route.steps.iter())
+                .map(|step| Next { exchange: &plan.name, routing_key: step, name: step })
+                .collect(),
+            Self::Carried(slip) => slip.done().iter().chain(slip.steps()).map(Next::from).collect(),
+        }
+    }
+
+    /// Makes `step`, which received the message, the current stop. An operator may have moved the
+    /// run here from a step that was removed or renamed: `step` then replaces that stop, and the
+    /// returned text names it.
+    ///
+    /// Fails if that would skip any other stop.
+    pub(super) fn arrive(
+        &mut self,
+        plan: &Plan,
+        step: &str,
+        received: &Received,
+    ) -> Result<Option<String>, HandlerError> {
+        let is_here = |stop: &Next<'_>| match stop.exchange {
+            "" => stop.routing_key == &*received.queue,
+            exchange => exchange == plan.name && stop.routing_key == step,
+        };
+        let (position, stops) = (self.position(), self.stops(plan));
+        let ahead = stops.get(position..).unwrap_or_default();
+        let Some(current) = ahead.first().filter(|stop| !is_here(stop)) else { return Ok(None) };
+        if matches!(self, Self::Carried(_)) {
+            // A move keeps the original destination, so the slip's author left this step out.
+            if (current.exchange, current.routing_key)
+                != (&received.exchange, &received.routing_key)
+            {
+                return Err(would_skip(current, step));
+            }
+            // The step's queue has a binding of its own.
+            if current.exchange != plan.name {
+                return Ok(None);
             }
         }
+        let own = ahead.iter().position(is_here);
+        let is_gone =
+            |stop: &&Next<'_>| stop.exchange == plan.name && !plan.declares_step(stop.routing_key);
+        if let Some(skipped) = ahead.iter().take(own.unwrap_or(1)).find(|stop| !is_gone(stop)) {
+            return Err(would_skip(skipped, step));
+        }
+        let (replaced, count) = (current.routing_key.to_owned(), own.map_or(1, |own| own + 1));
+        match self {
+            Self::Declared(route) => {
+                route.steps.splice(position..position + count, [step.to_owned()]);
+            }
+            Self::Carried(itinerary) => itinerary.replace_next(count, &plan.name, step),
+        }
+        Ok(Some(replaced))
     }
 
     /// The number of steps before this one.
@@ -114,6 +167,12 @@ impl Slip {
     }
 }
 
+impl<'a> From<&'a Stop> for Next<'a> {
+    fn from(stop: &'a Stop) -> Self {
+        Self { exchange: stop.exchange(), routing_key: stop.routing_key(), name: stop.name() }
+    }
+}
+
 impl fmt::Display for Next<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.name, self.exchange) {
@@ -124,6 +183,29 @@ impl fmt::Display for Next<'_> {
             (name, _) => write!(f, "the step \"{name}\""),
         }
     }
+}
+
+/// Puts a new run at the start of `steps`, and returns its id.
+pub(super) fn start_route(envelope: &mut Envelope, steps: Vec<String>) -> String {
+    let run_id = uuid::Uuid::new_v4().to_string();
+    envelope.route = Some(Route { steps, position: 0, run_id: run_id.clone() });
+    run_id
+}
+
+/// Gives a message that leaves for another exchange its routing key as type, by which a
+/// subscription selects the handler. A type that the sender chose is kept.
+pub(super) fn retype(envelope: &mut Envelope, pipeline: &str, steps: &[String], next: Next<'_>) {
+    let message_type = envelope.message_type();
+    let is_default = message_type == pipeline || steps.iter().any(|step| step == message_type);
+    if is_default && ![pipeline, ""].contains(&next.exchange) && !next.routing_key.is_empty() {
+        envelope.message_type = next.routing_key.into();
+    }
+}
+
+fn would_skip(stop: &Next<'_>, step: &str) -> HandlerError {
+    unreadable(&format!(
+        "handling the message at \"{step}\" would skip {stop}; send it to the slip's current stop"
+    ))
 }
 
 fn unreadable(why: &str) -> HandlerError {

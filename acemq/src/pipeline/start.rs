@@ -3,7 +3,7 @@
 use std::{collections::HashSet, fmt, future::IntoFuture, sync::Arc};
 
 use super::{
-    builder::Steps,
+    builder::Declaration,
     handler::MakeConsumer,
     name,
     options::StepOptions,
@@ -13,41 +13,46 @@ use super::{
 };
 use crate::{
     connection::Client,
+    consume::StartConsumer,
     error::{Conflict, Error, ErrorKind, Result},
     retry::RetryPolicy,
     topology::{Exchange, Queue, Topology, check_names_of, declare_untyped_dead_letters},
     util::{BoxFuture, counted},
 };
 
+/// AMQP's limit for a binding key.
+const MAX_KEY_BYTES: usize = 255;
+
 /// Starts a pipeline when awaited. Created by
-/// [`PipelineBuilder::start`](super::PipelineBuilder::start).
+/// [`Steps::start`](super::Steps::start).
 #[must_use = "nothing starts until this is awaited"]
-pub struct StartPipeline<In>(Steps<In>);
+pub struct StartPipeline<In>(Declaration<In>);
 
 impl<In> StartPipeline<In> {
-    pub(super) fn new(steps: Steps<In>) -> Self {
+    pub(super) fn new(steps: Declaration<In>) -> Self {
         Self(steps)
     }
 
     async fn run(self) -> Result<Pipeline<In>> {
-        let Steps { client, name, declares, like_family, derives_hop_ids, entry, declared } =
+        let Declaration { client, name, declares, like_family, derives_hop_ids, entry, declared } =
             self.0;
         let names = check(&name, &declared)?;
         let entry = entry.ok_or_else(|| invalid_pipeline(&name, "it has no step"))?;
-        let plan = Arc::new(Plan::new(client, name, names, declares, derives_hop_ids));
-        if declares {
-            declare(&plan, like_family).await?;
-        }
+        let plan = Arc::new(Plan::new(client, name, names, derives_hop_ids));
         let labels: Vec<String> = declared.iter().map(|(options, _)| options.label()).collect();
+        let prepare = |(position, step)| Prepared::new(&plan, step, Some(position), declares);
+        let prepared: Vec<_> =
+            declared.into_iter().enumerate().map(prepare).collect::<Result<_>>()?;
+        declare(&plan, &prepared, like_family).await?;
         tracing::info!(
             "pipeline {} declared with {}: {}",
             plan.name,
             counted(labels.len(), "step"),
             labels.join(" | ")
         );
-        let mut steps: Vec<PipelineStep> = Vec::with_capacity(declared.len());
-        for (position, (options, make)) in declared.into_iter().enumerate() {
-            match start(&plan, options, Some(position), make).await {
+        let mut steps: Vec<PipelineStep> = Vec::with_capacity(prepared.len());
+        for step in prepared {
+            match step.start().await {
                 Ok(step) => steps.push(step),
                 Err(error) => {
                     let closing = steps.iter().map(PipelineStep::close);
@@ -61,36 +66,66 @@ impl<In> StartPipeline<In> {
     }
 }
 
-/// Starts a step when awaited. See [`PipelineBuilder::join`](super::PipelineBuilder::join).
+/// Starts a step when awaited. Created by [`Steps::join`](super::Steps::join).
 #[must_use = "nothing starts until this is awaited"]
 pub struct StartStep {
     plan: Plan,
     options: StepOptions,
     make: MakeConsumer,
+    declares: bool,
+    is_alone: bool,
 }
 
 impl StartStep {
-    pub(super) fn new<In>(steps: Steps<In>, options: StepOptions, make: MakeConsumer) -> Self {
-        let Steps { client, name, declares, derives_hop_ids, .. } = steps;
-        Self { plan: Plan::new(client, name, Vec::new(), declares, derives_hop_ids), options, make }
+    pub(super) fn new<In>(
+        steps: Declaration<In>,
+        options: StepOptions,
+        make: MakeConsumer,
+    ) -> Self {
+        let Declaration { client, name, declares, derives_hop_ids, declared, .. } = steps;
+        let plan = Plan::new(client, name, Vec::new(), derives_hop_ids);
+        Self { plan, options, make, declares, is_alone: declared.is_empty() }
     }
 
     async fn run(self) -> Result<PipelineStep> {
-        let Self { plan, options, make } = self;
+        let Self { plan, options, make, declares, is_alone } = self;
         check_names(&plan.name, [&*options.name])?;
-        start(&Arc::new(plan), options, None, make).await
+        if !is_alone {
+            return Err(invalid_pipeline(&plan.name, "`join` runs one step; join each separately"));
+        }
+        Prepared::new(&Arc::new(plan), (options, make), None, declares)?.start().await
     }
 }
 
-async fn start(
-    plan: &Arc<Plan>,
-    options: StepOptions,
-    position: Option<usize>,
-    make: MakeConsumer,
-) -> Result<PipelineStep> {
-    let core = Arc::new(StepCore::new(plan, options, position));
-    let consumers = make(Arc::clone(&core)).group(core.options.consumers).await?;
-    Ok(PipelineStep::new(core, consumers))
+/// A step that is ready to start.
+struct Prepared {
+    core: Arc<StepCore>,
+    queue: Queue,
+    consumer: StartConsumer,
+    members: usize,
+}
+
+impl Prepared {
+    fn new(
+        plan: &Arc<Plan>,
+        (options, make): (StepOptions, MakeConsumer),
+        position: Option<usize>,
+        declares: bool,
+    ) -> Result<Self> {
+        let core = Arc::new(StepCore::new(plan, &options, position));
+        let (members, has_presets) = (options.consumers, options.presets.is_some());
+        let (queue, consumer) = options.build(&plan.client, &core.queue, declares);
+        let consumer = make(Arc::clone(&core), consumer);
+        // These settings select the queue's arguments, which cannot be changed once it is declared.
+        if has_presets {
+            consumer.settings.check()?;
+        }
+        Ok(Self { core, queue, consumer, members })
+    }
+
+    async fn start(self) -> Result<PipelineStep> {
+        Ok(PipelineStep::new(self.core, self.consumer.group(self.members).await?))
+    }
 }
 
 /// Returns the step names after checking that they are valid and unique.
@@ -120,32 +155,47 @@ fn invalid_pipeline(pipeline: &str, why: &str) -> Error {
 }
 
 /// Declares the exchange, and the steps' queues with their bindings.
-async fn declare(plan: &Plan, like_family: bool) -> Result<()> {
+async fn declare(plan: &Plan, steps: &[Prepared], like_family: bool) -> Result<()> {
     let client = &plan.client;
-    client.declare(&Exchange::direct(&*plan.name).into()).await?;
-    for step in &plan.steps {
-        let queue = plan.queue_of(step);
+    if like_family && steps.iter().any(|step| step.consumer.settings.is_ordered()) {
+        let why = "the other AceMQ libraries cannot declare an `ordered` step's queue; remove \
+                   `ordered` or `shared_with_family`";
+        return Err(invalid_pipeline(&plan.name, why));
+    }
+    let steps = Vec::from_iter(steps.iter().filter(|step| step.consumer.settings.declares));
+    if !steps.is_empty() {
+        client.declare(&Exchange::direct(&*plan.name).into()).await?;
+    }
+    for step in steps {
+        let queue = &*step.core.queue;
         if like_family {
-            declare_like_family(client, &queue).await?;
-            declare_untyped_dead_letters(client, &queue).await?;
+            declare_like_family(client, queue).await?;
+            declare_untyped_dead_letters(client, queue).await?;
         } else {
-            declare_with_dead_letters(client, &queue).await?;
+            declare_with_dead_letters(client, step).await?;
         }
-        client.declare(&Topology::new().bind(queue, &*plan.name, &**step)).await?;
+        let mut bindings = Topology::new().bind(queue, &*plan.name, step.core.name());
+        // This binding routes nothing. It tells `acemq doctor` the order of the steps in each release
+        // that had this one, and so where its runs belong once it is removed.
+        if plan.declared.len() <= MAX_KEY_BYTES {
+            bindings = bindings.bind(queue, &*plan.name, &*plan.declared);
+        }
+        client.declare(&bindings).await?;
     }
     Ok(())
 }
 
 /// Declares a step's queue with a dead-letter target. The other AceMQ libraries declare it without
 /// one, and such a queue is used as it is.
-async fn declare_with_dead_letters(client: &Client, queue: &str) -> Result<()> {
-    let Err(error) = client.declare_queue(&Queue::new(queue).dead_letters()).await else {
+async fn declare_with_dead_letters(client: &Client, step: &Prepared) -> Result<()> {
+    let Err(error) = client.declare_queue(&step.queue).await else {
         return Ok(());
     };
     let is_dead_letter_argument =
         |conflict: &Conflict| conflict.argument.starts_with("x-dead-letter-");
-    if error.conflict().is_some_and(is_dead_letter_argument) {
-        declare_like_family(client, queue).await
+    if error.conflict().is_some_and(is_dead_letter_argument) && !step.consumer.settings.is_ordered()
+    {
+        declare_like_family(client, &step.core.queue).await
     } else {
         Err(error)
     }

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use super::{
-    builder::Steps,
+    builder::Declaration,
     handler::{MakeConsumer, MakeConsumerOf},
     options::StepOptions,
 };
@@ -20,6 +20,7 @@ pub struct AfterStep<N> {
 }
 
 /// Builder state after a filter.
+#[doc(hidden)]
 pub struct AfterFilter {
     pub(super) options: StepOptions,
     pub(super) make: MakeConsumer,
@@ -32,12 +33,14 @@ pub struct AfterLast {
 }
 
 /// Builder state after joining an existing pipeline with output `N`.
+#[doc(hidden)]
 pub struct AfterJoin<N> {
     pub(super) options: StepOptions,
     pub(super) make: MakeConsumerOf<N>,
 }
 
 /// Builder state after joining an existing pipeline as its last step.
+#[doc(hidden)]
 pub struct AfterJoinLast {
     pub(super) options: StepOptions,
     pub(super) make: MakeConsumer,
@@ -53,7 +56,7 @@ pub trait TakesStep<In, Cur>: sealed::Settle<In, Cur> {}
 pub trait HasFormat: sealed::Format {}
 
 pub(super) mod sealed {
-    use super::{Arc, Encode, StepOptions, Steps};
+    use super::{Arc, Declaration, Encode, StepOptions};
 
     pub trait Options {
         fn options(&mut self) -> &mut StepOptions;
@@ -61,7 +64,7 @@ pub(super) mod sealed {
 
     pub trait Settle<In, Cur> {
         /// Appends the pending step, if any, to `steps`. `codec` encodes the next step's input.
-        fn settle<C: Encode<Cur>>(self, codec: &Arc<C>, steps: &mut Steps<In>);
+        fn settle<C: Encode<Cur>>(self, codec: &Arc<C>, steps: &mut Declaration<In>);
     }
 
     pub trait Format {}
@@ -92,7 +95,7 @@ has_step! { AfterStep<N>, AfterFilter, AfterLast, AfterJoin<N>, AfterJoinLast }
 impl<T: Sync + 'static> TakesStep<T, T> for Entry {}
 
 impl<T: Sync + 'static> sealed::Settle<T, T> for Entry {
-    fn settle<C: Encode<T>>(self, codec: &Arc<C>, steps: &mut Steps<T>) {
+    fn settle<C: Encode<T>>(self, codec: &Arc<C>, steps: &mut Declaration<T>) {
         steps.entry = Some(Arc::<C>::clone(codec));
     }
 }
@@ -100,7 +103,7 @@ impl<T: Sync + 'static> sealed::Settle<T, T> for Entry {
 impl<In, N: Sync + 'static> TakesStep<In, N> for AfterStep<N> {}
 
 impl<In, N: Sync + 'static> sealed::Settle<In, N> for AfterStep<N> {
-    fn settle<C: Encode<N>>(self, codec: &Arc<C>, steps: &mut Steps<In>) {
+    fn settle<C: Encode<N>>(self, codec: &Arc<C>, steps: &mut Declaration<In>) {
         steps.declared.push((self.options, (self.make)(Arc::<C>::clone(codec))));
     }
 }
@@ -108,7 +111,7 @@ impl<In, N: Sync + 'static> sealed::Settle<In, N> for AfterStep<N> {
 impl<In, Cur> TakesStep<In, Cur> for AfterFilter {}
 
 impl<In, Cur> sealed::Settle<In, Cur> for AfterFilter {
-    fn settle<C: Encode<Cur>>(self, _: &Arc<C>, steps: &mut Steps<In>) {
+    fn settle<C: Encode<Cur>>(self, _: &Arc<C>, steps: &mut Declaration<In>) {
         steps.declared.push((self.options, self.make));
     }
 }

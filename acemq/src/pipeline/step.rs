@@ -8,7 +8,10 @@ use std::{
     },
 };
 
-use super::{options::StepOptions, plan::Plan};
+use super::{
+    options::{StepOptions, label},
+    plan::Plan,
+};
 use crate::{
     consume::ConsumerGroup,
     error::{Error, ErrorKind, Result},
@@ -34,7 +37,7 @@ pub struct StepStats {
 }
 
 /// A running step, from [`Pipeline::step`](super::Pipeline::step) or
-/// [`PipelineBuilder::join`](super::PipelineBuilder::join).
+/// [`Steps::join`](super::Steps::join).
 ///
 /// Dropping it stops the step immediately and requeues unacknowledged messages.
 #[must_use = "dropping a step stops it"]
@@ -46,7 +49,8 @@ pub struct PipelineStep {
 /// The state shared by a step's handlers and its handle.
 pub(super) struct StepCore {
     pub(super) plan: Arc<Plan>,
-    pub(super) options: StepOptions,
+    name: String,
+    description: Option<String>,
     /// The index among the declared steps, or `None` for a joined step.
     pub(super) position: Option<usize>,
     pub(super) queue: String,
@@ -56,12 +60,13 @@ pub(super) struct StepCore {
 }
 
 impl StepCore {
-    pub(super) fn new(plan: &Arc<Plan>, options: StepOptions, position: Option<usize>) -> Self {
+    pub(super) fn new(plan: &Arc<Plan>, options: &StepOptions, position: Option<usize>) -> Self {
         Self {
             queue: plan.queue_of(&options.name),
             meter: PipelineMeter::new(&plan.name, &options.name),
             plan: Arc::clone(plan),
-            options,
+            name: options.name.clone(),
+            description: options.description.clone(),
             position,
             completed: AtomicU64::new(0),
             ended_early: AtomicU64::new(0),
@@ -69,7 +74,7 @@ impl StepCore {
     }
 
     pub(super) fn name(&self) -> &str {
-        &self.options.name
+        &self.name
     }
 
     /// Reports the end of a message's run at this step.
@@ -110,9 +115,10 @@ impl PipelineStep {
     }
 
     /// The description set with [`described_as`](super::PipelineBuilder::described_as).
+    #[doc(hidden)]
     #[must_use]
     pub fn description(&self) -> Option<&str> {
-        self.core.options.description.as_deref()
+        self.core.description.as_deref()
     }
 
     /// The queue name, `{pipeline}.{step}`.
@@ -186,7 +192,7 @@ impl fmt::Debug for PipelineStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PipelineStep")
             .field("pipeline", &self.core.plan.name)
-            .field("step", &self.core.options.label())
+            .field("step", &label(self.name(), self.description()))
             .field("consumers", &self.consumers)
             .finish_non_exhaustive()
     }

@@ -1,10 +1,14 @@
 //! A message body that is not encoded yet.
 
+use std::any::type_name;
+
 use bytes::Bytes;
 use stackfuture::StackFuture;
 
 use crate::{
     codec::{Compression, Encode},
+    connection::Client,
+    envelope::Envelope,
     error::Result,
     util::SmallString,
 };
@@ -16,21 +20,36 @@ pub(super) type Encoding<'a> = StackFuture<'a, Result<Bytes>, INLINE_BYTES>;
 
 /// A payload and its codec, with their types erased.
 pub(super) struct Content<'a> {
+    pub(super) payload_type: &'static str,
     pub(super) content_type: SmallString,
     pub(super) body: Encoding<'a>,
 }
 
 impl<'a> Content<'a> {
     pub(super) fn new<T: ?Sized>(codec: &'a impl Encode<T>, payload: &'a T) -> Self {
-        Self {
-            content_type: codec.content_type().into(),
-            body: StackFuture::from_or_box(codec.encode(payload)),
+        Self::of::<T>(codec.content_type().into(), codec.encode(payload))
+    }
+
+    pub(super) fn of<T: ?Sized>(
+        content_type: SmallString,
+        body: impl Future<Output = Result<Bytes>> + Send + 'a,
+    ) -> Self {
+        Self { payload_type: type_name::<T>(), content_type, body: StackFuture::from_or_box(body) }
+    }
+
+    /// Refuses an event that is not in the format of its codec.
+    pub(super) fn checked(self, client: &Client, exchange: &str, envelope: &Envelope) -> Self {
+        let (codecs, address) =
+            (&client.options().event_codecs, (exchange, envelope.message_type()));
+        match codecs.check(Some(self.payload_type), address, &self.content_type) {
+            Ok(()) => self,
+            Err(error) => Self { body: StackFuture::from_or_box(async { Err(error) }), ..self },
         }
     }
 
     pub(super) fn compressed(self, compression: Compression) -> Self {
-        let Self { content_type, body } = self;
+        let Self { payload_type, content_type, body } = self;
         let body = async move { compression.compress(body.await?).await };
-        Self { content_type, body: StackFuture::from_or_box(body) }
+        Self { payload_type, content_type, body: StackFuture::from_or_box(body) }
     }
 }

@@ -6,6 +6,7 @@ use crate::{
     connection::Client,
     envelope::{Envelope, HeaderValue, check_application_header, strip_reserved},
     error::{Error, ErrorKind, Result},
+    interceptor::RequiredHeaders,
     util::SmallString,
 };
 
@@ -13,6 +14,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Draft {
     pub(crate) envelope: Envelope,
+    required: RequiredHeaders,
     error: Option<Error>,
 }
 
@@ -24,7 +26,7 @@ impl Draft {
             first_seen: Some(client.clock().now()),
             ..Envelope::of_type(message_type)
         };
-        Self { envelope, error: None }
+        Self { envelope, required: client.options().required_headers.clone(), error: None }
     }
 
     pub(crate) fn change(mut self, change: impl FnOnce(Envelope) -> Envelope) -> Self {
@@ -75,8 +77,16 @@ impl Draft {
         self
     }
 
-    pub(crate) fn finish(self) -> Result<Envelope> {
-        self.error.map_or(Ok(self.envelope), Err)
+    /// Copies the client's required headers from the message that caused this one.
+    pub(crate) fn inherit(mut self, cause: &Envelope) -> Self {
+        self.required.inherit(&mut self.envelope, cause);
+        self
+    }
+
+    pub(crate) fn finish(mut self) -> Result<Envelope> {
+        self.error.map_or(Ok(()), Err)?;
+        self.required.complete(&mut self.envelope)?;
+        Ok(self.envelope)
     }
 
     pub(crate) fn refuse(&mut self, error: Error) {
@@ -102,7 +112,8 @@ pub(super) fn expiration(after: Duration) -> Result<String> {
 macro_rules! draft_options {
     ($($draft:ident).+) => {
         /// Sets the message id. Default: a random UUID. Idempotent consumers and outboxes
-        /// deduplicate by id, so different messages need different ids.
+        /// deduplicate by id, so it must be unique among all publishers: name its source, as in
+        /// `shop/order/17:placed`. An outbox record rarely needs one.
         pub fn id(mut self, id: impl Into<String>) -> Self {
             self.$($draft).+ = self.$($draft).+.id(id.into());
             self
@@ -120,9 +131,11 @@ macro_rules! draft_options {
             self
         }
 
-        /// Copies the correlation id of `cause` and uses its id as the causation id. The ordering
-        /// key is not copied, because a follow-up may concern another entity.
-        pub fn caused_by(self, cause: &$crate::Envelope) -> Self {
+        /// Copies the correlation id and the [required headers](crate::Connect::required_header) of
+        /// `cause`, and uses its id as the causation id. The ordering key is not copied, because a
+        /// follow-up may concern another entity.
+        pub fn caused_by(mut self, cause: &$crate::Envelope) -> Self {
+            self.$($draft).+ = self.$($draft).+.inherit(cause);
             self.correlation_id(cause.correlation_id()).causation_id(cause.id())
         }
 

@@ -3,19 +3,86 @@
 use std::sync::Arc;
 
 use super::{
-    content::Content, publisher::Publisher, record::MakeRecord, send::SendMessage, target::Target,
+    content::Content,
+    publisher::{EventContent, Publisher},
+    record::MakeRecord,
+    send::SendMessage,
+    target::Target,
 };
 use crate::{
-    codec::{Encode, Json},
-    connection::Client,
-    event::{self, Event},
+    codec::{Decode, Encode, Json, SharedCodec},
+    connection::{Client, Connect},
+    event::{self, Event, EventCodecs},
 };
 
+impl Connect {
+    /// Names the codec of an [`Event`] that sets [`CUSTOM_CODEC`](Event::CUSTOM_CODEC). Replaces an
+    /// earlier one.
+    ///
+    /// [`send`](Client::send), [`record`](Client::record),
+    /// [`event_publisher`](Client::event_publisher), [recurring messages](crate::recurring) and
+    /// [routers](crate::consume::Router) use it. Any other call that would publish the event with
+    /// another content type fails with [`Encode`](crate::ErrorKind::Encode). The event must
+    /// implement serde's traits, even if its codec does not use them.
+    ///
+    /// ```
+    /// use acemq::{Event, Json, claim_check::{ClaimCheck, MemoryClaimCheckStore}};
+    ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Scanned(String);
+    ///
+    /// impl Event for Scanned {
+    ///     const EXCHANGE: &str = "documents";
+    ///     const TYPE: &str = "document.scanned";
+    ///     const CUSTOM_CODEC: bool = true;
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> acemq::Result<()> {
+    /// let store = MemoryClaimCheckStore::new();
+    /// let codec = ClaimCheck::new(Json, store.clone());
+    /// let mq = acemq::connect("memory://event-codec").event_codec::<Scanned>(codec).await?;
+    ///
+    /// let _record = mq.record(&Scanned("x".repeat(100_000))).await?;
+    /// assert_eq!(store.len(), 1);
+    /// # mq.close().await
+    /// # }
+    /// ```
+    ///
+    /// A program that names a codec for an event without `CUSTOM_CODEC` does not build, because its
+    /// other clients would write JSON:
+    ///
+    /// ```compile_fail,E0080
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Scanned;
+    ///
+    /// impl acemq::Event for Scanned {
+    ///     const EXCHANGE: &str = "documents";
+    ///     const TYPE: &str = "document.scanned";
+    /// }
+    ///
+    /// let _ = acemq::connect("memory://unmarked").event_codec::<Scanned>(acemq::Json);
+    /// ```
+    pub fn event_codec<E: Event>(mut self, codec: impl Encode<E> + Decode<E>) -> Self {
+        const {
+            assert!(
+                E::CUSTOM_CODEC,
+                "cannot set the codec of this event: add `const CUSTOM_CODEC: bool = true;` to its `impl Event`"
+            );
+        }
+        let codec = SharedCodec::new(codec);
+        self.options.event_codecs.set::<E>(codec.content_type().to_owned(), codec);
+        self
+    }
+}
+
 impl Client {
-    /// Publishes an [`Event`] as JSON. Set per-message options on the result, then await it.
+    /// Publishes an [`Event`] as JSON, or with [its codec](Connect::event_codec). Set per-message
+    /// options on the result, then await it.
     ///
     /// # Errors
-    /// See [`Publisher::send`].
+    /// See [`Publisher::send`]. [`Config`](crate::ErrorKind::Config) if the event needs a codec that
+    /// this client lacks.
     ///
     /// # Cancellation
     /// See [`Publisher::send`].
@@ -23,26 +90,26 @@ impl Client {
     where
         Json: Encode<E>,
     {
-        SendMessage::new(self, target::<E>(self), Content::new(&Json, event))
-            .keyed(event.ordering_key())
+        SendMessage::new(self, target::<E>(self), content(self, event)).keyed(event.ordering_key())
     }
 
     /// Builds an outbox record of the message that [`send`](Self::send) would publish. Needs no
     /// connection.
     ///
     /// # Errors
-    /// See [`Publisher::record`].
+    /// See [`Publisher::record`]. [`Config`](crate::ErrorKind::Config) if the event needs a codec
+    /// that this client lacks.
     pub fn record<'a, E: Event>(&self, event: &'a E) -> MakeRecord<'a>
     where
         Json: Encode<E>,
     {
-        MakeRecord::new(self, target::<E>(self), Content::new(&Json, event))
-            .keyed(event.ordering_key())
+        MakeRecord::new(self, target::<E>(self), content(self, event)).keyed(event.ordering_key())
     }
 
-    /// Creates a publisher of an [`Event`], for batches, another codec or other publisher options.
+    /// Creates a publisher of an [`Event`], for batches and other publisher options.
     pub fn event_publisher<E: Event>(&self) -> Publisher<E> {
-        Publisher::new(self, target::<E>(self), E::ordering_key)
+        let content: EventContent<E> = custom_content::<E>;
+        Publisher::new(self, target::<E>(self), E::CUSTOM_CODEC.then_some(content), E::ordering_key)
     }
 }
 
@@ -64,6 +131,21 @@ impl MakeRecord<'_> {
             None => self,
         }
     }
+}
+
+fn content<'a, E: Event>(client: &Client, event: &'a E) -> Content<'a>
+where
+    Json: Encode<E>,
+{
+    if E::CUSTOM_CODEC { custom_content(client, event) } else { Content::new(&Json, event) }
+}
+
+fn custom_content<'a, E: Event>(client: &Client, event: &'a E) -> Content<'a> {
+    let codec = client.options().event_codecs.get::<E, SharedCodec<E>>();
+    let content_type = codec.as_ref().map_or("", SharedCodec::content_type).into();
+    Content::of::<E>(content_type, async move {
+        codec.ok_or_else(|| EventCodecs::missing::<E>("publish"))?.encode(event).await
+    })
 }
 
 fn target<E: Event>(client: &Client) -> Arc<Target> {

@@ -28,6 +28,7 @@ mod observer;
 mod prepared;
 mod publisher;
 mod record;
+mod required_header;
 mod send;
 mod target;
 

@@ -15,7 +15,7 @@ use super::{
     target::{SendOptions, Target},
 };
 use crate::{
-    codec::{Encode, Json},
+    codec::{Cipher, Encode, Json},
     connection::Client,
     envelope::Envelope,
     error::Result,
@@ -24,6 +24,9 @@ use crate::{
 
 /// Returns a payload's ordering key.
 type KeyOf<T> = fn(&T) -> Option<String>;
+
+/// Encodes an event with the codec that its client has for it.
+pub(super) type EventContent<T> = for<'a> fn(&Client, &'a T) -> Content<'a>;
 
 /// Publishes messages of type `T` to one exchange with one routing key. Returned by
 /// [`Client::publisher`]. Cheap to clone.
@@ -54,6 +57,8 @@ pub struct Publisher<T, C = Json> {
     client: Client,
     target: Arc<Target>,
     codec: Arc<C>,
+    /// Replaces `codec`, which is then the default one.
+    event_content: Option<EventContent<T>>,
     key_of: KeyOf<T>,
 }
 
@@ -68,6 +73,7 @@ impl Client {
         Publisher::new(
             self,
             Arc::new(Target::new(self, exchange.into(), routing_key.into())),
+            None,
             |_| None,
         )
     }
@@ -104,18 +110,24 @@ impl Client {
 }
 
 impl<T> Publisher<T> {
-    pub(super) fn new(client: &Client, target: Arc<Target>, key_of: KeyOf<T>) -> Self {
-        Self { client: client.clone(), target, codec: Arc::new(Json), key_of }
+    pub(super) fn new(
+        client: &Client,
+        target: Arc<Target>,
+        event_content: Option<EventContent<T>>,
+        key_of: KeyOf<T>,
+    ) -> Self {
+        Self { client: client.clone(), target, codec: Arc::new(Json), event_content, key_of }
     }
 }
 
 impl<T, C> Publisher<T, C> {
-    /// Sets the codec. Default [`Json`].
+    /// Sets the codec. Default: [`Json`], or the [event's codec](crate::Connect::event_codec).
     pub fn codec<D>(self, codec: D) -> Publisher<T, D> {
         Publisher {
             client: self.client,
             target: self.target,
             codec: Arc::new(codec),
+            event_content: None,
             key_of: self.key_of,
         }
     }
@@ -175,6 +187,13 @@ impl<T, C> Publisher<T, C> {
         &self.client
     }
 
+    pub(crate) fn cipher(&self) -> Option<Arc<dyn Cipher>>
+    where
+        C: Encode<T>,
+    {
+        self.codec.encrypts_with()
+    }
+
     pub(crate) fn default_message_type(&self) -> &str {
         &self.target.message_type
     }
@@ -222,12 +241,8 @@ impl<T, C> Publisher<T, C> {
         T: Sync,
         C: Encode<T>,
     {
-        SendMessage::new(
-            &self.client,
-            Arc::clone(&self.target),
-            Content::new(&*self.codec, payload),
-        )
-        .keyed((self.key_of)(payload))
+        SendMessage::new(&self.client, Arc::clone(&self.target), self.content(payload))
+            .keyed((self.key_of)(payload))
     }
 
     /// Publishes a batch with pipelined confirms. Order is preserved unless the connection is lost.
@@ -263,7 +278,7 @@ impl<T, C> Publisher<T, C> {
         T: Sync,
         C: Encode<T>,
     {
-        MakeRecord::new(&self.client, Arc::clone(&self.target), Content::new(&*self.codec, payload))
+        MakeRecord::new(&self.client, Arc::clone(&self.target), self.content(payload))
             .keyed((self.key_of)(payload))
     }
 
@@ -271,7 +286,7 @@ impl<T, C> Publisher<T, C> {
     /// after the interceptors.
     ///
     /// # Errors
-    /// `Interceptor` if one rejects it.
+    /// `Interceptor` if one rejects it, and `Encode` if it is an event that has another codec.
     pub(crate) fn prepare(
         &self,
         envelope: Envelope,
@@ -279,13 +294,26 @@ impl<T, C> Publisher<T, C> {
         complete: impl FnOnce(&mut Outgoing),
     ) -> Result<Prepared> {
         let (content_type, options) = (content_type.into(), SendOptions::new(true));
+        let message_type = envelope.message_type.clone();
         Prepared::new(&self.client, &self.target, Ok(envelope), content_type, options)?.change(
             |message| {
                 message.body = body;
                 complete(message);
-                Ok(())
+                let content_type = message.properties.content_type().unwrap_or_default();
+                let codecs = &self.client.options().event_codecs;
+                codecs.check(None, (&message.exchange, &message_type), content_type)
             },
         )
+    }
+
+    fn content<'a>(&'a self, payload: &'a T) -> Content<'a>
+    where
+        C: Encode<T>,
+    {
+        match self.event_content {
+            Some(content) => content(&self.client, payload),
+            None => Content::new(&*self.codec, payload),
+        }
     }
 
     fn extras(self, change: impl FnOnce(&mut Extras)) -> Self {
@@ -304,6 +332,7 @@ impl<T, C> Clone for Publisher<T, C> {
             client: self.client.clone(),
             target: Arc::clone(&self.target),
             codec: Arc::clone(&self.codec),
+            event_content: self.event_content,
             key_of: self.key_of,
         }
     }

@@ -14,26 +14,27 @@ use super::{
 };
 use crate::{
     connection::Client,
+    envelope::Envelope,
     error::{Error, ErrorKind, Result},
     outbox::{OutboxRecord, store::Due},
-    util::{BoxFuture, clock::Clock},
+    util::BoxFuture,
 };
 
 /// An outbox record builder, returned by [`Publisher::record`](super::Publisher::record). Await it
 /// to get the record.
 #[must_use = "await this builder to create the record"]
 pub struct MakeRecord<'a> {
+    client: Client,
     target: Arc<Target>,
     content: Content<'a>,
     draft: Draft,
     due: Option<Due>,
-    clock: Clock,
 }
 
 impl<'a> MakeRecord<'a> {
     pub(super) fn new(client: &Client, target: Arc<Target>, content: Content<'a>) -> Self {
         let draft = target.draft(client);
-        Self { target, content, draft, due: None, clock: client.clock() }
+        Self { client: client.clone(), target, content, draft, due: None }
     }
 
     draft_options!(draft);
@@ -52,6 +53,22 @@ impl<'a> MakeRecord<'a> {
     /// Records with the same time are published in the order of their ids.
     pub fn at(self, time: impl Into<SystemTime>) -> Self {
         Self { due: Some(Due::At(time.into())), ..self }
+    }
+
+    /// Edits the envelope, and replaces the exchange and routing key that `change` receives with
+    /// those that it returns. Its error fails the record.
+    pub(crate) fn readdress(
+        mut self,
+        change: impl FnOnce(&mut Envelope, &str, &str) -> Result<(String, String)>,
+    ) -> Self {
+        let target = Arc::make_mut(&mut self.target);
+        match change(&mut self.draft.envelope, &target.exchange, &target.routing_key) {
+            Ok((exchange, routing_key)) => {
+                (target.exchange, target.routing_key) = (exchange.into(), routing_key.into());
+            }
+            Err(error) => self.draft.refuse(error),
+        }
+        self
     }
 
     async fn run(self) -> Result<OutboxRecord> {
@@ -74,16 +91,17 @@ impl<'a> MakeRecord<'a> {
             ));
         }
         let envelope = self.draft.finish()?;
-        let body = self.content.body.await?;
+        let content = self.content.checked(&self.client, &self.target.exchange, &envelope);
+        let body = content.body.await?;
         let mut record = OutboxRecord::new(
             &*self.target.exchange,
             &*self.target.routing_key,
-            self.content.content_type,
+            content.content_type,
             body,
             &envelope,
         )?;
         if let Some(due) = self.due {
-            record = record.delayed(due, self.clock.now());
+            record = record.delayed(due, self.client.clock().now());
         }
         Ok(if *mandatory { record } else { record.allow_unroutable() })
     }

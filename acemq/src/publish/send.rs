@@ -148,11 +148,12 @@ impl<'a> SendMessage<'a> {
 
     /// Builds all of the message but its body. Not async, so that the future holds no envelope.
     fn compose(self) -> Result<(Prepared, Encoding<'a>)> {
-        let Self { client, target, mut content, draft, options } = self;
+        let Self { client, target, content, draft, options } = self;
+        let mut content = content.checked(client, &target.exchange, &draft.envelope);
         if let Some(compression) = options.extras.as_ref().and_then(|extras| extras.compression) {
             content = content.compressed(compression);
         }
-        let Content { content_type, body } = content;
+        let Content { content_type, body, .. } = content;
         Ok((Prepared::new(client, &target, draft.finish(), content_type, options)?, body))
     }
 }

@@ -25,6 +25,7 @@
 //! ```
 
 mod builder;
+mod confidential;
 mod pending;
 mod replies;
 mod reply;

@@ -11,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
+use super::confidential::ReplyEncryption;
 use crate::{
     codec::Encode,
     connection::Client,
@@ -84,6 +85,7 @@ impl Counters {
 pub(super) struct Replying<F, D> {
     pub(super) handler: Arc<F>,
     pub(super) codec: D,
+    pub(super) encryption: ReplyEncryption,
     pub(super) policy: RetryPolicy,
     pub(super) counters: Arc<Counters>,
 }
@@ -157,8 +159,11 @@ where
             Ok(Err(error)) => return error.into(),
             Err(verdict) => return verdict,
         };
-        let body = match self.codec.encode(&payload).await {
-            Ok(body) => body,
+        let body = self.codec.encode(&payload).await;
+        let content =
+            body.and_then(|body| self.encryption.apply(&received, self.codec.content_type(), body));
+        let (content_type, body) = match content {
+            Ok(content) => content,
             Err(error) => {
                 let reason = format!("its reply could not be written: {}", chain(&error));
                 return if error.is_transient() {
@@ -168,7 +173,7 @@ where
                 };
             }
         };
-        let reply = reply(&job.cx.client, &received, self.codec.content_type(), body);
+        let reply = reply(&job.cx.client, &received, content_type, body);
         self.send(job, Arc::new(reply)).await
     }
 
@@ -259,11 +264,12 @@ async fn publish(client: &Client, reply: &mut Arc<Outgoing>) -> Result<()> {
 
 fn reply(client: &Client, received: &Received, content_type: &str, body: Bytes) -> Outgoing {
     let request = &received.envelope;
-    let envelope = Envelope::new(REPLY)
+    let mut envelope = Envelope::new(REPLY)
         .with_correlation_id(request.correlation_id())
         .with_causation_id(request.id())
         .with_origin(client.origin())
         .with_first_seen(client.clock().now());
+    client.options().required_headers.inherit(&mut envelope, request);
     let address = request.reply_to().unwrap_or_default();
     let id = envelope.id.clone();
     let headers = envelope::into_headers(envelope);

@@ -29,7 +29,7 @@ use crate::{error::Result, runtime::Component as _};
 /// async fn price(article: Message<String>) -> Result<u64, HandlerError> {
 ///     match &**article.payload() {
 ///         "book" => Ok(1_250),
-///         other => Err(HandlerError::fatal(format!("no such article: {other}"))),
+///         other => Err(acemq::fatal(format!("no such article: {other}")).into()),
 ///     }
 /// }
 ///

@@ -1,13 +1,16 @@
 //! A typed sender of requests.
 
-use std::{fmt, marker::PhantomData, sync::Arc};
+use std::{
+    fmt,
+    marker::PhantomData,
+    sync::{Arc, Once},
+};
 
-use super::{Requester, SendRequest, send::Decoder};
+use super::{Requester, SendRequest, confidential::decode_reply, send::Decoder};
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
     codec::{AnyFormat, Decode, Encode, Json},
-    handler::payload_of,
     publish::Publisher,
     telemetry::RequestMeter,
 };
@@ -20,6 +23,7 @@ pub struct Requests<Q, A, C = Json, D = AnyFormat> {
     publisher: Publisher<Q, C>,
     meter: RequestMeter,
     replies: Arc<D>,
+    plaintext_warning: Arc<Once>,
     reply: PhantomData<fn() -> A>,
 }
 
@@ -29,18 +33,26 @@ impl<Q, A> Requests<Q, A> {
         let publisher = client.publisher::<Q>(exchange, routing_key);
         let meter =
             client.meters().of_requests(publisher.routing_key(), publisher.default_message_type());
-        Self { requester, publisher, meter, replies: Arc::new(AnyFormat), reply: PhantomData }
+        Self {
+            requester,
+            publisher,
+            meter,
+            replies: Arc::new(AnyFormat),
+            plaintext_warning: Arc::new(Once::new()),
+            reply: PhantomData,
+        }
     }
 }
 
 impl<Q, A, C, D> Requests<Q, A, C, D> {
-    /// Sets the request codec. Default [`Json`].
+    /// Sets the request codec. Default [`Json`]. If it encrypts, its keys also decrypt the replies.
     pub fn codec<E>(self, codec: E) -> Requests<Q, A, E, D> {
         Requests {
             requester: self.requester,
             publisher: self.publisher.codec(codec),
             meter: self.meter,
             replies: self.replies,
+            plaintext_warning: self.plaintext_warning,
             reply: PhantomData,
         }
     }
@@ -52,6 +64,7 @@ impl<Q, A, C, D> Requests<Q, A, C, D> {
             publisher: self.publisher,
             meter: self.meter,
             replies: Arc::new(codec),
+            plaintext_warning: self.plaintext_warning,
             reply: PhantomData,
         }
     }
@@ -92,8 +105,10 @@ impl<Q, A, C, D> Requests<Q, A, C, D> {
         D: Decode<A>,
     {
         let codec = Arc::clone(&self.replies);
-        let decode: Decoder<A> =
-            Box::new(move |received| Box::pin(async move { payload_of(&*codec, &received).await }));
+        let (cipher, warning) = (self.publisher.cipher(), Arc::clone(&self.plaintext_warning));
+        let decode: Decoder<A> = Box::new(move |reply| {
+            Box::pin(async move { decode_reply(&*codec, cipher, &warning, &reply).await })
+        });
         SendRequest::new(&self.requester, &self.meter, self.publisher.send(payload), decode)
     }
 }
@@ -105,6 +120,7 @@ impl<Q, A, C, D> Clone for Requests<Q, A, C, D> {
             publisher: self.publisher.clone(),
             meter: self.meter.clone(),
             replies: Arc::clone(&self.replies),
+            plaintext_warning: Arc::clone(&self.plaintext_warning),
             reply: PhantomData,
         }
     }

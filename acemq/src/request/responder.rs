@@ -2,14 +2,18 @@
 
 use std::{fmt, future::IntoFuture, sync::Arc};
 
-use super::reply::{Counters, Replying, ResponderCounters};
+use super::{
+    confidential::ReplyEncryption,
+    reply::{Counters, Replying, ResponderCounters},
+};
 #[cfg(doc)]
 use crate::{ErrorKind, RetryPolicy};
 use crate::{
     codec::{Decode, Encode, Json},
     consume::{Consumer, ConsumerBuilder, StartConsumer},
     error::{HandlerError, Result},
-    handler::Message,
+    handler::{Invoke, Message},
+    runtime::Phase,
     util::BoxFuture,
 };
 
@@ -20,7 +24,7 @@ use crate::{
 /// request. If the reply queue does not exist, the request is dead-lettered without a retry and can
 /// be replayed.
 ///
-/// A request fails permanently on [`HandlerError::fatal`], or on any error or panic once the
+/// A request fails permanently on [`fatal`](crate::fatal), or on any error or panic once the
 /// [`retry`](ConsumerBuilder::retry) policy is exhausted (one attempt by default). Only then does
 /// the requester receive the error. The request is dead-lettered, or parked if it is undecodable.
 ///
@@ -48,6 +52,9 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// request's reply address, for a [`Requester`](crate::Requester) in any AceMQ language.
     /// [`Responder`](crate::Responder) describes failure handling.
     ///
+    /// The reply to an encrypted request is encrypted with the same key. The text of an error is
+    /// not, because it travels in a header.
+    ///
     /// # Errors
     /// See [`start`](Self::start).
     ///
@@ -62,17 +69,19 @@ impl<T, C> ConsumerBuilder<T, C> {
         R: Send + Sync + 'static,
         Json: Encode<R>,
     {
-        self.respond_in(Json, handler)
+        let encryption = ReplyEncryption::new(self.codec.decrypts_with());
+        self.start_responder(Json, encryption, handler)
     }
 
-    /// Like [`respond`](Self::respond), with a custom codec for replies.
+    /// Like [`respond`](Self::respond), with a custom codec for replies. They are encrypted only if
+    /// that codec encrypts, and the first plaintext reply to an encrypted request logs a warning.
     ///
     /// # Errors
     /// See [`start`](Self::start).
     ///
     /// # Cancellation
     /// Dropping the future cancels the start.
-    pub fn respond_in<D, F, Fut, R>(mut self, codec: D, handler: F) -> StartResponder
+    pub fn respond_in<D, F, Fut, R>(self, codec: D, handler: F) -> StartResponder
     where
         T: Send + 'static,
         C: Decode<T>,
@@ -81,6 +90,20 @@ impl<T, C> ConsumerBuilder<T, C> {
         Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
         R: Send + Sync + 'static,
     {
+        self.start_responder(codec, ReplyEncryption::new(None), handler)
+    }
+
+    fn start_responder<D, F>(
+        mut self,
+        codec: D,
+        encryption: ReplyEncryption,
+        handler: F,
+    ) -> StartResponder
+    where
+        T: Send + 'static,
+        C: Decode<T>,
+        Replying<F, D>: Invoke<T> + 'static,
+    {
         if self.settings.is_ordered() {
             self.settings.fault = Some(
                 "a responder cannot be ordered, because it would report a failure before retrying; \
@@ -88,8 +111,13 @@ impl<T, C> ConsumerBuilder<T, C> {
             );
         }
         let (policy, counters) = (self.settings.policy.clone(), Arc::<Counters>::default());
-        let replying =
-            Replying { handler: Arc::new(handler), codec, policy, counters: Arc::clone(&counters) };
+        let replying = Replying {
+            handler: Arc::new(handler),
+            codec,
+            encryption,
+            policy,
+            counters: Arc::clone(&counters),
+        };
         StartResponder { consumer: self.start_invoking(replying), counters }
     }
 }
@@ -133,7 +161,8 @@ impl IntoFuture for StartResponder {
     type IntoFuture = BoxFuture<'static, Result<Responder>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { consumer, counters } = self;
+        let Self { mut consumer, counters } = self;
+        consumer.settings.phase = Phase::Responders;
         Box::pin(async { Ok(Responder { consumer: consumer.await?, counters }) })
     }
 }

@@ -69,10 +69,14 @@ impl<'a, A> SendRequest<'a, A> {
         self.change(|message| message.id(id))
     }
 
-    /// Uses the id of `cause` as the causation id. The correlation id is unchanged because it
-    /// identifies the reply.
+    /// Uses the id of `cause` as the causation id, and copies its
+    /// [required headers](crate::Connect::required_header). The correlation id is unchanged because
+    /// it identifies the reply.
     pub fn caused_by(self, cause: &Envelope) -> Self {
-        self.change(|message| message.causation_id(cause.id()))
+        self.change(|mut message| {
+            message.draft = message.draft.inherit(cause);
+            message.causation_id(cause.id())
+        })
     }
 
     /// Sets the schema version, starting at 1.

@@ -122,6 +122,7 @@ impl RetryPolicy {
     /// the broker may deliver a retry twice, and repeats a failed transfer after a few minutes.
     /// Classic and quorum delay queues lead to the same queue, so consumers can mix them. A consumer
     /// that may not declare and finds only the classic queues uses those, with a warning.
+    #[doc(hidden)]
     pub fn wait_in_quorum_queues(mut self) -> Self {
         self.quorum_rungs = true;
         self
@@ -163,7 +164,7 @@ impl RetryPolicy {
     }
 
     /// Returns a policy with the single `delay` that a handler requested. See
-    /// [`HandlerError::retry_after`](crate::HandlerError::retry_after).
+    /// [`retry_after`](crate::retry_after).
     pub(crate) fn with_delay(&self, queue: &str, delay: Duration, may_declare: bool) -> Self {
         const SECONDS: [u64; 18] = [
             1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 14_400, 28_800,

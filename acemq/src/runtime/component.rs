@@ -38,6 +38,8 @@ pub(crate) trait Component: Send + Sync {
 pub(crate) enum Phase {
     Producers,
     Consumers,
+    /// After the other consumers, whose draining handlers may still send them requests.
+    Responders,
     /// Last, because a draining handler may be waiting for a reply.
     Requesters,
 }
@@ -66,11 +68,14 @@ pub enum ComponentKind {
     Check,
     /// A task that stores the occurrences of a recurring message.
     Recurring,
+    /// A pipeline whose runs were started with other steps. It is listed only while it is degraded.
+    Pipeline,
 }
 
 impl ComponentKind {
     /// The name used in reports: `connection`, `consumer`, `consumer group`, `stream consumer`,
-    /// `requester`, `outbox relay`, `saga worker`, `maintenance`, `check` or `recurring message`.
+    /// `requester`, `outbox relay`, `saga worker`, `maintenance`, `check`, `recurring message` or
+    /// `pipeline`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -84,6 +89,7 @@ impl ComponentKind {
             Self::Maintenance => "maintenance",
             Self::Check => "check",
             Self::Recurring => "recurring message",
+            Self::Pipeline => "pipeline",
         }
     }
 }
@@ -95,11 +101,13 @@ pub(crate) struct Report {
     /// Reports with the same value are merged into one component.
     pub(crate) group: Option<usize>,
     pub(crate) condition: Condition,
+    /// Whether failing messages keep a consumer from handling any others.
+    pub(crate) is_stopped: bool,
 }
 
 impl Report {
     pub(crate) fn new(kind: ComponentKind, name: &str, condition: Condition) -> Self {
-        Self { kind, name: name.to_owned(), group: None, condition }
+        Self { kind, name: name.to_owned(), group: None, condition, is_stopped: false }
     }
 }
 

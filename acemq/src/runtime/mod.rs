@@ -1,15 +1,19 @@
 //! Shared parts of the background components: lifecycle, health, backoff, leases and store calls.
 
 mod backoff;
+mod blocking;
 mod component;
 mod lease;
 mod lifecycle;
+mod recent_fault;
 pub(crate) mod store_call;
 
-pub use self::component::ComponentKind;
 pub(crate) use self::{
     backoff::Backoff,
+    blocking::track_blocking,
     component::{Component, Condition, Phase, Report},
     lease::renew_periodically,
     lifecycle::{GRACE, Lifecycle},
+    recent_fault::RecentFault,
 };
+pub use self::{blocking::spawn_blocking, component::ComponentKind};

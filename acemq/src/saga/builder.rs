@@ -100,10 +100,10 @@ impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
         self
     }
 
-    /// Treats every transient error of this step as [`HandlerError::in_doubt`]. Set it on a step
+    /// Treats every transient error of this step as [`in_doubt`](crate::in_doubt). Set it on a step
     /// that calls another system, where `?` cannot tell a lost request from a lost response.
     ///
-    /// Return [`HandlerError::fatal`] for a definite refusal, such as a declined card. By default,
+    /// Return [`fatal`](crate::fatal) for a definite refusal, such as a declined card. By default,
     /// a transient error means that the attempt had no effect.
     pub fn errors_in_doubt(mut self) -> Self {
         self.options.limits.errors_in_doubt = true;
@@ -114,7 +114,7 @@ impl<In, Cur, N> SagaStepBuilder<In, Cur, N> {
     ///
     /// Every attempt receives the same input. Delays are spent in the process, and
     /// [`give_up_after`](RetryPolicy::give_up_after) counts from the first attempt. A
-    /// [`HandlerError::fatal`] is not retried.
+    /// [`fatal`](crate::fatal) is not retried.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.options.limits.set_retry(policy);
         self

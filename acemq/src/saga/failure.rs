@@ -71,13 +71,13 @@ impl StepFailure {
     }
 
     /// Whether the step may have taken effect because an attempt timed out, panicked or returned an
-    /// error [in doubt](HandlerError::in_doubt).
+    /// error [in doubt](crate::in_doubt).
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.in_doubt
     }
 
-    /// Whether the error was a [`HandlerError::fatal`].
+    /// Whether the error was a [`fatal`](crate::fatal).
     #[must_use]
     pub fn is_fatal(&self) -> bool {
         self.error.is_fatal()

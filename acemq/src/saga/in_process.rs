@@ -32,7 +32,7 @@ use super::{execution::Chain, run::RunSaga, step::StepOptions};
 ///     Ok(())
 /// }
 /// async fn book_courier(paid: Paid) -> Result<String, HandlerError> {
-///     Err(HandlerError::fatal(format!("no courier is free for {}", paid.order.id)))
+///     Err(acemq::fatal(format!("no courier is free for {}", paid.order.id)).into())
 /// }
 ///
 /// let booking = Saga::named("place-order")
@@ -59,12 +59,12 @@ use super::{execution::Chain, run::RunSaga, step::StepOptions};
 ///
 /// **A saga is not a transaction.** The payment is visible before it is refunded. The run's state
 /// is in memory, so a crash leaves it uncompensated. To survive crashes, use a [durable
-/// saga](Saga::durable), a [`Client::pipeline`] for steps without compensation, or an
+/// saga](Saga::durable), a [pipeline] for steps without compensation, or an
 /// [`OutboxRelay`] for messages.
 ///
 /// Cloning it is cheap.
 ///
-/// [`Client::pipeline`]: crate::Client::pipeline
+/// [pipeline]: crate::pipeline
 /// [`OutboxRelay`]: crate::OutboxRelay
 pub struct Saga<In, Out = In> {
     name: Arc<str>,

@@ -18,7 +18,7 @@
 //!     Ok(())
 //! }
 //! async fn ship(_order: u64) -> Result<(), HandlerError> {
-//!     Err(HandlerError::fatal("out of stock"))
+//!     Err(acemq::fatal("out of stock").into())
 //! }
 //!
 //! let checkout = Saga::named("checkout")
@@ -48,7 +48,7 @@ pub mod store;
 #[cfg(test)]
 mod tests;
 
-#[cfg(all(any(test, fuzzing), feature = "management"))]
+#[cfg(all(any(test, fuzzing), feature = "_management"))]
 pub(crate) use self::durable::fuzzing;
 #[doc(hidden)]
 pub use self::store::{
@@ -61,7 +61,7 @@ pub use self::{
         DurableSaga, DurableSagaBuilder, DurableStepBuilder, MemorySagaStore, ReplyOutcome,
         SagaBegun, SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus, SagaStep,
         SagaStepStatus, SagaWorker, SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState,
-        StepAttempts, StepContext,
+        StepAttempts, StepContext, TransactionalStep,
     },
     failure::StepFailure,
     in_process::Saga,

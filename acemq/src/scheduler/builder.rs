@@ -11,13 +11,13 @@ use super::{
     counters::Counters,
     handle::Inner,
     ladder::{self, DUE, Ladder},
-    mover::DueMover,
+    mover::{DueMover, UNDELIVERED_REPORTED_FOR},
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
-    connection::Client, consume::StartConsumer, error::Result, topology::require_delay_queue,
-    util::BoxFuture,
+    connection::Client, consume::StartConsumer, error::Result, runtime::RecentFault,
+    topology::require_delay_queue, util::BoxFuture,
 };
 
 /// Each message waits for a confirm, which can take tens of milliseconds on a busy broker. The
@@ -99,6 +99,7 @@ impl SchedulerBuilder {
     /// way only if every scheduler on the virtual host uses quorum queues. A transfer that the broker
     /// has to repeat makes the message a few minutes late. A scheduler that may not declare and finds
     /// only the classic queues uses those, with a warning.
+    #[doc(hidden)]
     pub fn wait_in_quorum_queues(mut self) -> Self {
         self.ladder = &ladder::QUORUM;
         self
@@ -113,6 +114,7 @@ impl SchedulerBuilder {
                 counters: Arc::clone(&counters),
                 ladder,
                 declares,
+                undelivered: RecentFault::lasting(UNDELIVERED_REPORTED_FOR),
             };
             let settings = client.consumer::<()>(DUE).prefetch(prefetch).declare(declares).settings;
             Some(StartConsumer::new(settings, mover).await?)

@@ -34,7 +34,7 @@ use crate::{
 /// let scheduler = mq.scheduler().await?;
 ///
 /// let in_four_hours = Duration::from_secs(4 * 3_600);
-/// scheduler.after(in_four_hours, "", "reminders", "water the plants").id("plants-7").await?;
+/// scheduler.after(in_four_hours, "", "reminders", "water the plants").id("garden/plants/7:water").await?;
 ///
 /// let at = SystemTime::now() + Duration::from_secs(86_400); // or a time with a zone
 /// scheduler.at(at, "", "reminders", "feed the cat").await?;
@@ -57,7 +57,8 @@ use crate::{
 /// **At least once.** A crash between a hop and its ack duplicates the message with the same id,
 /// which an idempotent consumer deduplicates.
 ///
-/// **Unroutable messages** are retried every ten seconds with a warning, and never dropped.
+/// **Unroutable messages** are retried every ten seconds and never dropped. Meanwhile the
+/// scheduler logs them, and its health is `Degraded`.
 ///
 /// **The envelope** (ids, type, version and headers) is preserved by this library. Schedulers in
 /// other languages replace it.

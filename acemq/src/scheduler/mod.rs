@@ -20,7 +20,7 @@
 mod builder;
 mod counters;
 mod fallback;
-#[cfg(all(any(test, fuzzing), feature = "management"))]
+#[cfg(all(any(test, fuzzing), feature = "_management"))]
 pub(crate) mod fuzzing;
 mod handle;
 mod ladder;

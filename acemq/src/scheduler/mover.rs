@@ -17,7 +17,7 @@ use crate::{
     connection::{Client, WaitBudget},
     error::{Error, ErrorKind, Result},
     handler::{Attempt, Job, Processor, Received, Retry, Verdict, guard},
-    runtime::Backoff,
+    runtime::{Backoff, Condition, RecentFault},
     topology::declare_untyped_dead_letters,
     transport::Outgoing,
     util::{BoxFuture, clock::epoch_millis},
@@ -25,6 +25,8 @@ use crate::{
 
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// Several retries, because another scheduler may get the next one.
+pub(super) const UNDELIVERED_REPORTED_FOR: Duration = Duration::from_secs(45);
 
 /// The consumer of `acemq.schedule.due`.
 pub(super) struct DueMover {
@@ -32,6 +34,7 @@ pub(super) struct DueMover {
     pub(super) counters: Arc<Counters>,
     pub(super) ladder: &'static Ladder,
     pub(super) declares: bool,
+    pub(super) undelivered: RecentFault,
 }
 
 impl Processor for DueMover {
@@ -44,6 +47,10 @@ impl Processor for DueMover {
             let verdict = guard(job, pin!(self.forward(&attempt.received, job).map(Ok))).await;
             attempt.settle(&verdict).await
         })
+    }
+
+    fn condition(&self) -> Option<Condition> {
+        self.undelivered.condition()
     }
 
     fn declare(&self) -> BoxFuture<'_, Result<()>> {
@@ -98,6 +105,10 @@ impl DueMover {
             Err(error) => error,
         };
         self.counters.undelivered();
+        self.undelivered.raise(format!(
+            "scheduled message {} is due, and is retried every ten seconds: {error}",
+            received.envelope.id()
+        ));
         tracing::warn!(
             exchange = ?scheduled.exchange,
             routing_key = ?scheduled.routing_key,

@@ -24,7 +24,7 @@ use crate::{
 /// # mq.declare_queue(&acemq::Queue::new("invoices.due")).await?;
 /// let scheduler = mq.scheduler().await?;
 /// let invoices = scheduler.to::<String>("", "invoices.due").codec(Text).message_type("invoice.due");
-/// invoices.after(Duration::from_secs(30 * 86_400), &"i-7".to_owned()).id("i-7:due").await?;
+/// invoices.after(Duration::from_secs(30 * 86_400), &"i-7".to_owned()).id("billing/i-7:due").await?;
 /// # assert_eq!(scheduler.counters().scheduled, 1);
 /// # mq.close().await
 /// # }

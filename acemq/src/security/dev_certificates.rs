@@ -312,7 +312,7 @@ mod tests {
         assert!(in_the_way.is_dir());
     }
 
-    #[cfg(feature = "amqp")]
+    #[cfg(feature = "_amqp")]
     #[test]
     fn certificates_have_marker_names_and_validity() {
         use x509_parser::{pem::Pem, prelude::GeneralName};

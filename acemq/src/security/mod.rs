@@ -8,7 +8,7 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! # #[cfg(feature = "amqp")] {
+//! # #[cfg(feature = "_amqp")] {
 //! use acemq::security::{CredentialsProvider, Tls};
 //!
 //! let mq = acemq::connect("memory://security-module") // amqps://orders@host in production
@@ -20,18 +20,18 @@
 //! # Ok(()) }
 //! ```
 
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
 mod credentials;
 #[cfg(feature = "dev-certificates")]
 mod dev_certificates;
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
 mod tls;
 
 #[cfg(feature = "dev-certificates")]
 pub use self::dev_certificates::DevelopmentCertificates;
-#[cfg(feature = "amqp")]
-pub(crate) use self::tls::DevelopmentCertificate;
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
+pub(crate) use self::tls::{DevelopmentCertificate, VERSION_1, is_version_1};
+#[cfg(feature = "_amqp")]
 pub use self::{
     credentials::{Credentials, CredentialsProvider},
     tls::Tls,
@@ -41,7 +41,7 @@ pub use self::{
 const MARKER: &str = "ACEMQ DEVELOPMENT ONLY - DO NOT TRUST";
 
 /// A client's authentication and TLS settings.
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
     /// Overrides the credentials in the URL.

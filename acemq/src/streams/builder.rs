@@ -29,7 +29,7 @@ use crate::{
         ConsumerState, HandlerContext, KeyScope, Message, MessageKey, OnFailure, Pipeline, Plain,
         Processor, Transactional, UserHandler,
     },
-    runtime::Phase,
+    runtime::{Phase, RecentFault},
     topology::require_streams,
     transport::Streams,
     util::{BoxFuture, sync::Mutex},
@@ -38,6 +38,8 @@ use crate::{
 const DEFAULT_PREFETCH: u16 = 100;
 const DEFAULT_CHECKPOINT_EVERY: u64 = 100;
 const DEFAULT_CHECKPOINT_WITHIN: Duration = Duration::from_secs(1);
+/// Long enough for an alert. A gap may be harmless, and nothing that the reader sees ends it.
+const GAP_REPORTED_FOR: Duration = Duration::from_secs(600);
 
 /// A stream consumer builder, returned by [`Client::stream_consumer`].
 ///
@@ -121,10 +123,8 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     /// Sets the start position used when there is no checkpoint. Default [`StreamOffset::Next`].
     ///
     /// [`Next`](StreamOffset::Next) covers every message published after startup, even if the
-    /// connection is lost before the first delivery. In that case a few earlier messages may also
-    /// arrive, or all of them if the stream responded so slowly at startup that it appeared empty.
-    /// With a checkpoint store, the position of `Next` or [`Last`](StreamOffset::Last) is saved
-    /// during startup.
+    /// connection is lost before the first delivery. With a checkpoint store, the position of `Next`
+    /// or [`Last`](StreamOffset::Last) is saved during startup.
     pub fn from(mut self, offset: StreamOffset) -> Self {
         self.settings.from = offset;
         self
@@ -189,7 +189,7 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     /// - [`OnFailure::retry_in_place`] first retries in the process, because republishing would
     ///   append a duplicate.
     ///
-    /// Decode errors and [`HandlerError::fatal`] are not retried. A handler panic or timeout counts
+    /// Decode errors and [`fatal`](crate::fatal) are not retried. A handler panic or timeout counts
     /// as a failure.
     pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
         self.settings.on_failure = on_failure;
@@ -330,12 +330,9 @@ impl Settings {
                 self.in_transactions && self.concurrency > 1,
                 "transactional handlers share one checkpoint; leave the concurrency at 1",
             ),
+            (self.on_failure.fault().is_some(), self.on_failure.fault().unwrap_or_default()),
             (
-                self.on_failure.attempts == 0,
-                "`on_failure` allows no attempt; it must allow at least 1",
-            ),
-            (
-                self.on_failure.max_backoff.is_some(),
+                self.on_failure.is_forever(),
                 "`retry_forever` is for queues and partitions; use `retry_in_place` instead",
             ),
             (
@@ -420,6 +417,7 @@ impl StartStreamConsumer {
             progress: Mutex::default(),
             recreated: AtomicBool::new(false),
             gap: Mutex::default(),
+            unexplained_gap: RecentFault::lasting(GAP_REPORTED_FOR),
             stop: OnceLock::new(),
         }
     }

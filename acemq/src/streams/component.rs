@@ -26,7 +26,10 @@ impl Component for Reader {
             // A halted consumer is reported until it is closed.
             Some(stop) if !is_closed => Condition::Degraded(stop.to_string()),
             _ if self.cx.lifecycle.is_closing() => return None,
-            _ => self.cx.condition(),
+            _ => match self.cx.condition() {
+                up @ Condition::Up(_) => self.unexplained_gap.condition().unwrap_or(up),
+                worse => worse,
+            },
         };
         Some(Report::new(ComponentKind::StreamConsumer, &self.cx.queue, condition))
     }

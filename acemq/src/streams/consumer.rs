@@ -62,8 +62,8 @@ impl StreamConsumer {
         self.reader.stop.get().cloned()
     }
 
-    /// The most recent gap caused by age or size retention. The consumer logs each gap and
-    /// continues with the oldest available message.
+    /// The most recent gap in the offsets. The consumer logs each gap and continues after it. One
+    /// that retention does not explain also makes its health `Degraded` for ten minutes.
     #[must_use]
     pub fn gap(&self) -> Option<StreamGap> {
         *self.reader.gap.lock()

@@ -19,7 +19,7 @@ pub struct StreamCounters {
     pub filtered: u64,
     /// Failed attempts that were retried.
     pub retried: u64,
-    /// Retention gaps detected. See [`StreamGap`](super::StreamGap).
+    /// Gaps detected. See [`StreamGap`](super::StreamGap).
     pub gaps: u64,
     /// Channel or connection losses that required resubscribing.
     pub losses: u64,

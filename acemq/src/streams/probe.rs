@@ -2,9 +2,13 @@
 //!
 //! AMQP 0-9-1 has no method for this, and a stream's declared message count is 0 on RabbitMQ 3.10
 //! and seconds late elsewhere. A probe therefore subscribes briefly, without the reader's filter.
+//!
+//! Silence proves nothing, because a delivery may be stuck in the network. A probe stops only when
+//! the broker has answered later requests on the same channel, which cannot overtake a delivery.
 
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use tokio::time::timeout;
 
 use crate::{
@@ -14,10 +18,13 @@ use crate::{
     transport::{ConsumeChannel, ConsumeEvent, Link, STREAM_OFFSET, Subscription},
 };
 
-/// A stream that delivers nothing for this long counts as empty.
-const QUIET: Duration = Duration::from_millis(500);
-/// A pause of this length marks the end of a stream.
+/// How long to wait for a delivery before asking the broker whether one is in transit.
 const PAUSE: Duration = Duration::from_millis(50);
+/// How many answers without a delivery show that a new subscription has nothing to read. The broker
+/// starts it asynchronously.
+const ANSWERS_AT_START: u32 = 10;
+/// The same after a delivery. The broker sends more while it processes the acks.
+const ANSWERS_LATER: u32 = 1;
 /// The prefetch. RabbitMQ before 4.0 sends at least a whole chunk.
 const WINDOW: u16 = 100;
 
@@ -27,11 +34,13 @@ pub(super) struct Found {
     pub(super) id: Option<String>,
 }
 
-/// The first offset of the newest chunk, and the newest message.
+/// The end of a stream.
 #[derive(Debug)]
-pub(super) struct LastChunk {
-    pub(super) first: u64,
-    pub(super) last: Found,
+pub(super) struct End {
+    /// The offset after the newest message.
+    pub(super) next: u64,
+    /// The id of that message, if known.
+    pub(super) last_id: Option<String>,
 }
 
 pub(super) struct Probe<'a> {
@@ -44,30 +53,33 @@ impl<'a> Probe<'a> {
         Ok(Self { link: cx.client.consuming_link().await?, stream: &cx.queue })
     }
 
-    /// The first message at or after `offset`; `None` if the stream ends earlier or does not respond.
+    /// The first message at or after `offset`; `None` if the stream ends earlier.
     pub(super) async fn first_from(&self, offset: HeaderValue) -> Result<Option<Found>> {
         let mut channel = self.read_from(offset, 1).await?;
-        self.next_of(&mut *channel, QUIET).await
+        self.next_if_any(&mut *channel, ANSWERS_AT_START).await
     }
 
-    /// The newest chunk; `None` for an empty stream. A busy stream may have grown since.
-    pub(super) async fn last_chunk(&self) -> Result<Option<LastChunk>> {
-        let mut channel = self.read_from("last".into(), WINDOW).await?;
-        let Some(first) = self.next_of(&mut *channel, QUIET).await? else { return Ok(None) };
-        let mut chunk = LastChunk { first: first.offset, last: first };
-        let to_its_end = async {
-            while let Some(found) = self.next_of(&mut *channel, PAUSE).await? {
-                if found.offset > chunk.last.offset {
-                    chunk.last = found;
-                }
-            }
-            Ok(())
-        };
-        match timeout(QUIET, to_its_end).await {
-            Ok(Err(error)) => Err(error),
-            // A stream that never pauses has no exact end.
-            Ok(Ok(())) | Err(_) => Ok(Some(chunk)),
+    /// Where the stream ends at some time during this call; `None` if it is empty.
+    pub(super) async fn end(&self) -> Result<Option<End>> {
+        // A busy stream is never read to its end, but its next message shows where that was.
+        let mut new = self.read_from("next".into(), 1).await?;
+        tokio::select! {
+            found = self.next(&mut *new) => Ok(Some(End { next: found?.offset, last_id: None })),
+            end = self.read_to_end() => end,
         }
+    }
+
+    async fn read_to_end(&self) -> Result<Option<End>> {
+        let mut channel = self.read_from("last".into(), WINDOW).await?;
+        let Some(mut last) = self.next_if_any(&mut *channel, ANSWERS_AT_START).await? else {
+            return Ok(None);
+        };
+        while let Some(found) = self.next_if_any(&mut *channel, ANSWERS_LATER).await? {
+            if found.offset > last.offset {
+                last = found;
+            }
+        }
+        Ok(Some(End { next: last.offset.saturating_add(1), last_id: last.id }))
     }
 
     async fn read_from(
@@ -85,26 +97,36 @@ impl<'a> Probe<'a> {
             .await
     }
 
-    /// Returns `None` if nothing arrives within `quiet`, and an error if the channel ends.
-    async fn next_of(
+    /// The next delivery; `None` if the broker gives this many `answers` without sending one.
+    async fn next_if_any(
         &self,
         channel: &mut dyn ConsumeChannel,
-        quiet: Duration,
+        answers: u32,
     ) -> Result<Option<Found>> {
+        for _ in 0..answers {
+            if let Ok(found) = timeout(PAUSE, self.next(channel)).await {
+                return found.map(Some);
+            }
+            channel.round_trip().await?;
+        }
+        self.next(channel).now_or_never().transpose()
+    }
+
+    /// Waits for a delivery, and fails if the channel ends. Cancel safe.
+    async fn next(&self, channel: &mut dyn ConsumeChannel) -> Result<Found> {
         let failed = |why: &str| {
             let what = format!("cannot look up the offsets of stream \"{}\": {why}", self.stream);
             Error::new(ErrorKind::Lost, what).with_queue(self.stream)
         };
-        match timeout(quiet, poll_fn(|context| channel.poll_next(context))).await {
-            Ok(ConsumeEvent::Delivery(delivery)) => {
+        match poll_fn(|context| channel.poll_next(context)).await {
+            ConsumeEvent::Delivery(delivery) => {
                 channel.settler().ack(delivery.tag);
                 let properties = delivery.properties;
                 let offset = stream_offset(&properties.headers)
                     .ok_or_else(|| failed("a delivery has no stream offset"))?;
-                Ok(Some(Found { offset, id: properties.message_id.map(Into::into) }))
+                Ok(Found { offset, id: properties.message_id.map(Into::into) })
             }
-            Ok(ConsumeEvent::Ended(end)) => Err(failed(&end.to_string())),
-            Err(_) => Ok(None),
+            ConsumeEvent::Ended(end) => Err(failed(&end.to_string())),
         }
     }
 }

@@ -18,7 +18,8 @@ use super::{
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind, Result},
-    handler::{HandlerContext, OnFailure, Processor},
+    handler::{HandlerContext, OnFailure, Processor, count},
+    runtime::RecentFault,
     util::sync::Mutex,
 };
 
@@ -36,6 +37,7 @@ pub(super) struct Reader {
     /// Whether the stream was recreated, so that it is read from its beginning.
     pub(super) recreated: AtomicBool,
     pub(super) gap: Mutex<Option<StreamGap>>,
+    pub(super) unexplained_gap: RecentFault,
     pub(super) stop: OnceLock<StreamStop>,
 }
 
@@ -58,6 +60,11 @@ impl Reader {
         if let Some(checkpoints) = &self.checkpoints {
             checkpoints.finished(offset, committed);
         }
+    }
+
+    pub(super) fn add_gap(&self, gap: StreamGap) {
+        count(&self.counters.gaps);
+        *self.gap.lock() = Some(gap);
     }
 
     /// The offset to save as the checkpoint.

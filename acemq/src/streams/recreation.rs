@@ -97,8 +97,8 @@ async fn find(reader: &Reader, anchor: u64) -> Finding {
                 && reader.progress.lock().contradicts(anchor, found.id.as_deref());
             return Ok(if differs { Finding::Different } else { Finding::Same });
         }
-        Ok(match probe.last_chunk().await? {
-            Some(chunk) if chunk.last.offset < anchor => Finding::EndsAt(chunk.last.offset),
+        Ok(match probe.end().await? {
+            Some(end) if end.next <= anchor => Finding::EndsAt(end.next),
             Some(_) | None => Finding::Unknown,
         })
     };

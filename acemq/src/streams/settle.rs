@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 
 use super::{reader::Reader, status::StreamStop};
 use crate::{
-    handler::{self, Job, Received, Settle, Source, Then, Verdict, count},
+    handler::{self, Job, Received, Settle, Source, Verdict, count},
     interceptor::Settlement,
     transport::Delivery,
 };
@@ -71,7 +71,7 @@ impl Source for Position<'_> {
                 self.acknowledge(true)
             }
             (_, None) => Settlement::Returned,
-            (_, Some(reason)) if on_failure.then == Then::Skip => {
+            (_, Some(reason)) if on_failure.skips() => {
                 tracing::warn!(
                     stream = %cx.queue, offset, message_id, reason,
                     "stream message failed; skipping it"

@@ -1,4 +1,4 @@
-//! Halt reasons and retention gaps of a stream consumer.
+//! Halt reasons and gaps of a stream consumer.
 
 use std::fmt;
 
@@ -59,13 +59,13 @@ impl fmt::Display for StreamStop {
     }
 }
 
-/// A range of messages removed by retention before they were consumed. Returned by
+/// A range of offsets that were not delivered, usually because retention removed them. Returned by
 /// [`StreamConsumer::gap`](super::StreamConsumer::gap).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamGap {
     /// The first missing offset.
     pub expected: u64,
-    /// The oldest offset still available.
+    /// The first offset after the gap.
     pub oldest: u64,
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use super::{
     offset::StreamOffset,
-    probe::{Found, LastChunk, Probe},
+    probe::{End, Probe},
     progress::Progress,
     reader::Reader,
     recreation::Recreation,
@@ -14,7 +14,7 @@ use crate::{
     connection::ResubscribeBackoff,
     envelope::Headers,
     error::{ErrorKind, Result},
-    handler::{ConsumerState, count},
+    handler::ConsumerState,
     transport::{ConsumeChannel, STREAM_OFFSET, Settler, Subscription},
 };
 
@@ -44,9 +44,11 @@ impl Subscribed {
         if let Some(next) = checkpoint {
             *reader.progress.lock() = Progress::at(next, None);
         } else if matches!(reader.from, StreamOffset::Next | StreamOffset::Last) {
-            resolve_end(reader).await?;
-            if reader.checkpoints.is_none() {
-                return Self::open(reader, reader.from, None, None).await;
+            // The broker positions this subscription, so it has no history whatever the probe finds.
+            // It comes first, so it has everything from the probe's offset on.
+            let subscribed = Self::open(reader, reader.from, None, None).await?;
+            if fix_start(reader).await? {
+                return Ok(subscribed);
             }
         }
         Self::resume(reader).await
@@ -107,7 +109,7 @@ impl Subscribed {
         Ok(Self { channel, settler, recreation, expected, has_delivered: false })
     }
 
-    /// Classifies a delivery, and reports a retention gap before it.
+    /// Classifies a delivery, and reports a gap before it.
     pub(super) async fn arrived(
         &mut self,
         reader: &Reader,
@@ -123,9 +125,8 @@ impl Subscribed {
             return Arrival::BeforeStart;
         }
         self.expected = Some(offset.saturating_add(1));
-        // A filter skips messages, and the broker writes chunks of its own.
-        let is_explained =
-            has_delivered && (reader.filter.is_some() || offset <= expected.saturating_add(1));
+        // Retention removes whole segments, which can only show as a small gap at the start.
+        let is_explained = has_delivered && is_routine(reader, expected, offset);
         if offset > expected && !is_explained {
             reader.cx.lifecycle.unless_closing(report_gap(reader, expected, offset)).await;
         }
@@ -134,38 +135,57 @@ impl Subscribed {
 }
 
 /// Turns `Next` or `Last` into an offset, because the end moves during a reconnect or restart.
-async fn resolve_end(reader: &Reader) -> Result<()> {
-    let (origin, last_id) = match (reader.from, Probe::new(&reader.cx).await?.last_chunk().await?) {
-        (StreamOffset::Last, Some(LastChunk { first, .. })) => (first, None),
-        (_, Some(LastChunk { last: Found { offset, id }, .. })) => (offset + 1, id),
-        (_, None) => (0, None),
+/// Returns `false` if another process has saved a different checkpoint first.
+async fn fix_start(reader: &Reader) -> Result<bool> {
+    let probe = Probe::new(&reader.cx).await?;
+    let (origin, last_id) = if reader.from == StreamOffset::Last {
+        (probe.first_from("last".into()).await?.map_or(0, |first| first.offset), None)
+    } else {
+        probe.end().await?.map_or((0, None), |End { next, last_id }| (next, last_id))
     };
     let next = match &reader.checkpoints {
         Some(checkpoints) => checkpoints.load_or_insert(origin).await?,
         None => origin,
     };
     *reader.progress.lock() = Progress::at(next, last_id.filter(|_| next == origin));
-    Ok(())
+    Ok(next == origin)
+}
+
+/// A filter skips messages, and the broker may use one offset itself when it starts a segment.
+fn is_routine(reader: &Reader, expected: u64, offset: u64) -> bool {
+    reader.filter.is_some() || offset <= expected.saturating_add(1)
 }
 
 async fn report_gap(reader: &Reader, expected: u64, offset: u64) {
     let stream = &reader.cx.queue;
     let oldest = async { Probe::new(&reader.cx).await?.first_from("first".into()).await };
-    match oldest.await {
-        Ok(Some(Found { offset: oldest, .. })) if oldest > expected => {
-            // Retention may have removed more since this delivery was sent.
-            let oldest = oldest.min(offset);
+    let oldest = match oldest.await {
+        Ok(found) => found.map(|found| found.offset),
+        Err(error) => {
             tracing::warn!(
-                %stream, expected, oldest,
-                "stream retention removed messages before they were consumed"
+                %stream, expected, %error,
+                "stream offsets are missing; cannot check whether retention removed them"
             );
-            count(&reader.counters.gaps);
-            *reader.gap.lock() = Some(StreamGap { expected, oldest });
+            None
         }
-        Ok(_) => {}
-        Err(error) => tracing::warn!(
-            %stream, expected, %error,
-            "stream offsets are missing; cannot check whether retention removed them"
-        ),
+    };
+    // Retention may have removed more since this delivery was sent.
+    let kept_from = oldest.unwrap_or(expected).clamp(expected, offset);
+    if kept_from > expected {
+        tracing::warn!(
+            %stream, expected, oldest = kept_from,
+            "stream retention removed messages before they were consumed"
+        );
+        reader.add_gap(StreamGap { expected, oldest: kept_from });
+    }
+    if !is_routine(reader, kept_from, offset) {
+        let text = format!(
+            "the broker did not deliver offsets {kept_from} to {}, and retention does not explain \
+             it; unless other clients store their positions in this stream, messages were skipped",
+            offset - 1
+        );
+        tracing::warn!(%stream, "{text}");
+        reader.add_gap(StreamGap { expected: kept_from, oldest: offset });
+        reader.unexplained_gap.raise(text);
     }
 }

@@ -8,7 +8,7 @@ use super::{
     Gauged,
     bounded::Bounded,
     meters::MAX_DESTINATIONS,
-    names::COMPONENTS,
+    names::{COMPONENTS, CONSUME_STOPPED},
     recorder::{gauge, label},
 };
 use crate::runtime::{ComponentKind, Condition, Report};
@@ -22,16 +22,20 @@ pub(crate) struct ComponentGauges {
     keys: Bounded<2, [Key; 3]>,
     /// By kind, name and index in [`STATUSES`].
     counted: HashMap<(ComponentKind, String, usize), Vec<Gauged>>,
+    stopped: Vec<Gauged>,
 }
 
 impl ComponentGauges {
     pub(crate) fn new() -> Self {
-        Self { keys: Bounded::new(MAX_DESTINATIONS), counted: HashMap::new() }
+        Self { keys: Bounded::new(MAX_DESTINATIONS), counted: HashMap::new(), stopped: Vec::new() }
     }
 
     /// Replaces the previous sample. A series that stays the same is not touched, so that no scrape
     /// sees it dip.
     pub(crate) fn set(&mut self, reports: Vec<Report>) {
+        let stopped = reports.iter().filter(|report| report.is_stopped);
+        let key = |queue: &str| Key::from_parts(CONSUME_STOPPED, vec![label("queue", queue)]);
+        self.stopped = stopped.map(|report| Gauged::new(&key(&report.name))).collect();
         let mut previous = mem::take(&mut self.counted);
         for Report { kind, name, condition, .. } in reports {
             let keys = self.keys.get([kind.as_str(), &name], register);

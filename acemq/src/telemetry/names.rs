@@ -12,6 +12,7 @@ pub(super) const CONSUME_ATTEMPTS: &str = "acemq.consume.attempts";
 pub(super) const CONSUME_BATCHES_TOTAL: &str = "acemq.consume.batches.total";
 pub(super) const CONSUME_IN_FLIGHT: &str = "acemq.consume.in.flight";
 pub(super) const CONSUME_WAITING_FOR_STORE: &str = "acemq.consume.waiting.for.store";
+pub(super) const CONSUME_STOPPED: &str = "acemq.consume.stopped";
 pub(super) const CONSUME_HALTED: &str = "acemq.consume.halted";
 pub(super) const CONSUME_STALLED: &str = "acemq.consume.stalled";
 pub(super) const RETRIED_TOTAL: &str = "acemq.messages.retried.total";
@@ -69,10 +70,14 @@ pub fn describe_metrics() {
         (CONSUME_IN_FLIGHT, "deliveries received and not yet settled"),
         (
             CONSUME_WAITING_FOR_STORE,
-            "deliveries waiting for an unavailable idempotency or checkpoint store",
+            "deliveries waiting for an unavailable store or schema registry",
         ),
         (CONSUME_HALTED, "halted keys and partitions"),
-        (CONSUME_STALLED, "handlers without a timeout that have run for over a minute"),
+        (CONSUME_STOPPED, "consumers whose whole queue waits behind failing messages"),
+        (
+            CONSUME_STALLED,
+            "handlers that have run for over a minute without a timeout, or cannot be cancelled",
+        ),
         (COMPONENTS, "connections, consumers, relays, workers and checks, by health status"),
         (CONNECTIONS, "broker connections, by state"),
         (OUTBOX_BACKLOG, "outbox records that are due and have attempts left"),

@@ -132,11 +132,13 @@ impl MessageSpan {
         }
         let subject = subject();
         let Subject { exchange, routing_key, id: message_id, message_type, .. } = subject;
+        // By default it repeats the message id.
+        let correlation_id = Some(subject.correlation_id).filter(|id| *id != message_id);
         macro_rules! span {
             ($name:literal, $($fields:tt)*) => {
                 tracing::info_span!(
                     target: "acemq::message", $name, $($fields)*,
-                    outcome = Empty, otel.name = Empty, otel.kind = Empty,
+                    correlation_id, outcome = Empty, otel.name = Empty, otel.kind = Empty,
                 )
             };
         }

@@ -145,7 +145,11 @@ async fn declare_queue(client: &Client, link: &dyn Link, queue: &Queue) -> Resul
     warn_about_retention(&spec);
     let info = declare_primary(link, &spec).await?;
     after.declare(link).await?;
-    client.recorded_topology().add_queue(spec);
+    let recorded = client.recorded_topology();
+    for auxiliary in before.queues.into_iter().filter(|it| recorded.declared(&it.name).is_none()) {
+        recorded.add_queue(auxiliary);
+    }
+    recorded.add_queue(spec);
     Ok(info)
 }
 
@@ -162,13 +166,21 @@ fn warn_about_delivery_limit(spec: &QueueSpec) {
     }
 }
 
-/// Declares a consumer's dead-letter, parking and delay queues.
+/// Declares a consumer's dead-letter, parking and delay queues. The first two are classic, unless
+/// this client has declared them otherwise.
 pub(crate) async fn declare_for_consumer(
+    client: &Client,
     link: &dyn Link,
     queue: &str,
     policy: &RetryPolicy,
 ) -> Result<()> {
     let mut objects = Objects::dead_letter_queues(queue, DeadLetterType::Classic);
+    let is_lasting = |it: &QueueSpec| it.durable && !it.exclusive && !it.auto_delete;
+    for spec in &mut objects.queues {
+        if let Some(declared) = client.recorded_topology().declared(&spec.name).filter(is_lasting) {
+            *spec = declared;
+        }
+    }
     objects.append(Objects::delay_queues(queue, &policy.rungs(queue)));
     objects.declare(link).await
 }

@@ -29,7 +29,7 @@ mod declare;
 mod existing;
 mod headers;
 mod limits;
-#[cfg(feature = "management")]
+#[cfg(feature = "_management")]
 mod managed;
 mod names;
 mod objects;
@@ -50,7 +50,7 @@ pub(crate) use self::names::{
     holds_failures, parking_queue,
 };
 pub(crate) use self::on_demand::OnDemandDelayQueues;
-pub(crate) use self::ordered::has_competing_consumers;
+pub(crate) use self::ordered::{has_competing_consumers, is_ordered_queue};
 pub(crate) use self::stream_support::require_streams;
 pub use self::{
     headers::HeaderMatch,

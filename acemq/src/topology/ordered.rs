@@ -1,8 +1,12 @@
 //! Queues for ordered consumers.
 
-use super::{NO_DELIVERY_LIMIT, Queue, SINGLE_ACTIVE, differences, objects::with_dead_letters};
+use super::{
+    DELIVERY_LIMIT, NO_DELIVERY_LIMIT, Queue, SINGLE_ACTIVE, differences,
+    objects::with_dead_letters,
+};
 use crate::{
     connection::Client,
+    envelope::HeaderValue,
     error::{Error, Result},
 };
 
@@ -36,4 +40,29 @@ pub(crate) async fn has_competing_consumers(client: &Client, queue: &str) -> Res
     let expected = with_dead_letters(&Queue::new(queue).ordered());
     let found = differences(&*link, expected, |argument| argument == SINGLE_ACTIVE).await?;
     Ok(found.iter().filter_map(Error::conflict).any(|it| it.argument == SINGLE_ACTIVE))
+}
+
+/// Whether the queue is known to have a single active consumer and no delivery limit.
+///
+/// AMQP cannot read a queue's arguments, so this repeats the client's own declaration, or else that
+/// of [`Queue::ordered`]. That needs the configure permission.
+pub(crate) async fn is_ordered_queue(client: &Client, queue: &str) -> Result<bool> {
+    let spec = match client.recorded_topology().declared(queue) {
+        Some(spec) => spec,
+        // RabbitMQ 4.2 closes the connection if it has to truncate a non-ASCII refusal.
+        None if !queue.is_ascii() => return Ok(false),
+        None => with_dead_letters(&Queue::new(queue).ordered()),
+    };
+    let limit = spec.arguments.get(DELIVERY_LIMIT).and_then(HeaderValue::as_i64);
+    if !spec.arguments.contains_key(SINGLE_ACTIVE) || limit != Some(NO_DELIVERY_LIMIT.into()) {
+        return Ok(false);
+    }
+    let link = client.consuming_link().await?;
+    if link.inspect_queue(queue).await?.is_none() {
+        return Ok(false);
+    }
+    match link.declare_queue(&spec).await {
+        Err(error) if error.is_transient() => Err(error),
+        declared => Ok(declared.is_ok()),
+    }
 }

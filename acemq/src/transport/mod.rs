@@ -6,7 +6,7 @@
 //! The per-message calls, [`Link::publish`] and [`Settler::ack`], only queue their work. They never
 //! wait, so a cancelled caller cannot leave the transport in a partial state.
 
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
 mod amqp;
 #[cfg(test)]
 mod conformance;
@@ -29,11 +29,11 @@ use tokio::{
     time::Instant,
 };
 
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
 pub(crate) use self::amqp::AmqpTransport;
-#[cfg(all(any(test, fuzzing), feature = "management"))]
+#[cfg(all(any(test, fuzzing), feature = "_management"))]
 pub(crate) use self::amqp::fuzzing;
-#[cfg(feature = "management")]
+#[cfg(feature = "_management")]
 pub(crate) use self::amqp::{Endpoint, decode, virtual_host};
 pub(crate) use self::{
     limits::{check_exchange_name, check_queue_name, check_texts, properties_frame_len},
@@ -252,7 +252,7 @@ pub(crate) struct Publish {
     pub(crate) message: Arc<Outgoing>,
     pub(crate) answer: ConfirmSender,
     /// Set by the link if it wrote the message to a channel that has since closed.
-    #[cfg_attr(not(feature = "amqp"), expect(dead_code, reason = "memory writes at once"))]
+    #[cfg_attr(not(feature = "_amqp"), expect(dead_code, reason = "memory writes at once"))]
     pub(crate) written: bool,
 }
 
@@ -329,6 +329,10 @@ pub(crate) trait ConsumeChannel: Send + fmt::Debug {
     /// Changes the prefetch without a gap in consuming. Earlier deliveries may not count towards
     /// the new one. Not for an exclusive subscription. An error leaves the channel unusable.
     fn set_prefetch(&mut self, prefetch: u16) -> BoxFuture<'_, Result<()>>;
+
+    /// Resolves once the broker has processed the earlier acks, and everything that it had sent on
+    /// this channel by then has arrived.
+    fn round_trip(&mut self) -> BoxFuture<'_, Result<()>>;
 
     /// Flushes all settlements, then closes the channel. After an error, acknowledged messages may
     /// be redelivered.

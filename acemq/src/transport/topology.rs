@@ -113,7 +113,7 @@ impl fmt::Display for BindTarget {
 pub(crate) enum QueueType {
     Classic,
     Quorum,
-    #[cfg_attr(not(feature = "amqp"), expect(dead_code, reason = "memory has no streams"))]
+    #[cfg_attr(not(feature = "_amqp"), expect(dead_code, reason = "memory has no streams"))]
     Stream,
 }
 

@@ -14,6 +14,8 @@
 mod actuator;
 mod bad_input;
 mod claim_check;
+#[cfg(all(feature = "avro", feature = "encryption"))]
+mod codecs;
 mod connection;
 mod consumer;
 mod errors;
@@ -22,7 +24,7 @@ mod health;
 mod interop;
 mod lifecycle;
 mod maintenance;
-#[cfg(feature = "management")]
+#[cfg(feature = "_management")]
 mod management;
 #[cfg(all(feature = "actuator", feature = "yaml"))]
 mod monitoring;
@@ -43,6 +45,7 @@ mod recurring;
 mod relay;
 mod replay;
 mod request;
+mod saga;
 mod scheduler;
 mod stream;
 mod subscribe;

@@ -71,6 +71,8 @@ pub(crate) struct Faults {
     pub(crate) failures_that_fail: AtomicU32,
     pub(crate) returns_that_fail: AtomicU32,
     pub(crate) no_renewals: AtomicU32,
+    /// How long each claim takes.
+    pub(crate) claim_millis: AtomicU32,
     /// The number of claims.
     pub(crate) claims: AtomicU32,
     /// The peak number of records that the relay held.
@@ -109,6 +111,9 @@ fn broken(what: &str) -> Error {
 impl OutboxStore for Faulty {
     async fn claim_batch(&self, size: usize, lease: Duration) -> Result<Vec<ClaimedRecord>> {
         self.faults.claims.fetch_add(1, Ordering::SeqCst);
+        if let millis @ 1.. = self.faults.claim_millis.load(Ordering::SeqCst) {
+            tokio::time::sleep(Duration::from_millis(millis.into())).await;
+        }
         assert!(!due(&self.faults.claims_that_panic), "on purpose");
         if due(&self.faults.claims_that_fail) {
             return Err(broken("claim"));

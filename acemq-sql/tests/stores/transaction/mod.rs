@@ -50,6 +50,8 @@ mod postgres {
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "server.rs"]
     mod server;
+    #[path = "subscription.rs"]
+    mod subscription;
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;

@@ -228,3 +228,57 @@ async fn transaction_without_a_timeout_uses_tcp_keepalive() {
     let seconds: i32 = sqlx::query_scalar(read).fetch_one(&mut *transaction).await.unwrap();
     assert_eq!(seconds, 30);
 }
+
+#[tokio::test]
+async fn duplicate_waits_for_synchronous_standby() {
+    let Some(server) = OwnPostgres::start().await else { return };
+    let pool = PgPoolOptions::new().connect(&server.url()).await.unwrap();
+    let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(&pool).await.unwrap();
+    let store = Idempotency::new(pool.clone());
+    store.create_table_if_absent().await.unwrap();
+    run("ALTER SYSTEM SET synchronous_standby_names = 'down'").await;
+    run("SELECT pg_reload_conf()").await;
+    let wait_for_standby = async |commits: i64| {
+        let count = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+        let waiting = async || sqlx::query_scalar::<_, i64>(count).fetch_one(&pool).await.unwrap();
+        eventually("commits wait", SOON, async || waiting().await == commits).await;
+    };
+    // The setting takes effect some time after the reload.
+    let probe = async {
+        loop {
+            run("CREATE TABLE probe (); DROP TABLE probe").await;
+        }
+    };
+    tokio::select! { () = wait_for_standby(1) => {}, _ = probe => {} }
+    // As after a crash of the primary: visible, but not replicated.
+    run("SET LOCAL synchronous_commit = local; INSERT INTO acemq_idempotency \
+         VALUES ('k', 'CONFIRMED', NULL, now(), now() + INTERVAL '1 hour')")
+    .await;
+
+    let mut claim = std::pin::pin!(store.begin("k", MOMENT));
+    tokio::select! {
+        _ = &mut claim => panic!("the claim trusted a key that the standby lacks"),
+        () = wait_for_standby(2) => {}
+    }
+    run("ALTER SYSTEM RESET synchronous_standby_names").await;
+    run("SELECT pg_reload_conf()").await;
+    assert!(matches!(claim.await.unwrap(), TransactionClaim::AlreadyConfirmed));
+}
+
+#[tokio::test]
+async fn purge_scans_no_live_keys() {
+    let Some(database) = Database::create().await else { return };
+    database.idempotency().await;
+    let fill = "INSERT INTO acemq_idempotency SELECT md5(n::text), 'CONFIRMED', NULL, now(), \
+                now() + (n - 3000) * INTERVAL '1 hour' FROM generate_series(1, 20000) AS n; \
+                ANALYZE acemq_idempotency";
+    database.execute(fill).await;
+    let pool = database.pool_of_one().await;
+    assert_eq!(Idempotency::new(pool.clone()).purge_expired().await.unwrap(), 3_000);
+    // A session reports its statistics when it ends.
+    pool.close().await;
+    let table = "pg_stat_user_tables WHERE relname = 'acemq_idempotency'";
+    let is_reported = async || database.count(&format!("{table} AND n_tup_del = 3000")).await == 1;
+    eventually("the statistics are reported", SOON, is_reported).await;
+    assert_eq!(database.text("seq_tup_read", &format!("FROM {table}")).await.unwrap(), "0");
+}

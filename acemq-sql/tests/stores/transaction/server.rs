@@ -179,6 +179,20 @@ async fn server_errors_are_classified_by_cause() {
     assert!(wrong.is_empty(), "{wrong:?}");
 }
 
+#[tokio::test]
+async fn full_temporary_table_is_not_an_outage() {
+    let Some(shop) = Shop::open().await else { return };
+    let limits = match shop.database.text("version()", "").await.unwrap() {
+        it if it.contains("MariaDB") => "SET tmp_memory_table_size = 0, tmp_disk_table_size = 1024",
+        _ => return,
+    };
+    let query = "SELECT count(*) FROM (SELECT DISTINCT md5(seq) FROM seq_1_to_100000) AS hashes";
+    let pool = shop.database.pool_after(limits).await;
+    let error = sqlx::raw_sql(query).execute(&pool).await.unwrap_err();
+    assert!(error.to_string().contains("1114"), "{error}");
+    assert!(!shop.store.is_contention(&error), "{error}");
+}
+
 // promise: ID-27
 #[tokio::test]
 async fn lost_quorum_or_full_disk_uses_no_attempt() {

@@ -5,7 +5,7 @@
 
 use super::{
     super::not_utf8,
-    layout::{Layout, Record, Shape, TypeId},
+    layout::{Layout, ROOT, Record, Shape, TypeId},
 };
 use crate::util::counted;
 
@@ -32,6 +32,10 @@ pub(super) struct Data<'a> {
     /// The remaining budget of bytes for reader defaults.
     defaults: usize,
     depth: usize,
+    /// Whether [`skip`](Self::skip) validates strings.
+    checks_text: bool,
+    /// The innermost field that could not be read.
+    pub(super) failed_field: Option<String>,
 }
 
 impl<'a> Data<'a> {
@@ -41,7 +45,20 @@ impl<'a> Data<'a> {
             items: body.len() as u64 + SPARE_ITEMS,
             defaults: body.len().saturating_mul(4).saturating_add(SPARE_DEFAULTS),
             depth: 0,
+            checks_text: false,
+            failed_field: None,
         }
+    }
+
+    /// Whether the body is one valid datum of its writer schema.
+    pub(super) fn is_well_formed(body: &'a [u8], writer: &Layout) -> bool {
+        let mut data = Self { checks_text: true, ..Self::new(body) };
+        data.skip(writer, ROOT).and_then(|()| data.end()).is_ok()
+    }
+
+    /// Notes a failure in a field. The enclosing fields fail after it.
+    pub(super) fn failed_in(&mut self, field: &str) {
+        self.failed_field.get_or_insert_with(|| field.to_owned());
     }
 
     /// Charges a reader default against the budget.
@@ -127,7 +144,7 @@ impl<'a> Data<'a> {
 
     /// Returns the next choice without consuming it.
     pub(super) fn peek_choice(&self, of: usize) -> Option<usize> {
-        Self { ..*self }.choice(of).ok()
+        Self::new(self.rest).choice(of).ok()
     }
 
     /// Reads the item count of the next array or map block. Zero marks the end.
@@ -168,6 +185,7 @@ impl<'a> Data<'a> {
             Shape::Long => self.long().map(drop),
             Shape::Float => self.take(4).map(drop),
             Shape::Double => self.take(8).map(drop),
+            Shape::String if self.checks_text => self.text().map(drop),
             Shape::Bytes | Shape::String => self.bytes().map(drop),
             Shape::Fixed { size, .. } => self.take(*size).map(drop),
             Shape::Enum { symbols, .. } => self.choice(symbols.len()).map(drop),

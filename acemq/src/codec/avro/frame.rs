@@ -58,7 +58,7 @@ pub(super) fn split(body: &Bytes) -> Result<(u32, Bytes)> {
                 ),
             };
             let text = format!("cannot read a registered Avro body: {fault}");
-            Err(Error::new(ErrorKind::Decode, text))
+            Err(framed::mismatch_if_hinted(Error::new(ErrorKind::Decode, text)))
         }
     }
 }

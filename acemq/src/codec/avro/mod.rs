@@ -26,7 +26,11 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::OnceCell;
 
-use self::{data::Fault, definition::Definition, source::Source};
+use self::{
+    data::Fault,
+    definition::Definition,
+    source::{ReaderSchema, Source},
+};
 pub use self::{reader::AvroReader, values::AvroValues};
 use super::{Decode, Encode, INITIAL_CAPACITY};
 use crate::{
@@ -51,10 +55,15 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// # Schema resolution
 ///
-/// A body is decoded with its writer schema. Set a [`reader`](Self::reader) schema to apply Avro's
-/// resolution rules: names, aliases, defaults, promotions and unions. Namespaces may differ. If
-/// both sides have a logical type, it must be the same, so milliseconds are never read as
-/// microseconds. A resolution error names both schemas.
+/// A [`registered`](Self::registered) codec takes the defaults and aliases of its own schema, so
+/// releases that differ in a field with a default read each other's messages. A body that this
+/// schema cannot hold in full is read as it was written if the Rust type allows it, and
+/// [`values`](Self::values) always are.
+///
+/// Set a [`reader`](Self::reader) schema to apply Avro's resolution rules to every body: names,
+/// aliases, defaults, promotions and unions. Namespaces may differ. If both sides have a logical
+/// type, it must be the same, so milliseconds are never read as microseconds. A resolution error
+/// names both schemas.
 ///
 /// # Types
 ///
@@ -195,7 +204,7 @@ impl Avro {
         Self::with_registered(Definition::of::<T>()?, registry)
     }
 
-    /// Sets the reader schema, as JSON. By default, only the writer schema is used.
+    /// Sets a reader schema, as JSON, that every body is [resolved](Self#schema-resolution) to.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] if the schema is invalid. [`ErrorKind::Decode`] if it is incompatible
@@ -236,13 +245,15 @@ impl Avro {
             ));
         }
         let registry = SharedSchemaRegistry::new(registry);
-        let reader = AvroReader::sharing(registry.clone());
+        let definition = Arc::new(definition);
+        let own = ReaderSchema { definition: Arc::clone(&definition), is_implied: true };
+        let reader = AvroReader::sharing(registry.clone()).onto(own);
         let mode = Mode::Registered { registry, id: Arc::default(), reader };
-        Ok(Self { definition: Arc::new(definition), mode })
+        Ok(Self { definition, mode })
     }
 
     fn read_onto(self, reader: Definition) -> Result<Self> {
-        let onto = Arc::new(reader);
+        let onto = ReaderSchema::explicit(reader);
         let Self { definition, mode } = self;
         let mode = match mode {
             Mode::Fixed(_) => {

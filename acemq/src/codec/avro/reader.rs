@@ -7,9 +7,14 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Decode, REGISTRY_TIMEOUT, definition::Definition, frame, source::Source, values::AvroValues,
+    Decode, REGISTRY_TIMEOUT,
+    definition::Definition,
+    frame,
+    source::{ReaderSchema, Source},
+    values::AvroValues,
 };
 use crate::{
+    codec::redact::quotes_no_data,
     error::{Error, ErrorKind, Result},
     runtime::store_call::with_retries,
     schema::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry, SharedSchemaRegistry},
@@ -20,7 +25,7 @@ use crate::{
 /// schema cache.
 ///
 /// An unknown ID is a permanent error, and the message is parked. A registry failure is transient,
-/// and the message is retried.
+/// and the consumer waits for the registry.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
@@ -44,8 +49,7 @@ use crate::{
 #[derive(Clone)]
 pub struct AvroReader {
     registry: SharedSchemaRegistry,
-    /// The reader schema.
-    onto: Option<Arc<Definition>>,
+    onto: Option<ReaderSchema>,
     sources: Arc<Mutex<HashMap<SchemaId, Arc<Source>>>>,
 }
 
@@ -78,7 +82,7 @@ impl AvroReader {
     /// # Errors
     /// [`ErrorKind::Config`] if the schema is invalid.
     pub fn reader(self, schema: &str) -> Result<Self> {
-        Ok(self.onto(Arc::new(Definition::parse(schema)?)))
+        Ok(self.onto(ReaderSchema::explicit(Definition::parse(schema)?)))
     }
 
     /// Like [`reader`](Self::reader), with the schema of `T`.
@@ -86,7 +90,7 @@ impl AvroReader {
     /// # Errors
     /// [`ErrorKind::Config`] if the derived schema is invalid.
     pub fn reader_for<T: AvroSchema>(self) -> Result<Self> {
-        Ok(self.onto(Arc::new(Definition::of::<T>()?)))
+        Ok(self.onto(ReaderSchema::explicit(Definition::of::<T>()?)))
     }
 
     /// Converts this codec into one for dynamically typed values.
@@ -95,7 +99,7 @@ impl AvroReader {
         AvroValues::new(self)
     }
 
-    pub(super) fn onto(self, reader: Arc<Definition>) -> Self {
+    pub(super) fn onto(self, reader: ReaderSchema) -> Self {
         Self { registry: self.registry, onto: Some(reader), sources: Arc::default() }
     }
 
@@ -129,7 +133,7 @@ impl AvroReader {
         };
         if *format != SchemaFormat::Avro {
             let fault = format!("has format {format}; use a codec for that format");
-            return Err(refused(fault));
+            return Err(quotes_no_data(refused(fault)));
         }
         let definition = Definition::parse_writer(definition).map_err(|cause| {
             let fault =
@@ -141,13 +145,13 @@ impl AvroReader {
 }
 
 fn unknown(id: u32) -> Error {
-    Error::new(
+    quotes_no_data(Error::new(
         ErrorKind::Decode,
         format!(
             "cannot read a registered Avro body: this registry has no schema {id}; check that the \
              publisher does not use another registry"
         ),
-    )
+    ))
 }
 
 impl<T: DeserializeOwned + Send> Decode<T> for AvroReader {
@@ -172,7 +176,7 @@ impl<T: DeserializeOwned + Send> Decode<T> for AvroReader {
 impl fmt::Debug for AvroReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AvroReader")
-            .field("onto", &self.onto.as_ref().map(|onto| onto.name()))
+            .field("onto", &self.onto.as_ref().map(|onto| onto.definition.name()))
             .finish_non_exhaustive()
     }
 }

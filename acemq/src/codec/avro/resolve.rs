@@ -13,7 +13,11 @@ use super::{
 
 /// A precomputed plan that transcodes from a writer schema to a reader schema.
 #[derive(Debug)]
-pub(super) struct Resolution(Vec<Step>);
+pub(super) struct Resolution {
+    steps: Vec<Step>,
+    /// Whether it drops a field, or replaces a symbol with the default.
+    pub(super) is_lossy: bool,
+}
 
 type StepId = usize;
 
@@ -51,6 +55,7 @@ enum Step {
 enum Read {
     /// The writer field maps to a reader field.
     Field {
+        name: String,
         of_reader: usize,
         step: StepId,
     },
@@ -69,9 +74,16 @@ impl Resolution {
     /// # Errors
     /// Fails if no value of the writer schema can be resolved.
     pub(super) fn new(writer: &Layout, reader: &Layout) -> Result<Self, Fault> {
-        let mut plan = Plan { writer, reader, steps: Vec::new(), known: HashMap::new(), depth: 0 };
+        let mut plan = Plan {
+            writer,
+            reader,
+            steps: Vec::new(),
+            known: HashMap::new(),
+            depth: 0,
+            is_lossy: false,
+        };
         plan.step(ROOT, ROOT)?;
-        Ok(Self(plan.steps))
+        Ok(Self { steps: plan.steps, is_lossy: plan.is_lossy })
     }
 
     /// Transcodes a datum to the reader schema.
@@ -88,7 +100,7 @@ impl Resolution {
         data: &mut Data<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Fault> {
-        match &self.0[step] {
+        match &self.steps[step] {
             Step::Null => {}
             Step::Boolean => out.push(data.boolean()?),
             Step::Int => put_long(out, data.int()?.into()),
@@ -144,9 +156,10 @@ impl Resolution {
         let (mut converted, mut places) = (Vec::new(), vec![0..0; fields.len()]);
         for read in reads {
             match read {
-                Read::Field { of_reader, step } => {
+                Read::Field { name, of_reader, step } => {
                     let start = converted.len();
-                    self.convert(*step, writer, data, &mut converted)?;
+                    self.convert(*step, writer, data, &mut converted)
+                        .inspect_err(|_| data.failed_in(name))?;
                     places[*of_reader] = start..converted.len();
                 }
                 Read::Skip(id) => data.skip(writer, *id)?,
@@ -191,6 +204,7 @@ struct Plan<'a> {
     known: HashMap<(TypeId, TypeId), StepId>,
     /// The current recursion depth.
     depth: usize,
+    is_lossy: bool,
 }
 
 impl Plan<'_> {
@@ -271,9 +285,12 @@ impl Plan<'_> {
             (
                 Shape::Enum { names, symbols, .. },
                 Shape::Enum { names: of_reader, symbols: known, default },
-            ) if of_reader.matches_writer(names) => Ok(Step::Enum(
-                symbols.iter().map(|symbol| find_symbol(symbol, known, *default)).collect(),
-            )),
+            ) if of_reader.matches_writer(names) => {
+                self.is_lossy |= symbols.iter().any(|symbol| !known.contains(symbol));
+                Ok(Step::Enum(
+                    symbols.iter().map(|symbol| find_symbol(symbol, known, *default)).collect(),
+                ))
+            }
             (Shape::Array(items), Shape::Array(of_reader)) => {
                 Ok(Step::Array(self.step(*items, *of_reader)?))
             }
@@ -299,7 +316,8 @@ impl Plan<'_> {
                 (Some(source), _) => {
                     let step = self.step(written[source].of_type, field.of_type);
                     let step = step.map_err(in_field)?;
-                    reads[source] = Read::Field { of_reader: number, step };
+                    reads[source] =
+                        Read::Field { name: field.name.clone(), of_reader: number, step };
                     FieldSource::Writer
                 }
                 (None, Some(default)) => {
@@ -313,6 +331,7 @@ impl Plan<'_> {
                 }
             });
         }
+        self.is_lossy |= reads.iter().any(|read| matches!(read, Read::Skip(_)));
         Ok(Step::Record(reads, filled))
     }
 

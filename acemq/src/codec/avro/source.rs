@@ -14,18 +14,39 @@ use super::{
     typed,
 };
 use crate::{
-    codec::framed,
+    codec::{framed, redact},
     error::{Error, ErrorKind, Result},
     schema::SchemaId,
 };
 
+/// The schema that a codec reads with.
+#[derive(Clone, Debug)]
+pub(super) struct ReaderSchema {
+    pub(super) definition: Arc<Definition>,
+    /// Whether it is the codec's own schema, which the application has not set as a reader schema.
+    /// That one supplies defaults and aliases to typed reads, but never refuses or drops anything.
+    pub(super) is_implied: bool,
+}
+
+impl ReaderSchema {
+    pub(super) fn explicit(definition: Definition) -> Self {
+        Self { definition: Arc::new(definition), is_implied: false }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Source {
     writer: Arc<Definition>,
-    /// The reader schema and its resolution, if it differs from the writer schema.
-    reader: Option<(Arc<Definition>, Resolution)>,
+    /// Set if the reader schema differs from the writer schema.
+    reader: Option<Reader>,
     /// The writer schema's registry ID, if any.
     id: Option<SchemaId>,
+}
+
+#[derive(Debug)]
+struct Reader {
+    schema: ReaderSchema,
+    resolution: Resolution,
 }
 
 impl Source {
@@ -33,53 +54,85 @@ impl Source {
     /// [`ErrorKind::Decode`] if the schemas are incompatible.
     pub(super) fn new(
         writer: Arc<Definition>,
-        reader: Option<Arc<Definition>>,
+        reader: Option<ReaderSchema>,
         id: Option<SchemaId>,
     ) -> Result<Self> {
-        let reader = reader.filter(|reader| reader.text != writer.text);
+        let reader = reader.filter(|reader| reader.definition.text != writer.text);
         let mut source = Self { writer, reader: None, id };
-        if let Some(reader) = reader {
-            let resolution = Resolution::new(&source.writer.layout, &reader.layout);
-            let resolution = resolution.map_err(|fault| source.unresolved(&reader, &fault))?;
-            source.reader = Some((reader, resolution));
+        let Some(schema) = reader else { return Ok(source) };
+        match Resolution::new(&source.writer.layout, &schema.definition.layout) {
+            Ok(resolution) => source.reader = Some(Reader { schema, resolution }),
+            Err(_) if schema.is_implied => {}
+            Err(fault) => {
+                let text = format!("{}: {fault}", source.action(Some(&schema)));
+                return Err(redact::quotes_no_data(Error::new(ErrorKind::Decode, text)).mismatch());
+            }
         }
         Ok(source)
     }
 
     pub(super) fn read<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T> {
-        let (definition, data) = self.resolved(body)?;
-        typed::read(&data, definition).map_err(|fault| self.broken(body, fault))
+        let read = |reader| {
+            let (definition, data) = self.resolved(body, reader)?;
+            typed::read(&data, definition)
+                .map_err(|(fault, field)| self.failed(body, None, fault, field))
+        };
+        let (first, second) = match &self.reader {
+            Some(reader) if reader.schema.is_implied => match reader.resolution.is_lossy {
+                // `T` may have what the resolution would drop.
+                true => (None, Some(reader)),
+                false => (Some(reader), None),
+            },
+            reader => return read(reader.as_ref()),
+        };
+        read(first).or_else(|error| read(second).map_err(|_| error))
     }
 
     pub(super) fn read_value(&self, body: &[u8]) -> Result<Value> {
-        let (definition, data) = self.resolved(body)?;
+        let reader = self.reader.as_ref().filter(|reader| !reader.schema.is_implied);
+        let (definition, data) = self.resolved(body, reader)?;
         let mut data = Data::new(&data);
         let value = any_value::read(&mut data, &definition.layout, ROOT);
-        value.and_then(|value| data.end().map(|()| value)).map_err(|fault| self.broken(body, fault))
+        let value = value.and_then(|value| data.end().map(|()| value));
+        value.map_err(|fault| self.failed(body, None, fault, None))
     }
 
     /// Transcodes a datum to the reader schema, if any. Returns it with the schema that it now has.
-    fn resolved<'a>(&'a self, body: &'a [u8]) -> Result<(&'a Definition, Cow<'a, [u8]>)> {
-        let Some((reader, resolution)) = &self.reader else {
+    fn resolved<'a>(
+        &'a self,
+        body: &'a [u8],
+        reader: Option<&'a Reader>,
+    ) -> Result<(&'a Definition, Cow<'a, [u8]>)> {
+        let Some(Reader { schema, resolution }) = reader else {
             return Ok((&self.writer, Cow::Borrowed(body)));
         };
         let mut data = Data::new(body);
         let resolved = resolution.run(&self.writer.layout, &mut data);
         let resolved = resolved
-            .map_err(|fault| self.unresolved(reader, &self.with_frame_hint(body, fault)))?;
-        data.end().map_err(|fault| self.broken(body, fault))?;
-        Ok((reader, Cow::Owned(resolved)))
+            .map_err(|fault| self.failed(body, Some(schema), fault, data.failed_field.take()))?;
+        data.end().map_err(|fault| self.failed(body, None, fault, None))?;
+        Ok((&schema.definition, Cow::Owned(resolved)))
     }
 
-    fn broken(&self, body: &[u8], fault: Fault) -> Error {
-        let fault = self.with_frame_hint(body, fault);
-        Error::new(ErrorKind::Decode, format!("cannot read the body {}: {fault}", self.with()))
-    }
-
-    fn unresolved(&self, reader: &Definition, fault: &str) -> Error {
-        let onto = reader.name();
-        let action = format!("cannot read the body {} onto schema {onto}", self.with());
-        Error::new(ErrorKind::Decode, format!("{action}: {fault}"))
+    fn failed(
+        &self,
+        body: &[u8],
+        onto: Option<&ReaderSchema>,
+        fault: Fault,
+        field: Option<String>,
+    ) -> Error {
+        let action = self.action(onto);
+        let error = |text| Error::new(ErrorKind::Decode, text);
+        if !Data::is_well_formed(body, &self.writer.layout) {
+            let fault = self.with_frame_hint(body, fault);
+            return framed::mismatch_if_hinted(error(format!("{action}: {fault}")));
+        }
+        let field = field.map(|field| format!("field {field}: ")).unwrap_or_default();
+        // The symbol or union branch that a fault names is the field's value.
+        let expected = redact::expectation(&fault);
+        let expected = expected.as_deref().unwrap_or("the reader has no counterpart of the value");
+        let summary = format!("{action}: {field}{expected}");
+        redact::with_summary(error(format!("{action}: {field}{fault}")), summary).mismatch()
     }
 
     /// Appends a hint if the body looks like a claim-check or encryption frame. The error is kept,
@@ -91,11 +144,10 @@ impl Source {
         }
     }
 
-    fn with(&self) -> String {
+    fn action(&self, onto: Option<&ReaderSchema>) -> String {
+        let id = self.id.map(|id| format!(" (id {id})")).unwrap_or_default();
+        let onto = onto.map(|onto| format!(" onto schema {}", onto.definition.name()));
         let name = self.writer.name();
-        match self.id {
-            Some(id) => format!("with schema {name} (id {id})"),
-            None => format!("with schema {name}"),
-        }
+        format!("cannot read the body with schema {name}{id}{}", onto.unwrap_or_default())
     }
 }

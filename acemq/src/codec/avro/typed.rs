@@ -25,8 +25,11 @@ use super::{
 };
 use crate::codec::{redact::without_values, scalar::Scalar};
 
-/// Decodes a datum and rejects trailing bytes.
-pub(super) fn read<T: DeserializeOwned>(body: &[u8], definition: &Definition) -> Result<T, Fault> {
+/// Decodes a datum and rejects trailing bytes. A fault comes with its field, if it is in one.
+pub(super) fn read<T: DeserializeOwned>(
+    body: &[u8],
+    definition: &Definition,
+) -> Result<T, (Fault, Option<String>)> {
     let context =
         Context { layout: &definition.layout, variants: Variants::new(&definition.matches) };
     loop {
@@ -34,8 +37,9 @@ pub(super) fn read<T: DeserializeOwned>(body: &[u8], definition: &Definition) ->
         let result = T::deserialize(Typed::new(&mut data, &context, ROOT));
         // Checked on success too: a `Deserialize` implementation may swallow the probe's error.
         if !context.variants.must_restart() {
-            let value = result.map_err(|Failure(fault)| fault)?;
-            return data.end().map(|()| value);
+            let value = result.map_err(|Failure(fault)| fault);
+            let value = value.and_then(|value| data.end().map(|()| value));
+            return value.map_err(|fault| (fault, data.failed_field));
         }
     }
 }
@@ -364,7 +368,8 @@ impl<'de> Fields<'_, '_, 'de> {
         seed: S,
     ) -> Result<S::Value, Failure> {
         let id = self.context.layout.within_wrapper(field.of_type);
-        seed.deserialize(Typed::new(self.data, self.context, id))
+        let value = seed.deserialize(Typed::new(self.data, self.context, id));
+        value.inspect_err(|_| self.data.failed_in(&field.name))
     }
 }
 

@@ -12,6 +12,15 @@ mod compression;
 mod family;
 mod faults;
 mod hostile;
+#[cfg(all(
+    feature = "avro",
+    feature = "encryption",
+    feature = "protobuf",
+    feature = "toml",
+    feature = "xml",
+    feature = "yaml"
+))]
+mod outcomes;
 mod shapes;
 mod values;
 #[cfg(feature = "xml")]

@@ -154,9 +154,10 @@ pub(super) fn from_slice<T: DeserializeOwned>(
     body: &[u8],
     content_type: Option<&str>,
 ) -> Result<T> {
-    encoding::decode(body, content_type)
-        .and_then(|text| read::value(&Document::parse(&text)?))
-        .map_err(|cause| unreadable("XML", body, cause))
+    let unreadable = |cause: Fault| unreadable("XML", body, cause);
+    let text = encoding::decode(body, content_type).map_err(unreadable)?;
+    let document = Document::parse(&text).map_err(unreadable)?;
+    read::value(&document).map_err(|cause| unreadable(cause).mismatch())
 }
 
 /// An encode or decode error.

@@ -51,6 +51,10 @@ impl Batch {
         self.claimed_at.elapsed() >= self.request.lease / 2
     }
 
+    pub(super) fn claimed_at(&self) -> Instant {
+        self.claimed_at
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.records.len() >= self.request.records
     }

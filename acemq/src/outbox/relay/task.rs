@@ -9,6 +9,7 @@ use super::{
     batch::Batch,
     engine::{ORDER_LOG, Relay},
     gauges,
+    idle::IdleBudget,
     marks::call_store,
     status::{FailureBackoff, MAX_STUCK, RelayState},
 };
@@ -53,6 +54,7 @@ struct RelayTask<'a> {
     /// Whether another relay holds the leader lock.
     is_standby: bool,
     backoff: FailureBackoff,
+    idle: IdleBudget,
     next_relay_check: Instant,
     next_stuck_check: Instant,
     has_checked_stuck: bool,
@@ -66,6 +68,7 @@ impl<'a> RelayTask<'a> {
             lock: None,
             is_standby: false,
             backoff: FailureBackoff::new(relay.settings.retry_interval()),
+            idle: IdleBudget::new(),
             next_relay_check: Instant::now(),
             next_stuck_check: Instant::now() + CHECK_INTERVAL,
             has_checked_stuck: false,
@@ -115,9 +118,11 @@ impl<'a> RelayTask<'a> {
         }
         let batch = self.next_batch().await?;
         if batch.is_empty() {
+            self.idle.on_empty_claim(batch.claimed_at());
             relay.status.set_lag(Duration::ZERO);
             return Ok(false);
         }
+        self.idle.on_records();
         if relay.lifecycle.is_closing() {
             relay.release_batch(Some(batch));
             return Ok(false);
@@ -140,7 +145,11 @@ impl<'a> RelayTask<'a> {
     /// Returns whether this relay may publish: it is relaxed, or holds or gets the leader lock.
     async fn ensure_leader(&mut self) -> Result<bool> {
         let relay = self.relay;
-        if self.is_leader() || !relay.settings.order.is_ordered() {
+        if !relay.settings.order.is_ordered() {
+            return Ok(true);
+        }
+        self.require_broker()?;
+        if self.is_leader() {
             return Ok(true);
         }
         if let Some(lost) = self.lock.take() {
@@ -166,7 +175,35 @@ impl<'a> RelayTask<'a> {
         }
         self.is_standby = lock.is_none();
         self.lock = lock;
+        // The connection may have ended during the wait.
+        self.require_broker()?;
         Ok(!self.is_standby)
+    }
+
+    /// A relay that is disconnected must not lead. A lazy client connects with its first record.
+    fn require_broker(&self) -> Result<()> {
+        match self.relay.client.publishing().current() {
+            ConnectionState::Lost(reason) | ConnectionState::Recovering { reason, .. } => {
+                let text = format!(
+                    "cannot relay outbox records: not connected to the broker ({reason}; \
+                     reconnecting)"
+                );
+                Err(Error::new(ErrorKind::Connect, text))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Releases the leader lock, so that a replica that can reach the broker takes over.
+    async fn resign(&mut self) {
+        self.release_prefetched();
+        // The successor would wait for the leases of unmarked records, and then republish them.
+        if self.relay.write_marks().await.is_ok()
+            && let Some(lock) = self.lock.take()
+        {
+            tracing::warn!("the outbox relay cannot reach the broker; releasing the leader lock");
+            lock.release().await;
+        }
     }
 
     /// Takes the prefetched batch, or writes all pending marks and then claims one.
@@ -224,8 +261,15 @@ impl<'a> RelayTask<'a> {
         let mut delay = self.backoff.on_failure(error, relay.has_unwritten_marks());
         relay.notify_error(error);
         relay.status.set_state(RelayState::Failing { reason: error.to_string() });
-        if error.kind() == ErrorKind::Store {
-            delay = delay.min(MAX_STORE_BACKOFF);
+        match error.kind() {
+            ErrorKind::Store => delay = delay.min(MAX_STORE_BACKOFF),
+            // Not `Blocked`, because an alarm blocks every replica alike.
+            ErrorKind::Connect | ErrorKind::LimitReached | ErrorKind::Lost | ErrorKind::Timeout
+                if relay.settings.order.is_ordered() =>
+            {
+                self.resign().await;
+            }
+            _ => {}
         }
         let mut connection = relay.client.publishing();
         let connected = |state: &ConnectionState| *state == ConnectionState::Connected;
@@ -242,10 +286,15 @@ impl<'a> RelayTask<'a> {
     /// Returns the next `delay`.
     async fn wait_for_records(&self, delay: Duration) -> Duration {
         let poll = self.relay.settings.poll_interval();
+        let next_poll = || self.sleep_unless_closing(poll.max(self.idle.before_poll()));
         let Some(signal) = &self.relay.signal else {
-            self.sleep_unless_closing(poll).await;
+            next_poll().await;
             return poll;
         };
+        let rest = self.idle.before_signal();
+        if !rest.is_zero() {
+            self.sleep_unless_closing(rest).await;
+        }
         // The last pass may have missed a record that was signalled while it ran.
         if signal.changed().now_or_never().is_some() {
             return MIN_POLL_INTERVAL;
@@ -263,7 +312,7 @@ impl<'a> RelayTask<'a> {
             }
         }
         tokio::select! {
-            () = self.sleep_unless_closing(poll) => poll,
+            () = next_poll() => poll,
             () = signal.changed() => MIN_POLL_INTERVAL,
         }
     }

@@ -169,15 +169,16 @@ on_every_broker! {
         fixture.declare_elsewhere("a").await;
         let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
         let nobody = testkit::unique("nobody");
+        let here = Itinerary::empty().then(&*fixture.name, "a", "a");
         let long = "k".repeat(300);
         for (slip, named) in [
-            (Itinerary::empty().then("", "", "a").then("", &*nobody, ""), format!("the queue \"{nobody}\"")),
+            (here.clone().then("", &*nobody, ""), format!("the queue \"{nobody}\"")),
             (
-                Itinerary::empty().then("", "", "a").then(&*nobody, "k", ""),
+                here.clone().then(&*nobody, "k", ""),
                 format!("the key \"k\" of the exchange \"{nobody}\""),
             ),
-            (Itinerary::empty().then("", "", "a").then("", &*nobody, "nap"), "the step \"nap\"".into()),
-            (Itinerary::empty().then("", "", "a").then("", long, "long"), "the step \"long\"".into()),
+            (here.clone().then("", &*nobody, "nap"), "the step \"nap\"".into()),
+            (here.clone().then("", long, "long"), "the step \"long\"".into()),
         ] {
             let header = slip.to_header();
             fixture.publish("a", with_headers([(SLIP, (&*header).into())]), "\"o-1\"").await;

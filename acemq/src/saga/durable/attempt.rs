@@ -42,8 +42,8 @@ pub(super) enum AttemptOutcome {
     Unsaved(Transition),
     /// The transition was committed in the step's transaction, which renewed the lease.
     Committed(Transition),
-    /// The function was not called.
-    UnreadableInput(Error),
+    /// The function was not called, for this reason.
+    UnreadableInput(String),
     LeaseLost,
     StoreFailed(Error),
 }
@@ -93,9 +93,10 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         if !self.action.is_compensation() {
             return Some((&self.step().action, journal.input_of(index)?));
         }
-        // A compensation receives the step's output, and an in-doubt handler its input.
+        // A compensation receives the step's output. An in-doubt handler or `undo` gets its input.
         let entry = &journal.steps[index];
-        let input = entry.made.as_deref().or_else(|| journal.input_of(index))?;
+        let output = entry.made.as_deref().filter(|_| self.step().compensation.is_some());
+        let input = output.or_else(|| journal.input_of(index))?;
         Some((self.step().compensation_at(entry.stage)?, input))
     }
 
@@ -182,19 +183,13 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         Transition { journal, write }
     }
 
-    /// Postpones a step, because another version of the program may be able to read its input.
-    /// Fails a compensation, which an operator can then resolve or retry.
+    /// Strands the instance instead of failing it, because another release may read the input.
     pub(super) fn on_unreadable_input(&self, error: &Error) -> AttemptOutcome {
-        let reason = format!(
-            "resume saga {}: the stored value does not match the input type of step \"{}\": \
-             {error}",
-            self.instance.claim.key(),
+        let whose = if self.action.is_compensation() { "the compensation of step" } else { "step" };
+        AttemptOutcome::UnreadableInput(format!(
+            "the stored value does not match the input type of {whose} \"{}\": {error}",
             self.step().name()
-        );
-        if self.action.is_compensation() {
-            return self.fail(Failure { reason, in_doubt: false, fatal: true });
-        }
-        AttemptOutcome::UnreadableInput(Error::new(error.kind(), format!("cannot {reason}")))
+        ))
     }
 
     /// Fails the attempt with an error, which can add doubt of its own.

@@ -33,7 +33,7 @@ const DEFAULT_MAX_CRASHES: u32 = 5;
 /// [`Saga::durable`](crate::Saga::durable).
 #[must_use = "add steps and call `build` to create the saga"]
 pub struct DurableSagaBuilder<In, S> {
-    draft: Draft<S>,
+    pub(super) draft: Draft<S>,
     input: PhantomData<fn(In)>,
 }
 
@@ -86,8 +86,8 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
         self.draft.add_step(name.into(), step_fn::local(function))
     }
 
-    /// Adds a first step that runs in a transaction. See
-    /// [`DurableStepBuilder::step_in_transaction`].
+    /// See [`DurableStepBuilder::step_in_transaction`].
+    #[doc(hidden)]
     pub fn step_in_transaction<N, F, Fut>(
         self,
         name: impl Into<String>,
@@ -137,7 +137,7 @@ impl<In, S> fmt::Debug for DurableSagaBuilder<In, S> {
 #[must_use = "call `build` to create the saga"]
 pub struct DurableStepBuilder<In, Cur, N, S> {
     draft: Draft<S>,
-    latest: Step<S>,
+    pub(super) latest: Step<S>,
     types: PhantomData<fn(In, Cur) -> N>,
 }
 
@@ -157,8 +157,9 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
-    /// Sets a compensation that commits together with the saga's progress, like
-    /// [`step_in_transaction`](Self::step_in_transaction).
+    /// Like [`transactional_compensation`](Self::transactional_compensation), but the function
+    /// owns and returns the transaction, and is not retried by default.
+    #[doc(hidden)]
     pub fn compensate_in_transaction<F, Fut>(mut self, function: F) -> Self
     where
         N: DeserializeOwned + 'static,
@@ -184,11 +185,12 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
     }
 
     /// Sets a compensation for when this step fails with an unknown outcome, after a timeout,
-    /// panic, crash, missing reply or [error in doubt](Self::errors_in_doubt). It receives the
-    /// step's input. See [`SagaStepBuilder::when_in_doubt`](crate::SagaStepBuilder::when_in_doubt).
+    /// panic, crash, missing reply or [error in doubt](crate::in_doubt). It receives the step's
+    /// input. See [`SagaStepBuilder::when_in_doubt`](crate::SagaStepBuilder::when_in_doubt).
     ///
     /// Without it, an in-doubt step leaves the instance
-    /// [`Unresolved`](super::SagaStatus::Unresolved).
+    /// [`Unresolved`](super::SagaStatus::Unresolved), unless it is an
+    /// [`external_step`](Self::external_step).
     pub fn when_in_doubt<F, Fut>(mut self, function: F) -> Self
     where
         Cur: DeserializeOwned,
@@ -212,22 +214,24 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
-    /// Treats every transient error of this step as [`HandlerError::in_doubt`]. The doubt is stored
+    /// Treats every transient error of this step as [`in_doubt`](crate::in_doubt). The doubt is stored
     /// and survives a crash. See
     /// [`SagaStepBuilder::errors_in_doubt`](crate::SagaStepBuilder::errors_in_doubt).
     ///
     /// [`build`](Self::build) refuses it on a transactional or message step, whose errors leave no
     /// effect.
+    #[doc(hidden)]
     pub fn errors_in_doubt(mut self) -> Self {
         self.latest.options.limits.errors_in_doubt = true;
         self
     }
 
-    /// Sets the step's retry policy. Default: no retries.
+    /// Sets the step's retry policy. Default: no retries, except for an
+    /// [external](Self::external_step) or [transactional](Self::transactional_step) step.
     ///
     /// Delays are stored as due times, so they survive a crash and hold no lease.
     /// [`give_up_after`](RetryPolicy::give_up_after) counts from the first attempt. A
-    /// [`HandlerError::fatal`] or a failure reply is not retried.
+    /// [fatal](crate::fatal) error or a failure reply is not retried.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.latest.options.limits.set_retry(policy);
         self
@@ -241,7 +245,8 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
     }
 
     /// Sets the compensation's [retry policy](Self::retry). When it is exhausted, the step is
-    /// unresolved. Default: no retries.
+    /// unresolved. Default: no retries, except for an [external](Self::external_step) or
+    /// [transactional](Self::transactional_step) step.
     pub fn compensation_retry(mut self, policy: RetryPolicy) -> Self {
         self.latest.options.compensation_limits.set_retry(policy);
         self
@@ -254,10 +259,11 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
     }
 
     /// Adds a step: an `async fn(N, StepContext) -> Result<M, HandlerError>` or a closure. Its
-    /// input is the previous step's output. Both are stored as JSON. Wrap a function that returns
-    /// `anyhow::Result` in [`try_fn`](crate::try_fn).
+    /// input is the previous step's output. Both are stored as JSON.
     ///
-    /// The step is rerun after a crash, so it must be idempotent. See [`StepContext::key`].
+    /// It suits a step without effects: it has no retries, and is rerun after a crash. For others,
+    /// use [`external_step`](Self::external_step) or
+    /// [`transactional_step`](Self::transactional_step).
     ///
     /// ```compile_fail,E0631
     /// # use acemq::{HandlerError, Saga, saga::{MemorySagaStore, StepContext}};
@@ -284,15 +290,9 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self.finish_step().add_step(name.into(), step_fn::local(function))
     }
 
-    /// Adds a step that receives and returns a transaction on the store's database. Its writes, its
-    /// outbox records and the saga's progress commit together, so it takes effect exactly once.
-    ///
-    /// An error, panic, timeout or lost lease rolls it back. Deadlocks and serialization failures
-    /// are retried immediately. Under PostgreSQL's `REPEATABLE READ` and `SERIALIZABLE`, lease
-    /// renewal conflicts with the step, so the step must finish within a third of the
-    /// [`lease`](DurableSagaBuilder::lease).
-    ///
-    /// A step that commits or rolls back by itself fails permanently and is in doubt.
+    /// Like [`transactional_step`](Self::transactional_step), but the function owns and returns the
+    /// transaction, and is not retried by default.
+    #[doc(hidden)]
     pub fn step_in_transaction<M, F, Fut>(
         self,
         name: impl Into<String>,
@@ -338,9 +338,8 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
     ///
     /// # Errors
     /// [`ErrorKind::Config`] for an empty saga or step name, a saga name with a slash or over 100
-    /// bytes, duplicate step names, a zero timeout or deadline, an invalid retry policy, a
-    /// message step on a store without an outbox, or a misplaced
-    /// [`errors_in_doubt`](Self::errors_in_doubt).
+    /// bytes, duplicate step names, a zero timeout or deadline, an invalid retry policy, or a
+    /// message step on a store without an outbox.
     pub fn build(self) -> Result<DurableSaga<In, N, S>> {
         let draft = self.finish_step();
         draft.validate()?;
@@ -349,7 +348,7 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         Ok(DurableSaga::new(Engine::new(saga, store, settings, steps)))
     }
 
-    fn finish_step(self) -> Draft<S> {
+    pub(super) fn finish_step(self) -> Draft<S> {
         let Self { mut draft, latest, .. } = self;
         draft.steps.push(latest);
         draft
@@ -366,7 +365,7 @@ impl<In, Cur, N, S> fmt::Debug for DurableStepBuilder<In, Cur, N, S> {
 }
 
 /// The settings and steps declared so far.
-struct Draft<S> {
+pub(super) struct Draft<S> {
     saga: String,
     store: S,
     settings: Settings,
@@ -374,7 +373,7 @@ struct Draft<S> {
 }
 
 impl<S: SagaStore> Draft<S> {
-    fn add_step<In, Cur, N>(
+    pub(super) fn add_step<In, Cur, N>(
         self,
         name: String,
         action: StepFn<S>,
@@ -384,6 +383,7 @@ impl<S: SagaStore> Draft<S> {
             action,
             compensation: None,
             in_doubt: None,
+            undo: None,
             check_reply: None,
         };
         DurableStepBuilder { draft: self, latest, types: PhantomData }
@@ -421,7 +421,7 @@ impl<S: SagaStore> Draft<S> {
             if options.limits.errors_in_doubt && step.action.is_fenced() {
                 let reason = format!(
                     "step \"{}\" commits with the saga's progress, so `errors_in_doubt` does not \
-                     apply; call other systems from a plain `step`",
+                     apply; call other systems from an `external_step` or a plain `step`",
                     options.name
                 );
                 return Err(build_error(saga, &reason));
@@ -444,8 +444,8 @@ fn warn_without_retries<S>(saga: &str, step: &Step<S>) {
     if !action.is_fenced() && !options.limits.is_retry_set {
         tracing::warn!(
             %saga, step = %options.name,
-            "the step has no retry policy, so one transient error fails the saga; set `retry`, \
-             with `RetryPolicy::none()` if that is intended"
+            "the step has no retry policy, so one transient error fails the saga; use \
+             `external_step`, or set `retry`, with `RetryPolicy::none()` if that is intended"
         );
     }
     let calls_out = compensation.iter().chain(in_doubt).any(|undo| !undo.is_fenced());

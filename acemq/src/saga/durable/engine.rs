@@ -12,6 +12,7 @@ use super::{
     signal::Signal,
     step_fn::StepFn,
     store::{SagaNext, SagaWrite, StoredSaga},
+    stranded::Unreadable,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -32,6 +33,7 @@ pub(super) struct Engine<S> {
     pub(super) claims: Arc<Claims>,
     /// The number of instances that are retrying a save while the store is unavailable.
     pub(super) unsaved: AtomicUsize,
+    pub(super) unreadable: Arc<Unreadable>,
     /// The broker that may inject reruns in a test.
     pub(super) faults: Mutex<Option<MemoryBroker>>,
 }
@@ -48,6 +50,8 @@ pub(super) struct Step<S> {
     pub(super) action: StepFn<S>,
     pub(super) compensation: Option<StepFn<S>>,
     pub(super) in_doubt: Option<StepFn<S>>,
+    /// Stands in for both `compensation` and `in_doubt`, and receives the step's input.
+    pub(super) undo: Option<StepFn<S>>,
     /// Checks that a reply has the step's output type. Only message steps have one.
     pub(super) check_reply: Option<fn(&str) -> Result<()>>,
 }
@@ -65,8 +69,8 @@ impl<S> Step<S> {
     /// The compensation of a completed step, or the in-doubt handler of a failed one.
     pub(super) fn compensation_at(&self, stage: Stage) -> Option<&StepFn<S>> {
         match stage {
-            Stage::Done => self.compensation.as_ref(),
-            Stage::Failed => self.in_doubt.as_ref(),
+            Stage::Done => self.compensation.as_ref().or(self.undo.as_ref()),
+            Stage::Failed => self.in_doubt.as_ref().or(self.undo.as_ref()),
             _ => None,
         }
     }
@@ -84,6 +88,7 @@ impl<S> Engine<S> {
             signal: Signal::new(),
             claims: Arc::default(),
             unsaved: AtomicUsize::new(0),
+            unreadable: Arc::default(),
             faults: Mutex::default(),
         }
     }
@@ -131,7 +136,8 @@ impl<S> Engine<S> {
 
     /// Records that `action` has failed permanently.
     pub(super) fn give_up(&self, journal: &mut Journal, action: NextAction) {
-        journal.give_up(action, self.steps[action.step()].in_doubt.is_some());
+        let handler = self.steps[action.step()].compensation_at(Stage::Failed);
+        journal.give_up(action, handler.is_some());
     }
 
     /// Parses an instance's journal, and checks that it lists this saga's steps.

@@ -7,6 +7,7 @@ use super::{
     key,
     status::SagaStatus,
     store::StoredSaga,
+    stranded,
 };
 
 /// A snapshot of a durable saga instance. Times use the store's clock.
@@ -35,6 +36,9 @@ pub struct SagaInstance {
     pub updated_at: SystemTime,
     /// The error, if the stored state is unreadable. `steps` is then empty.
     pub fault: Option<String>,
+    /// The reason, if the last worker that tried could not decode the input of the next step or
+    /// compensation. Workers try again at least once a minute.
+    pub stranded: Option<String>,
 }
 
 /// A step of an instance.
@@ -118,6 +122,7 @@ impl SagaInstance {
             created_at: stored.created_at,
             updated_at: stored.updated_at,
             fault,
+            stranded: stranded::reason(&stored.state),
         }
     }
 

@@ -17,9 +17,10 @@ use super::{
     journal::{Journal, NextAction},
     key,
     store::{SagaNext, SagaStore, SagaWrite},
+    stranded,
 };
 use crate::{
-    error::{Error, Result},
+    error::{Error, ErrorKind, Result},
     runtime::{Backoff, store_call::bounded_as},
 };
 
@@ -40,6 +41,8 @@ pub(super) struct LeasedInstance<'e, S> {
     /// A write that must be saved before anything else. It supersedes `journal`.
     pub(super) unsaved: Option<SagaWrite>,
     deadline_at: Option<SystemTime>,
+    /// The time of the last write before the claim.
+    updated_at: SystemTime,
     /// The time of the claim on the store's clock, and on the local one.
     claimed_at: (SystemTime, Instant),
 }
@@ -54,6 +57,7 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         let mut journal = match engine.read_journal(&stored) {
             Ok(journal) => journal,
             Err(error) => {
+                engine.unreadable.insert(claim.key(), &error);
                 let next = SagaNext::After(POSTPONE_DELAY);
                 let write = SagaWrite::new(stored.status, stored.state, next);
                 return Err(release_after_error(engine, &claim, &write, error).await);
@@ -70,6 +74,7 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
             journal,
             unsaved,
             deadline_at: stored.deadline_at,
+            updated_at: stored.updated_at,
             claimed_at: (stored.read_at, received_at),
         })
     }
@@ -257,6 +262,20 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         release_after_error(self.engine, &self.claim, &write, error).await
     }
 
+    /// Like [`postpone`](Self::postpone), for an input that this process cannot read. It stores
+    /// the `reason`, and reports the instance in the worker's health.
+    pub(super) async fn strand(&self, reason: &str) -> Error {
+        let key = self.claim.key();
+        let error = Error::new(ErrorKind::Decode, format!("cannot resume saga {key}: {reason}"));
+        let delay = stranded::delay(self.now().duration_since(self.updated_at).unwrap_or_default());
+        let mut write = self.journal.to_write(self.next_action(), SagaNext::After(delay));
+        write.state = stranded::mark(&self.journal, reason);
+        let error = release_after_error(self.engine, &self.claim, &write, error).await;
+        // After the write, so that a concurrent recheck finds the mark.
+        self.engine.unreadable.insert(key, &error);
+        error
+    }
+
     fn warn_taken_over(&self) {
         tracing::warn!(
             key = self.claim.key(),
@@ -280,7 +299,7 @@ async fn release_after_error<S: SagaStore>(
 ) -> Error {
     tracing::error!(
         saga = %engine.saga, id = key::id_or_key(&engine.saga, claim.key()), %error,
-        "cannot resume the saga; leaving it unchanged and retrying in {POSTPONE_DELAY:?}"
+        "cannot resume the saga; leaving it unchanged and retrying within {POSTPONE_DELAY:?}"
     );
     if let Err(error) = write_once(&engine.store, claim, write).await {
         tracing::debug!(

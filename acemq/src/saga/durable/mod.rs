@@ -9,9 +9,10 @@ mod builder;
 mod claims;
 mod context;
 mod engine;
-#[cfg(all(any(test, fuzzing), feature = "management"))]
+#[cfg(all(any(test, fuzzing), feature = "_management"))]
 pub(crate) mod fuzzing;
 mod gauges;
+mod input;
 mod instance;
 mod instances;
 mod journal;
@@ -19,6 +20,7 @@ mod key;
 mod lease;
 mod memory;
 mod poller;
+mod presets;
 mod reply;
 mod result;
 mod runner;
@@ -27,6 +29,7 @@ mod signal;
 mod status;
 mod step_fn;
 mod store;
+mod stranded;
 mod testing;
 #[cfg(test)]
 mod tests;
@@ -41,6 +44,7 @@ pub use self::{
     instance::{SagaInstance, SagaStep, SagaStepStatus, StepAttempts},
     instances::{SagaFilter, SagaInstances, SagaResolution},
     memory::MemorySagaStore,
+    presets::TransactionalStep,
     reply::ReplyOutcome,
     saga::{DurableSaga, SagaBegun},
     status::SagaStatus,

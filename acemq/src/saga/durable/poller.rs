@@ -23,7 +23,8 @@ use super::{
     runner::{RunResult, Runner},
     status::SagaStatus,
     store::{SagaNext, SagaStore},
-    worker_state::{MAX_CONCURRENCY, MAX_STRANDED, SagaWorkerState, Shared},
+    stranded::MAX_STRANDED,
+    worker_state::{MAX_CONCURRENCY, SagaWorkerState, Shared},
 };
 use crate::{
     error::{Error, Result},
@@ -158,10 +159,16 @@ impl<S: SagaStore> Poller<S> {
         }
     }
 
-    /// Counts the instances that were started with a different list of steps, and logs new ones.
+    /// Rechecks the unreadable instances. Counts those that were started with a different list of
+    /// steps, and logs new ones.
     async fn report_stranded(&mut self) {
         let engine = &*self.engine;
         let saga = &*engine.saga;
+        let recheck =
+            engine.unreadable.recheck(&engine.store, |it| engine.read_journal(it).is_ok());
+        if let Err(error) = recheck.await {
+            tracing::warn!(saga, %error, "failed to recheck unreadable instances");
+        }
         let list = || engine.store.with_other_steps(saga, &engine.fingerprint, MAX_STRANDED);
         let stranded = match bounded_as("list instances with different steps", list).await {
             Ok(stranded) => stranded,

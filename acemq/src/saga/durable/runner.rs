@@ -17,7 +17,7 @@ use super::{
     store::{SagaNext, SagaStore},
     transactional_attempt::TransactionalAttempt,
 };
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{ErrorKind, Result};
 
 pub(super) struct Runner<'a, S> {
     pub(super) instance: LeasedInstance<'a, S>,
@@ -86,9 +86,7 @@ impl<S: SagaStore> Runner<'_, S> {
         self.instance.start_attempt(action);
         let attempt = Attempt::new(&self.instance, action, self.stop);
         let Some((function, input)) = attempt.function_and_input() else {
-            let key = self.instance.claim.key();
-            let text = format!("cannot resume saga {key}: inconsistent state");
-            return AttemptOutcome::UnreadableInput(Error::new(ErrorKind::Decode, text));
+            return AttemptOutcome::UnreadableInput("inconsistent state".to_owned());
         };
         match function {
             StepFn::Local(function) => attempt.call_local(function, input).await,
@@ -123,11 +121,11 @@ impl<S: SagaStore> Runner<'_, S> {
                 self.instance.claim.record_saved(&transition.write);
                 Ok(Some(transition))
             }
-            AttemptOutcome::UnreadableInput(error) => {
+            AttemptOutcome::UnreadableInput(reason) => {
                 if let Some(action) = action {
                     self.instance.journal.cancel_attempt(action);
                 }
-                Err(self.instance.postpone(error).await)
+                Err(self.instance.strand(&reason).await)
             }
             AttemptOutcome::LeaseLost => Ok(None),
             AttemptOutcome::StoreFailed(error) => Err(error),

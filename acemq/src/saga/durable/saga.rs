@@ -43,8 +43,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// - **Any process can resume an instance.** A [`worker`](Self::worker) claims instances that are
 ///   new, are due for a retry, have a reply or have an expired lease. Only one process holds an
 ///   instance at a time.
-/// - **Steps run at least once.** Use the [`StepContext`] to make them idempotent. A step [in a
-///   transaction](super::DurableStepBuilder::step_in_transaction) takes effect exactly once.
+/// - **A step [in another system](super::DurableStepBuilder::external_step) runs at least once.**
+///   Use the [`StepContext`] to make it idempotent. A step [in a
+///   transaction](super::DurableStepBuilder::transactional_step) takes effect exactly once.
 /// - **A step can run in another service.** It sends [a
 ///   message](super::DurableStepBuilder::step_by_message), and the [`reply`](Self::reply) resumes
 ///   the instance.
@@ -52,26 +53,23 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> acemq::Result<()> {
-/// use acemq::{HandlerError, Saga, saga::{MemorySagaStore, StepContext}};
+/// use acemq::{Saga, saga::{MemorySagaStore, StepContext}};
 ///
-/// async fn book_flight(city: String, step: StepContext) -> Result<String, HandlerError> {
+/// async fn book_flight(city: String, step: StepContext) -> anyhow::Result<String> {
 ///     // The airline deduplicates bookings by this key.
 ///     Ok(format!("flight to {city}, booked as {}", step.key()))
 /// }
-/// async fn cancel_flight(flight: String, _: StepContext) -> Result<(), HandlerError> {
-///     Ok(println!("cancelling {flight}"))
-/// }
-/// async fn book_hotel(flight: String, _: StepContext) -> Result<String, HandlerError> {
+/// async fn book_hotel(flight: String, _: StepContext) -> anyhow::Result<String> {
 ///     Ok(format!("{flight}, and a room"))
+/// }
+/// async fn cancel(_: String, step: StepContext) -> anyhow::Result<()> {
+///     Ok(println!("cancelling {}, if it exists", step.key()))
 /// }
 ///
 /// let store = MemorySagaStore::new(); // acemq_sql::SqlSagaStore outside of tests
 /// let booking = Saga::durable("booking", store)
-///     .step("flight", book_flight)
-///     .errors_in_doubt()
-///     .compensate_with(cancel_flight)
-///     .step("hotel", book_hotel)
-///     .errors_in_doubt()
+///     .external_step("flight", book_flight, cancel)
+///     .external_step("hotel", book_hotel, cancel)
 ///     .build()?;
 /// let worker = booking.worker().start(); // resumes instances after a crash
 ///
@@ -88,7 +86,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// **An instance is tied to its list of steps.** If you add, remove, rename or reorder steps,
 /// workers skip the old instances and report degraded health. Keep a worker with the old steps
-/// running until its instances finish, or [abandon](SagaInstances::abandon) them.
+/// running until its instances finish, or [abandon](SagaInstances::abandon) them. If a changed type
+/// cannot decode a stored input or output, the instance is
+/// [stranded](super::SagaInstance::stranded) until a release can, and health is degraded too.
 ///
 /// Cloning it is cheap.
 pub struct DurableSaga<In, Out, S> {
@@ -131,7 +131,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// - A store error, such as [`ErrorKind::Store`] during an outage. Retrying with the same id is
     ///   always safe.
     /// - [`ErrorKind::Conflict`] if the instance has a different list of steps.
-    /// - [`ErrorKind::Decode`] if its stored state is unreadable.
+    /// - [`ErrorKind::Decode`] if its stored state is unreadable, or if it is
+    ///   [stranded](super::SagaInstance::stranded).
     /// - [`ErrorKind::Encode`] if `input` cannot be encoded as JSON.
     /// - [`ErrorKind::Config`] or [`ErrorKind::TooLarge`] for an invalid id.
     ///
@@ -274,27 +275,23 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     ///
     /// ```
     /// # use std::time::Duration;
-    /// # use acemq::*;
-    /// # async fn example<S: SagaStore>(mq: Client, booking: DurableSaga<String, u32, S>) -> Result<()> {
-    /// let saga = booking.clone();
-    /// let consumer = mq
-    ///     .consumer::<u32>("hotel.booked")
-    ///     // Retry for longer than the lease, which a crashed process may still hold.
-    ///     .retry(RetryPolicy::exponential(6, Duration::from_secs(5), Duration::from_secs(60)))
-    ///     .start(move |room: Message<u32>| {
-    ///         let saga = saga.clone();
-    ///         async move {
-    ///             if let Some(id) = saga.id_in(room.envelope()) {
-    ///                 let outcome = saga.reply(id, "hotel", room.payload()).await?;
-    ///                 if matches!(outcome, ReplyOutcome::NotAwaited) {
-    ///                     // An early reply is not stored, so it has to be delivered again.
-    ///                     return Err(HandlerError::transient("the saga is not waiting yet"));
-    ///                 }
-    ///             }
-    ///             Ok::<_, HandlerError>(())
-    ///         }
-    ///     })
-    ///     .await?;
+    /// # use acemq::{Client, Message, RetryPolicy, consume::Router, saga::{DurableSaga, MemorySagaStore, ReplyOutcome}};
+    /// # use anyhow::Context as _;
+    /// # type Booking = DurableSaga<String, u32, MemorySagaStore>;
+    /// async fn booked(booking: Booking, room: Message<u32>) -> anyhow::Result<()> {
+    ///     // An error retries the reply, because a newer replica may know its saga.
+    ///     let id = booking.id_in(room.envelope()).context("the reply is for another saga")?;
+    ///     let outcome = booking.reply(id, "hotel", room.payload()).await?;
+    ///     anyhow::ensure!(outcome != ReplyOutcome::NotAwaited, "the saga is not waiting yet");
+    ///     Ok(())
+    /// }
+    ///
+    /// # async fn example(mq: Client, booking: Booking) -> acemq::Result<()> {
+    /// // The retries outlast the lease. They wait in the broker, so any replica can get them.
+    /// let second = Duration::from_secs(1);
+    /// let retry = RetryPolicy::fixed(600, second).wait_in_broker_from(second);
+    /// let router = Router::with_state(booking).on("hotel.booked", booked);
+    /// let consumer = mq.subscribe("hotel.booked", router).retry(retry).await?;
     /// # Ok(()) }
     /// ```
     ///

@@ -6,11 +6,12 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     context::StepContext,
+    input,
     store::{SagaClaim, SagaWrite},
     transaction::TransactionalSagaStore,
 };
 use crate::{
-    codec::{from_json, to_json},
+    codec::to_json,
     error::{Error, HandlerError, Result},
     handler::CommitError,
     outbox::OutboxRecord,
@@ -54,7 +55,7 @@ where
     Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
 {
     let call = move |input: &str, context: StepContext| -> CallFuture<String> {
-        let input = match from_json(input) {
+        let input = match input::decode(input) {
             Ok(input) => input,
             Err(error) => return unreadable_input(error),
         };
@@ -72,7 +73,7 @@ where
     Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
 {
     let call = move |input: &str, context: StepContext| -> CallFuture<Vec<OutboxRecord>> {
-        let input = match from_json(input) {
+        let input = match input::decode(input) {
             Ok(input) => input,
             Err(error) => return unreadable_input(error),
         };
@@ -196,7 +197,7 @@ where
         input: &'a str,
         context: StepContext,
     ) -> BoxFuture<'a, Result<CallOutcome<String>, HandlerError>> {
-        let input: T = match from_json(input) {
+        let input: T = match input::decode(input) {
             Ok(input) => input,
             Err(error) => return unreadable_input(error),
         };

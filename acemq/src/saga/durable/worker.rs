@@ -83,7 +83,7 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
 
     /// Starts the worker. Must be called inside a tokio runtime.
     pub fn start(self) -> SagaWorker {
-        let shared = Arc::new(Shared::new(&self.engine.saga, self.settings));
+        let shared = Arc::new(Shared::new(&self.engine, self.settings));
         if let Some(broker) = self.client.as_ref().and_then(Client::memory_broker) {
             *self.engine.faults.lock() = Some(broker);
         }

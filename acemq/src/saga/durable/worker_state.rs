@@ -10,6 +10,10 @@ use std::{
 
 use tokio::{sync::watch, time::Instant};
 
+use super::{
+    engine::Engine,
+    stranded::{MAX_STRANDED, Unreadable},
+};
 use crate::{
     error::{Error, ErrorKind, Result},
     runtime::{Component, ComponentKind, Condition, Lifecycle, Report},
@@ -18,8 +22,6 @@ use crate::{
 
 /// Far above any connection pool's size, and small enough to acquire every slot at once.
 pub(super) const MAX_CONCURRENCY: u32 = 1 << 20;
-/// Limits the listing of stranded instances: those started with a different list of steps.
-pub(super) const MAX_STRANDED: usize = 20;
 
 /// The state returned by [`SagaWorker::state`](super::SagaWorker::state).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,16 +101,18 @@ pub(super) struct Shared {
     pub(super) state: watch::Sender<SagaWorkerState>,
     pub(super) lifecycle: Lifecycle,
     pub(super) counters: Counters,
+    unreadable: Arc<Unreadable>,
 }
 
 impl Shared {
-    pub(super) fn new(saga: &Arc<str>, settings: Settings) -> Self {
+    pub(super) fn new<S>(engine: &Engine<S>, settings: Settings) -> Self {
         Self {
-            saga: Arc::clone(saga),
+            saga: Arc::clone(&engine.saga),
             settings,
             state: watch::Sender::new(SagaWorkerState::Starting),
             lifecycle: Lifecycle::default(),
             counters: Counters::default(),
+            unreadable: Arc::clone(&engine.unreadable),
         }
     }
 
@@ -123,15 +127,26 @@ impl Shared {
 
     /// Reports the unfinished instances that this worker cannot resume.
     fn stranded(&self) -> Option<Condition> {
-        let count = self.counters.snapshot().other_steps;
-        let at_least = if count == MAX_STRANDED as u64 { "at least " } else { "" };
-        (count > 0).then(|| {
-            Condition::Degraded(format!(
-                "cannot resume {at_least}{} started with different steps; run a worker with the \
-                 original steps, or use `acemq saga resolve --abandon`",
-                counted(count, "instance")
-            ))
-        })
+        let instances = |count: u64| {
+            let at_least = if count == MAX_STRANDED as u64 { "at least " } else { "" };
+            format!("{at_least}{}", counted(count, "instance"))
+        };
+        let mut reasons = Vec::new();
+        if let count @ 1.. = self.counters.snapshot().other_steps {
+            reasons.push(format!(
+                "cannot resume {} started with different steps; run a worker with the original \
+                 steps, or use `acemq saga resolve --abandon`",
+                instances(count)
+            ));
+        }
+        if let Some((count, error)) = self.unreadable.sample() {
+            reasons.push(format!(
+                "{} stranded: {error}; deploy a release that can read the stored values, for \
+                 example with `#[serde(default)]` on a new field",
+                instances(count as u64)
+            ));
+        }
+        (!reasons.is_empty()).then(|| Condition::Degraded(reasons.join("; ")))
     }
 }
 

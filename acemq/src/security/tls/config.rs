@@ -3,9 +3,9 @@
 use std::{fs::File, io, sync::Arc};
 
 use rustls::{
-    ClientConfig, RootCertStore, SupportedProtocolVersion,
+    CertificateError, ClientConfig, RootCertStore, SupportedProtocolVersion,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier},
-    crypto::{CryptoProvider, aws_lc_rs},
+    crypto::CryptoProvider,
     pki_types::{
         CertificateDer, PrivateKeyDer,
         pem::{self, PemObject as _},
@@ -22,15 +22,33 @@ use crate::{
 const FROM_1_2: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
 const ONLY_1_3: &[&SupportedProtocolVersion] = &[&TLS13];
 
+/// Follows the name of a certificate for which [`is_version_1`] holds.
+pub(crate) const VERSION_1: &str = "has X.509 version 1, which is not supported; reissue it as \
+    version 3, by giving `openssl x509 -req` an extension with `-extfile`";
+
+/// rustls passes this cause on as a type that it does not export.
+pub(crate) fn is_version_1(problem: &CertificateError) -> bool {
+    matches!(problem, CertificateError::Other(cause) if cause.to_string() == "UnsupportedCertVersion")
+}
+
 impl Tls {
+    /// The cryptography that the features select. The process-wide provider may be a different
+    /// one, or not installed.
+    pub(crate) fn provider() -> Arc<CryptoProvider> {
+        #[cfg(feature = "amqp")]
+        use rustls::crypto::aws_lc_rs::default_provider;
+        #[cfg(not(feature = "amqp"))]
+        use rustls::crypto::ring::default_provider;
+        Arc::new(default_provider())
+    }
+
     /// Builds the configuration for one connection. Blocks while it reads the files.
     ///
     /// # Errors
     /// `Config` if a file is unreadable or invalid. `Tls` if the CA or client certificate is a
     /// development certificate and those are not allowed.
     pub(crate) fn client_config(&self) -> Result<ClientConfig> {
-        // The process-wide provider may be a different one, or not installed.
-        let provider = Arc::new(aws_lc_rs::default_provider());
+        let provider = Self::provider();
         let verifier = verifier::Verifier {
             inner: self.chain_verifier(&provider)?,
             provider: Arc::clone(&provider),
@@ -46,9 +64,12 @@ impl Tls {
         let what = "the client certificate";
         let chain = certificates(&client.chain, what)?;
         self.reject_development(&chain, what)?;
-        builder
-            .with_client_auth_cert(chain, private_key(client)?)
-            .map_err(|error| failed("use the client certificate with its key", error))
+        builder.with_client_auth_cert(chain, private_key(client)?).map_err(|error| match &error {
+            rustls::Error::InvalidCertificate(problem) if is_version_1(problem) => {
+                Error::new(ErrorKind::Config, format!("cannot configure TLS: {what} {VERSION_1}"))
+            }
+            _ => failed("use the client certificate with its key", error),
+        })
     }
 
     /// Returns the chain verifier, or `None` if verification is disabled.

@@ -13,7 +13,10 @@ use std::{
     sync::Arc,
 };
 
-pub(crate) use self::development::DevelopmentCertificate;
+pub(crate) use self::{
+    config::{VERSION_1, is_version_1},
+    development::DevelopmentCertificate,
+};
 use rustls::pki_types::ServerName;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -170,7 +173,7 @@ impl Tls {
     }
 
     /// Whether a server name overrides the URL's host.
-    #[cfg(feature = "management")]
+    #[cfg(feature = "_management")]
     pub(crate) fn has_server_name(&self) -> bool {
         self.server_name.is_some()
     }

@@ -1,6 +1,6 @@
 //! `amqp://` and `amqps://` addresses.
 
-#[cfg(feature = "management")]
+#[cfg(feature = "_management")]
 pub(super) mod endpoint;
 pub(super) mod parts;
 pub(super) mod query;

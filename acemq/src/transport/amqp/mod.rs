@@ -13,7 +13,7 @@ mod connection;
 mod dial;
 mod error;
 mod frame;
-#[cfg(all(any(test, fuzzing), feature = "management"))]
+#[cfg(all(any(test, fuzzing), feature = "_management"))]
 pub(crate) mod fuzzing;
 mod limits;
 mod link;
@@ -23,7 +23,7 @@ mod tests;
 
 use std::sync::Arc;
 
-#[cfg(feature = "management")]
+#[cfg(feature = "_management")]
 pub(crate) use self::address::{
     endpoint::Endpoint,
     parts::{decode, virtual_host},

@@ -32,7 +32,7 @@ use std::{
 use futures_util::FutureExt as _;
 
 use self::fixture::Fixture;
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
 use super::AmqpTransport;
 use super::{MemoryTransport, Transport};
 
@@ -44,14 +44,14 @@ macro_rules! conformance {
                 $crate::transport::conformance::on_memory(super::$behaviour).await;
             })+
         }
-        #[cfg(feature = "amqp")]
+        #[cfg(feature = "_amqp")]
         mod rabbitmq3 {
             $(#[tokio::test] async fn $behaviour() {
                 let url = testkit::amqp_url();
                 $crate::transport::conformance::on_rabbitmq(url, 3, super::$behaviour).await;
             })+
         }
-        #[cfg(feature = "amqp")]
+        #[cfg(feature = "_amqp")]
         mod rabbitmq4 {
             $(#[tokio::test] async fn $behaviour() {
                 let url = testkit::amqp4_url();
@@ -71,7 +71,7 @@ where
     run(Arc::new(MemoryTransport::new(&name).unwrap()), 4, behaviour).await;
 }
 
-#[cfg(feature = "amqp")]
+#[cfg(feature = "_amqp")]
 async fn on_rabbitmq<F>(url: Option<String>, version: u8, behaviour: fn(Arc<Fixture>) -> F)
 where
     F: Future<Output = ()>,

@@ -88,6 +88,11 @@ impl ConsumeChannel for MemoryChannel {
         Box::pin(std::future::ready(self.act("change the prefetch", act)))
     }
 
+    fn round_trip(&mut self) -> BoxFuture<'_, Result<()>> {
+        // Nothing is ever in transit.
+        Box::pin(async { Ok(()) })
+    }
+
     fn close(self: Box<Self>) -> BoxFuture<'static, Result<()>> {
         // Settlements are synchronous, so there is nothing to flush.
         Box::pin(async move {

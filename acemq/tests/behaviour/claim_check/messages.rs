@@ -182,11 +182,11 @@ on_every_broker! {
         fixture.mq.close().await.unwrap();
     }
 
-    async fn store_outage_retries_message_until_recovery(broker: Broker) {
+    async fn store_outage_is_awaited_without_using_an_attempt(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let healthy = checked(MemoryClaimCheckStore::new()).threshold(0);
         let sending = publisher(&fixture.mq, &fixture.queue, healthy);
-        // The store is unavailable for two attempts of three calls each.
+        // The store is unavailable for two rounds of three calls each.
         let away = Away { until: 6, ..Away::default() };
         let (record, mut seen) = recorder();
         let key = away.store.put(payload(10)).await.unwrap();
@@ -196,9 +196,9 @@ on_every_broker! {
         sending.codec(RawBytes::default()).send(&body).await.unwrap();
 
         let message = next(&mut seen).await;
-        assert_eq!((message.payload(), message.attempt()), (&payload(10), 3));
+        assert_eq!((message.payload(), message.attempt()), (&payload(10), 1));
         settled(&consumer, 1).await;
-        assert_eq!((consumer.counters().retried, consumer.counters().parked), (2, 0));
+        assert_eq!((consumer.counters().retried, consumer.counters().parked), (0, 0));
         assert_eq!(away.calls.load(Ordering::Relaxed), 7);
         fixture.mq.close().await.unwrap();
     }

@@ -3,6 +3,7 @@
 mod files;
 mod integrity;
 mod messages;
+mod mounts;
 #[cfg(feature = "object-store")]
 mod objects;
 mod stores;

@@ -218,3 +218,33 @@ async fn dev_certificates_are_rejected_unless_allowed() {
     // Allowing development certificates does not make them trusted.
     refused_by_tls(allowed(Tls::required()), "authority_file").await;
 }
+
+#[tokio::test]
+async fn broker_certificate_with_only_a_common_name_must_be_reissued() {
+    let authority = Authority::new("the authority");
+    let files = authority.files_of(authority.server(&[]));
+    let Some(broker) = broker(BrokerVersion::V4, files, "").await else { return };
+    let trusting = Tls::required().authority_pem(authority.pem());
+    let advice = "reissue it with the subject alternative name \"localhost\"";
+    refused_by_tls(acemq::connect(broker.tls_url()).tls(trusting), advice).await;
+}
+
+#[tokio::test]
+async fn version_1_client_certificate_must_be_reissued() {
+    // Made by `openssl x509 -req` of OpenSSL 3.0, without extensions.
+    let certificate = "-----BEGIN CERTIFICATE-----
+        MIIBHjCBxQIUY3OAji438g3CFJG3cvG0Tsd2NzQwCgYIKoZIzj0EAwIwETEPMA0G
+        A1UEAwwGY2xpZW50MCAXDTI2MTIyODA2NTUyNVoYDzIxMjYxMjA0MDY1NTI1WjAR
+        MQ8wDQYDVQQDDAZjbGllbnQwWTATBgcqhkjOPQIBBggqhkjOPQMBBwNCAASChQyI
+        Oz0u0RRB3ANv3cJTevJBbx4SwsXsCViyxJqye1b8SqnVrLmLbqZYgnaU3DAi4j9q
+        7opOzFCzI6cajJeBMAoGCCqGSM49BAMCA0gAMEUCIQDW/0HfOxSIuI3nIryl80v1
+        HuA6WGWTuJdcpILB5jjDhAIgCqYljrkQPcWwvbt6grO5h6O0k0z7MCtd9g+EM4u2
+        7rk=
+        -----END CERTIFICATE-----";
+    let authority = Authority::new("the authority");
+    let tls = Tls::required().authority_pem(authority.pem());
+    let tls = tls.client_certificate_pem(certificate, authority.client("client").key);
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("amqps://{}", server.local_addr().unwrap());
+    refused(acemq::connect(url).tls(tls), "reissue it as version 3").await;
+}

@@ -3,6 +3,7 @@
 mod addresses;
 mod blocked;
 mod certificates;
+mod closing;
 mod connecting;
 mod events;
 mod in_flight;
@@ -16,6 +17,7 @@ mod names;
 mod oauth;
 mod quotas;
 mod recovering;
+mod runtimes;
 mod settings;
 #[cfg(unix)]
 mod signal;

@@ -137,13 +137,13 @@ on_every_broker! {
             .start(record)
             .await
             .unwrap();
-        eventually("it is tried again", SOON, async || {
-            consumer.counters().retried > 1
+        eventually("it waits for the registry", SOON, async || {
+            consumer.counters().waiting_for_store == 1
         })
         .await;
         registry.away.store(false, Ordering::Relaxed);
         assert_eq!(next(&mut seen).await.payload(), &order());
-        assert_eq!(consumer.counters().parked, 0);
+        assert_eq!((consumer.counters().retried, consumer.counters().parked), (0, 0));
         fixture.mq.close().await.unwrap();
     }
 }

@@ -242,3 +242,20 @@ async fn consume_span_has_message_fields_and_outcome() {
     let ended = [&named[..], &["consume{", r#"outcome="acked""#, "close"]].concat();
     assert_eq!(log.lines_with(&ended).len(), 1, "{log:?}");
 }
+
+#[tokio::test]
+async fn log_lines_of_a_message_have_its_correlation_id() {
+    let broker = Broker::memory();
+    let fixture = Fixture::new(&broker).await;
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let fail = async |_: Message<String>| Err::<(), _>(HandlerError::fatal("no stock"));
+    let _consumer = fixture.mq.consumer(&*fixture.queue).start(fail).await.unwrap();
+    let sent = fixture.mq.send_to_queue(&fixture.queue, "o-1");
+    sent.id("id-1").correlation_id("checkout-7").await.unwrap();
+    fixture.eventually_ready(&fixture.dead_letters(), 1).await;
+    fixture.mq.close().await.unwrap();
+    for line in ["publish{", "consume{", "no stock"] {
+        let found = log.lines_with(&[line, r#"correlation_id="checkout-7""#]);
+        assert!(!found.is_empty(), "{line}: {log:?}");
+    }
+}

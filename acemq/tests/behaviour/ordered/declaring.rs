@@ -78,8 +78,10 @@ on_every_broker! {
             mq.partitions(name, 1).await.unwrap();
             mq.delete_exchange(name).await.unwrap();
         }
-        assert_eq!(log.lines_with(&["WARN", &old, "acemq doctor"]).len(), 1);
-        assert_eq!(log.lines_with(&["WARN"]).len(), 1);
+        for consequence in ["skips messages", "assume_no_delivery_limit"] {
+            assert_eq!(log.lines_with(&["WARN", &old, consequence, "acemq doctor"]).len(), 1);
+        }
+        assert_eq!(log.lines_with(&["WARN"]).len(), 2);
         let both = mq.partitions(new, 1).without_delivery_limit().shared_with_family().await;
         assert_eq!(both.unwrap_err().kind(), ErrorKind::Config);
     }

@@ -2,11 +2,14 @@
 
 use std::collections::VecDeque;
 
-use acemq::PartitionedConsumer;
+use acemq::{PartitionedConsumer, partition::DeclarePartitions};
 use testkit::eventually;
 
 use super::{Log, partitions_of, payload};
-use crate::{consumer::fixture::SOON, support::Broker};
+use crate::{
+    consumer::fixture::{SOON, recorder},
+    support::Broker,
+};
 
 const PARTITIONS: u32 = 8;
 const KEYS: u32 = 64;
@@ -65,4 +68,40 @@ async fn replicas_share_partitions_in_order_through_a_deploy() {
         let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
         broker.run(|broker| scale_and_deploy(broker, prefetch)).await;
     }
+}
+
+/// How many of three replicas receive messages from partitions that were created with a delivery
+/// limit, and are then declared again with `change`.
+async fn busy_replicas(
+    broker: &Broker,
+    change: fn(DeclarePartitions) -> DeclarePartitions,
+) -> usize {
+    let mq = broker.client().await;
+    let name = partitions_of(broker, "orders", PARTITIONS);
+    mq.partitions(&*name, PARTITIONS).await.unwrap();
+    let orders = change(mq.partitions(&*name, PARTITIONS)).await.unwrap();
+    let mut replicas = Vec::new();
+    for _ in 0..3 {
+        replicas.push(orders.consumer().start(recorder::<u32>().0).await.unwrap());
+    }
+    let keys = Vec::from_iter((0..KEYS).map(|key| key.to_string()));
+    orders.publisher().send_all(keys.iter().map(|key| (&**key, &1_u32))).await.unwrap();
+    let acks = || replicas.iter().map(|replica| replica.counters().acknowledged);
+    eventually("all are handled", SOON, async || acks().sum::<u64>() == u64::from(KEYS)).await;
+    let busy = acks().filter(|acks| *acks > 0).count();
+    mq.delete_exchange(&name).await.unwrap();
+    mq.close().await.unwrap();
+    busy
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_that_may_have_a_delivery_limit_do_not_spread() {
+    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let test = async |broker: Broker| {
+        assert_eq!(busy_replicas(&broker, DeclarePartitions::without_delivery_limit).await, 1);
+        let unchecked = |it: DeclarePartitions| it.without_delivery_limit().declare(false);
+        assert_eq!(busy_replicas(&broker, unchecked).await, 1);
+        assert!(busy_replicas(&broker, DeclarePartitions::assume_no_delivery_limit).await > 1);
+    };
+    broker.run(test).await;
 }

@@ -1,9 +1,12 @@
 //! Pipelines, on every broker.
 
+mod changing;
 mod failing;
 mod fixture;
 mod hop_ids;
 mod idempotency;
+mod presets;
 mod routes;
 mod running;
 mod setup;
+mod transactions;

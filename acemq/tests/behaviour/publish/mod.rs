@@ -4,4 +4,5 @@ mod batches;
 mod interceptors;
 mod metrics;
 mod outstanding;
+mod required_header;
 mod sending;

@@ -5,6 +5,8 @@ mod closing;
 mod delayed;
 mod faults;
 mod fixture;
+mod idle;
+mod leadership;
 mod leases;
 mod marking;
 mod ordering;

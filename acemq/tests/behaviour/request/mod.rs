@@ -4,6 +4,8 @@ mod abandoned;
 mod answering;
 mod asking;
 mod direct;
+#[cfg(feature = "encryption")]
+mod encrypted;
 mod fixture;
 mod losses;
 mod metrics;

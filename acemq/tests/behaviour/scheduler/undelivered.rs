@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use acemq::{Exchange, Queue, Topology};
+use acemq::{Exchange, HealthStatus, Queue, Topology};
 use testkit::eventually;
 use tokio::time::Instant;
 
@@ -97,6 +97,28 @@ async fn undelivered_message_retries_every_10s_forever() {
     assert_eq!((message.id(), &**message.payload()), ("id-1", "o-1"));
     assert!(begun.elapsed() <= Duration::from_secs(11), "after {:?}", begun.elapsed());
     assert_eq!(fixture.scheduler.counters().delivered, 1);
+    fixture.mq.close().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn undelivered_message_degrades_health_until_it_is_delivered() {
+    let broker = Broker::memory();
+    let fixture = Fixture::new(&broker).await;
+    fixture
+        .scheduler
+        .after(Duration::from_secs(1), "", "reminders", "o-1")
+        .id("id-1")
+        .await
+        .unwrap();
+    for _ in 0..30 {
+        tokio::time::sleep(Duration::from_secs(7)).await;
+        let health = fixture.mq.health().await;
+        assert_eq!(health.status, HealthStatus::Degraded);
+        assert!(["id-1", "reminders"].iter().all(|it| health.to_string().contains(it)), "{health}");
+    }
+    fixture.mq.declare_queue(&Queue::new("reminders").dead_letters()).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(fixture.mq.health().await.status, HealthStatus::Up);
     fixture.mq.close().await.unwrap();
 }
 

@@ -5,6 +5,7 @@ mod declaring;
 mod failing;
 mod filtering;
 mod losses;
+mod positions;
 mod reading;
 mod recovering;
 mod refusing;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use acemq::{Client, ErrorKind, PeekHazard, Queue, RetryPolicy, Topology};
+use acemq::{Client, ErrorKind, PeekHazard, Queue, RetryPolicy, Topology, testing::MemoryBroker};
 use testkit::{BrokerVersion, VirtualHost};
 
 use crate::{consumer::fixture::recorder, on_every_broker, support::Broker};
@@ -35,6 +35,20 @@ on_every_broker! {
         mq.declare_queue(&delay.dead_letter_routing_key("elsewhere")).await.unwrap();
         let error = start_consumer(&mq, &name).await.unwrap_err();
         assert_eq!((error.kind(), error.queue()), (ErrorKind::Conflict, Some(&*delay_name)));
+        mq.close().await.unwrap();
+    }
+
+    async fn consumer_recreates_dead_letter_queues_with_declared_type(broker: Broker) {
+        let (mq, name) = (broker.client().await, broker.name("orders"));
+        mq.declare_queue(&Queue::new(&*name).quorum_dead_letters()).await.unwrap();
+        let operator = broker.client().await;
+        for suffix in ["dlq", "parked"] {
+            let queue = format!("{name}.{suffix}");
+            operator.delete_queue(&queue).await.unwrap();
+            mq.consumer::<u32>(&*name).start(recorder().0).await.unwrap().close().await.unwrap();
+            let error = mq.declare_queue(&Queue::new(queue).classic()).await.unwrap_err();
+            assert_eq!(error.conflict().unwrap().existing, "quorum");
+        }
         mq.close().await.unwrap();
     }
 }
@@ -83,4 +97,18 @@ async fn sub_millisecond_ttl_rounds_up() {
     let error = mq.declare_queue(&with_ttl(0)).await.unwrap_err();
     let conflict = error.conflict().unwrap();
     assert_eq!((&*conflict.declared, &*conflict.existing), ("0", "1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn consumer_without_its_queue_recreates_nothing() {
+    let broker = MemoryBroker::new();
+    let operator = acemq::connect(broker.url()).await.unwrap();
+    operator.declare_queue(&Queue::new("orders").quorum_dead_letters()).await.unwrap();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    let _consumer = mq.consumer::<u32>("orders").start(recorder().0).await.unwrap();
+    for queue in ["orders.dlq", "orders.parked", "orders"] {
+        operator.delete_queue(queue).await.unwrap();
+    }
+    tokio::time::sleep(MINUTE).await;
+    assert_eq!(broker.queues().len(), 0);
 }

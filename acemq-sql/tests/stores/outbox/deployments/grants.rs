@@ -10,7 +10,7 @@ use testkit::{OwnMySql, OwnPostgres};
 use super::{STORES, add, broker, create_tables, execute, exercise};
 use crate::support::{record, record_to};
 
-const GUIDE: &str = include_str!("../../../../../docs/guide/databases.md");
+const GUIDE: &str = include_str!("../../../../../docs/how-to/databases.md");
 
 #[tokio::test]
 async fn documented_grants_suffice_on_postgres() {

@@ -68,6 +68,37 @@ async fn step_writes_messages_and_state_commit_together() {
 
 // promise: SG-16
 #[tokio::test]
+async fn borrowed_transaction_commits_once_and_errors_are_retried_unless_fatal() {
+    async fn pay(given: u32, step: StepContext, tx: &mut Transaction) -> anyhow::Result<u32> {
+        take_effect(tx, &step.key()).await?;
+        anyhow::ensure!(step.attempt() > 1, "not now");
+        Ok(given + 1)
+    }
+    let Some((database, store)) = shop().await else { return };
+    let what = "refund".to_owned();
+    let saga = Saga::durable("order", store)
+        .transactional_step("pay", pay)
+        .transactional_compensation(
+            async move |paid: u32, step: StepContext, tx: &mut Transaction| {
+                take_effect(tx, &format!("{what} {paid}")).await?;
+                anyhow::ensure!(step.attempt() > 1, "not now");
+                Ok(())
+            },
+        )
+        .transactional_step("ship", async |_: u32, _: StepContext, tx: &mut Transaction| {
+            take_effect(tx, "shipped").await?;
+            Err::<(), _>(anyhow::Error::from(acemq::fatal("no courier")))
+        })
+        .build()
+        .unwrap();
+    let result = saga.run("o-1", &1).await.unwrap();
+    assert_eq!((result.failure().unwrap().attempts(), result.needs_attention()), (1, false));
+    assert_eq!(database.count("effects").await, 2);
+    assert_eq!(database.count("effects WHERE id IN ('order/o-1/pay', 'refund 2')").await, 2);
+}
+
+// promise: SG-16
+#[tokio::test]
 async fn failed_transactional_step_rolls_back_without_doubt() {
     let Some((database, store)) = shop().await else { return };
     let tries = Arc::new(AtomicU32::new(0));

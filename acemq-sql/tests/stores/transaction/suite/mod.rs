@@ -2,6 +2,7 @@
 
 mod batches;
 mod claiming;
+mod collisions;
 mod contention;
 mod failing;
 mod faults;
@@ -91,8 +92,8 @@ impl Shop {
     pub(super) async fn confirmed(&self) -> u64 {
         let future = database::FUTURE;
         let rest = format!(
-            "acemq_idempotency WHERE state = 'CONFIRMED' AND claimed_by IS NULL \
-             AND expires_at > {future}"
+            "acemq_idempotency WHERE state = 'CONFIRMED' \
+             AND (claimed_by IS NULL OR claimed_by LIKE 'type:%') AND expires_at > {future}"
         );
         self.database.count(&rest).await
     }

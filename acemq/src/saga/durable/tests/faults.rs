@@ -28,7 +28,7 @@ fn is_put_aside(write: &SagaWrite) -> bool {
 
 // promise: SG-15
 #[tokio::test(start_paused = true)]
-async fn undecodable_state_keeps_progress_and_is_resolvable() {
+async fn undecodable_state_keeps_progress_in_both_directions() {
     IS_PICKY.store(true, Ordering::Relaxed);
     let (store, trace) = (MemorySagaStore::new(), Trace::default());
     let paying = trace.clone();
@@ -57,13 +57,15 @@ async fn undecodable_state_keeps_progress_and_is_resolvable() {
     assert_eq!((attempts.begun, attempts.crashed, attempts.is_under_way), (0, 0, false));
 
     IS_PICKY.store(false, Ordering::Relaxed);
-    let instance = until(&saga, "o-1", SagaStatus::Unresolved).await;
+    tokio::time::sleep(10 * LEASE).await;
+    let instance = until(&saga, "o-1", SagaStatus::Compensating).await;
+    assert!(instance.stranded.as_ref().unwrap().contains("the compensation of step \"pay\""));
+    assert_eq!(instance.step("pay").unwrap().compensation.begun, 0);
+
+    IS_PICKY.store(false, Ordering::Relaxed);
+    let instance = until(&saga, "o-1", SagaStatus::Compensated).await;
+    assert_eq!(instance.step("pay").unwrap().status, SagaStepStatus::Compensated);
     assert_eq!(trace.all(), ["pay #1", "undo reserve 1 #1"], "nothing twice");
-    let left: Vec<&str> = instance.unresolved().map(|step| &*step.name).collect();
-    assert_eq!(left, ["pay"]);
-    let resolved = saga.instances().resolve("o-1", "pay", "refunded by hand").await.unwrap();
-    assert_eq!(resolved, SagaResolution::Done);
-    until(&saga, "o-1", SagaStatus::Compensated).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -152,6 +152,8 @@ async fn corrupt_state_fails_only_its_instance() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let worker = saga.worker().start();
     until(&saga, "fine", SagaStatus::Completed).await;
+    tokio::time::sleep(SECOND / 2).await;
+    assert_eq!(worker.counters().failed, count as u64);
     tokio::time::sleep(10 * SECOND).await;
     for n in 0..count {
         assert!(!log.lines_with(&["ERROR", &format!("order/h-{n}")]).is_empty(), "{n}");
@@ -160,7 +162,8 @@ async fn corrupt_state_fails_only_its_instance() {
         assert!(!instance.is_held);
     }
     assert_eq!(trace.all().len(), 3, "{:?}", trace.all());
-    assert_eq!(worker.counters().failed, count as u64);
+    // The two unreadable inputs are tried again, with exponential backoff.
+    assert!(worker.counters().failed <= count as u64 + 6);
     assert_eq!(saga.instances().list(&SagaFilter::new()).await.unwrap().len(), count + 1);
     let error = saga.run("h-2", &1).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Decode);

@@ -126,6 +126,11 @@ impl ConsumeChannel for AmqpConsume {
         })
     }
 
+    fn round_trip(&mut self) -> BoxFuture<'_, Result<()>> {
+        let inner = Arc::clone(&self.inner);
+        Box::pin(self.complete("wait for deliveries", async move { inner.round_trip().await }))
+    }
+
     fn close(self: Box<Self>) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move { self.close_after(self.inner.flush()).await })
     }

@@ -6,7 +6,7 @@ use rustls::{AlertDescription, CertificateError, Error as Rustls, InvalidMessage
 
 use crate::{
     error::{Error, ErrorKind},
-    security::DevelopmentCertificate,
+    security::{DevelopmentCertificate, VERSION_1, is_version_1},
 };
 
 fn cause(error: &io::Error) -> Option<&Rustls> {
@@ -64,6 +64,9 @@ fn of_certificate(problem: &CertificateError, name: &str) -> String {
             "the broker's certificate is not valid yet; check the clocks of both machines".to_owned()
         }
         CertificateError::NotValidForName => wrong_name(name, &[]),
+        CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => format!(
+            "the broker's certificate names no host, and its common name does not count; reissue it with the subject alternative name {name:?}"
+        ),
         CertificateError::NotValidForNameContext { presented, .. } => wrong_name(name, presented),
         CertificateError::UnknownIssuer => {
             "the broker's certificate was issued by a CA that is not trusted; set Tls::authority_file, or cacertfile in the URL".to_owned()
@@ -74,6 +77,7 @@ fn of_certificate(problem: &CertificateError, name: &str) -> String {
         CertificateError::Other(other) if other.0.is::<DevelopmentCertificate>() => {
             other.0.to_string()
         }
+        problem if is_version_1(problem) => format!("the broker's certificate {VERSION_1}"),
         CertificateError::BadSignature => {
             "the broker's certificate signature does not match the trusted CA's key; check that the CA file is current".to_owned()
         }

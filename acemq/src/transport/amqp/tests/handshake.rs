@@ -70,7 +70,7 @@ async fn oversized_token_names_initial_frame_max() {
     }
 }
 
-#[cfg(feature = "management")]
+#[cfg(feature = "_management")]
 #[test]
 fn corrupted_handshakes_keep_the_fuzz_invariants() {
     let (valid, mut random) = (accept((2047, 131_072, 60)), fastrand::Rng::with_seed(1));

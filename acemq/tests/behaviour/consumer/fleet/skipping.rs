@@ -59,3 +59,26 @@ async fn listed_message_that_crashes_the_process_joins_no_batch() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn one_restart_skips_every_message_of_a_key_or_type() {
+    on_rabbitmq_4(async |broker| {
+        let config = Config { kind: Kind::RetryForever, ..Config::default() };
+        let mut fleet = Fleet::new(&broker, config, Queue::ordered).await;
+        let (mq, queue) = (&fleet.mq, &fleet.config.queue);
+        for payload in 0..10 {
+            mq.send_to_queue(queue, &HOPELESS).ordering_key("suspended").await.unwrap();
+            mq.send_to_queue(queue, &HOPELESS).message_type("retired").await.unwrap();
+            mq.send_to_queue(queue, &payload).ordering_key("healthy").await.unwrap();
+        }
+        fleet.skip_messages = format!("{queue}/key=suspended,{queue}/type=retired");
+        fleet.start(1).await;
+        fleet.until_handled(10).await;
+        let is_skipped = async |it: &Fleet| {
+            it.mq.inspect_queue(&it.dead_letters()).await.unwrap().unwrap().messages == 20
+        };
+        fleet.until("the others are dead-lettered", is_skipped).await;
+        assert_eq!(fleet.handled(), Vec::from_iter(0..10));
+    })
+    .await;
+}

@@ -66,7 +66,7 @@ impl SubscriptionChannel {
     }
 
     /// Returns once all earlier frames have reached the channel process.
-    async fn round_trip(&self) -> Result<(), CloseReason> {
+    pub(super) async fn round_trip(&self) -> Result<(), CloseReason> {
         self.reply(self.request_qos()?).await
     }
 }

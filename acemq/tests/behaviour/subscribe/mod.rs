@@ -1,5 +1,13 @@
 //! `Client::subscribe`. Tests with events have a broker of their own, because the names are constants.
 
+mod blocking;
+mod changes;
+mod failing_key;
+mod marked_errors;
+mod outages;
+mod partitions;
+mod scaling;
+
 use std::{
     future::pending,
     sync::{Arc, Mutex},
@@ -7,8 +15,8 @@ use std::{
 };
 
 use acemq::{
-    Client, ErrorKind, Event, Exchange, HandlerError, Message, Queue, RetryPolicy, Subscribe,
-    Topology,
+    Client, ErrorKind, Event, Exchange, HandlerError, HealthStatus, Message, Queue, RetryPolicy,
+    Subscribe, Topology,
     consume::{OnFailure, Router},
     testing::MemoryBroker,
 };
@@ -48,6 +56,19 @@ async fn client() -> (MemoryBroker, Client) {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     (broker, mq)
+}
+
+/// What health says about the client's consumer, unless it is up.
+async fn degradation(mq: &Client) -> Option<String> {
+    let health = mq.health().await;
+    let degraded = health.components.into_iter().find(|it| it.status != HealthStatus::Up)?;
+    assert_eq!(degraded.status, HealthStatus::Degraded, "{degraded:?}");
+    degraded.detail
+}
+
+async fn record(handled: Log<Changed>, event: Message<Changed>) -> Handled {
+    handled.lock().unwrap().push(*event.payload());
+    Ok(())
 }
 
 /// A unique name on a shared broker.

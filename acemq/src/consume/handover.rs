@@ -1,0 +1,62 @@
+//! Leaving an ordered queue to another replica while this one cannot reach a store.
+//!
+//! The consumer subscribes again only after the store has responded. An outage of all replicas
+//! therefore requeues the prefetch once per replica, however long it lasts.
+
+use std::{future::pending, sync::Arc};
+
+use super::{
+    control::{DesiredState, Handover},
+    shared::Shared,
+};
+use crate::{
+    handler::{ConsumerState, HAND_OVER_AFTER, Job, Received, Settle, Source, Verdict},
+    interceptor::Settlement,
+    topology::is_ordered_queue,
+};
+
+impl Shared {
+    /// Suspends the consumer, unless the queue may count the requeues against a delivery limit.
+    pub(super) async fn hand_over(&self, received: &Arc<Received>) {
+        let Self { cx, settings, control, may_hand_over, .. } = self;
+        let check = async || match settings.declares {
+            true => is_ordered_queue(&cx.client, &cx.queue).await,
+            false => Ok(false),
+        };
+        if !matches!(may_hand_over.get_or_try_init(check).await, Ok(true)) {
+            return;
+        }
+        let cause = match &*cx.state.borrow() {
+            ConsumerState::Waiting { reason } => reason.clone(),
+            _ => format!("no response within {HAND_OVER_AFTER:?}"),
+        };
+        let reason = format!("{cause}; this replica has left the queue to the others");
+        if control.set_handover(Some(Handover { received: Arc::clone(received), reason })) {
+            tracing::warn!(queue = %cx.queue, cause, "leaving the queue until the store responds");
+        }
+    }
+
+    /// Resumes the consumer once its stores respond. Without a handover, it never resolves.
+    pub(super) async fn take_back(&self, desired: &DesiredState) {
+        // A paused client interrupts the probe.
+        let Some(handover) = desired.handover.as_ref().filter(|_| !desired.paused) else {
+            return pending().await;
+        };
+        let job = Job { cx: &self.cx, source: &Probe, offset: None, in_place: None, attempts: 1 };
+        self.processor.probe(&job, &handover.received).await;
+        self.control.set_handover(None);
+    }
+}
+
+/// The source of a message that has been requeued, and is only decoded and claimed.
+struct Probe;
+
+impl Source for Probe {
+    fn is_open(&self) -> bool {
+        true
+    }
+
+    fn settle<'a>(&'a self, _: &'a Received, _: &'a Verdict, _: u32) -> Settle<'a> {
+        Settle::Done(Settlement::Returned)
+    }
+}

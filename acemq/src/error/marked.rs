@@ -1,0 +1,101 @@
+//! Errors that tell a consumer or saga how to treat a failure, through any error type.
+
+use std::{error::Error, fmt, iter::successors, time::Duration};
+
+use super::BoxError;
+
+/// Marks an error as fatal: the message is dead-lettered without a retry, and a saga step has
+/// definitely failed.
+///
+/// The mark survives `?`, `anyhow`, `context` and any error type that keeps it as its source.
+///
+/// ```
+/// use anyhow::{Context as _, bail};
+///
+/// fn parse(cents: &str) -> anyhow::Result<u64> {
+///     let cents = cents.parse().map_err(acemq::fatal).context("invalid amount")?;
+///     if cents == 0 {
+///         bail!(acemq::fatal("nothing to charge"));
+///     }
+///     Ok(cents)
+/// }
+/// # for cents in ["0", "x"] { assert!(acemq::HandlerError::from(parse(cents).unwrap_err()).is_fatal()); }
+/// ```
+pub fn fatal(cause: impl Into<BoxError>) -> MarkedError {
+    MarkedError(Marked { mark: Mark::Fatal, cause: cause.into() })
+}
+
+/// Marks the error of a call that may have taken effect, such as an HTTP request that timed out.
+///
+/// A saga step that returns it stays in doubt until an attempt succeeds. Consumers and
+/// compensations retry it like any other error. It survives what [`fatal`] survives.
+pub fn in_doubt(cause: impl Into<BoxError>) -> MarkedError {
+    MarkedError(Marked { mark: Mark::InDoubt, cause: cause.into() })
+}
+
+/// Sets the delay before the message's next attempt, for example from an HTTP `Retry-After`. It
+/// survives what [`fatal`] survives.
+///
+/// The consumer's retry policy or [`OnFailure`](crate::OnFailure) still limits the attempts. Sagas
+/// ignore the delay.
+///
+/// A delay that [waits in the broker](crate::RetryPolicy::wait_in_broker_from) is rounded up, so
+/// that few delay queues are needed: to 1, 2, 5, 10, 15 or 30 seconds or minutes, or to 1, 2, 4, 8,
+/// 12 or 24 hours. The maximum is 24 hours. A consumer that may not declare uses its policy's next
+/// longer delay queue, or else waits up to 15 minutes in the consumer.
+pub fn retry_after(delay: Duration, cause: impl Into<BoxError>) -> MarkedError {
+    MarkedError(Marked { mark: Mark::RetryAfter(delay), cause: cause.into() })
+}
+
+/// The error that [`fatal`], [`in_doubt`] and [`retry_after`] return. It displays as its cause.
+///
+/// In your own error type, keep it as the source: with thiserror, use `#[from]`, `#[source]` or
+/// `#[error(transparent)]`. Formatting it into a new message loses the mark.
+#[derive(Debug)]
+#[must_use = "return this error from the handler"]
+pub struct MarkedError(Marked);
+
+/// A link of its own in the source chain, because `anyhow` and `#[error(transparent)]` hide the type
+/// of the error that they wrap, but not its source.
+#[derive(Debug)]
+struct Marked {
+    mark: Mark,
+    cause: BoxError,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Mark {
+    Fatal,
+    InDoubt,
+    RetryAfter(Duration),
+}
+
+/// The marks in an error's source chain, outermost first.
+pub(super) fn marks<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = Mark> + 'a {
+    successors(Some(error), |&error| error.source())
+        .filter_map(|error| Some(error.downcast_ref::<Marked>()?.mark))
+}
+
+impl fmt::Display for MarkedError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Error for MarkedError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        Some(&self.0)
+    }
+}
+
+impl fmt::Display for Marked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.cause.fmt(f)
+    }
+}
+
+impl Error for Marked {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        self.cause.source()
+    }
+}

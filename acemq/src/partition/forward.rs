@@ -1,0 +1,64 @@
+//! Moves a subscription's messages to their partitions, so that publishers need not know of them.
+//!
+//! A message is acknowledged after its copy is confirmed, and only then is the next of its key
+//! forwarded. A crash in between repeats a message, but never lets a later one arrive first.
+
+use std::{pin::pin, sync::Arc};
+
+use futures_util::FutureExt as _;
+
+use super::Partitions;
+use crate::{
+    consume::{Settings, StartConsumer},
+    error::ErrorKind,
+    handler::{Attempt, Destination, Job, Processor, Received, Retry, Verdict, copies, guard},
+    util::BoxFuture,
+};
+
+pub(super) struct Forwarder {
+    partitions: Partitions,
+    settings: Settings,
+}
+
+impl Forwarder {
+    /// A consumer of the queue of `subscription`, which forwards to `partitions`.
+    pub(super) fn of(subscription: &Settings, partitions: Partitions) -> StartConsumer {
+        let settings = subscription.for_forwarding();
+        StartConsumer::new(settings.clone(), Self { partitions, settings })
+    }
+
+    async fn forward(&self, received: &Received, job: &Job<'_>) -> Verdict {
+        // The redelivery will be forwarded instead.
+        if !job.source.is_open() {
+            return Verdict::Returned;
+        }
+        let (client, key) = (&job.cx.client, self.settings.key_of(received));
+        let queue = self.partitions.queue(self.partitions.of(&key));
+        let mut copy = copies::raw(received, &queue);
+        Destination { exchange: &received.exchange, routing_key: &received.routing_key }
+            .record(&mut copy.properties, client.frame_max());
+        let publish = client.publish(Arc::new(copy));
+        let Some(published) = job.cx.lifecycle.abort.run_until_cancelled(publish).await else {
+            return Verdict::Returned;
+        };
+        let Err(error) = published else { return Verdict::Accepted };
+        let reason = format!("cannot forward it to partition {queue:?}: {error}");
+        match error.kind() {
+            ErrorKind::TooLarge => Verdict::Invalid(reason),
+            _ => Verdict::failed(reason),
+        }
+    }
+}
+
+impl Processor for Forwarder {
+    fn attempt<'a>(
+        &'a self,
+        job: &'a Job<'a>,
+        mut attempt: Attempt<'a>,
+    ) -> BoxFuture<'a, Option<Box<Retry>>> {
+        Box::pin(async move {
+            let verdict = guard(job, pin!(self.forward(&attempt.received, job).map(Ok))).await;
+            attempt.settle(&verdict).await
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! The file store while its disk is not mounted.
+
+use std::{fs, path::PathBuf};
+
+use acemq::{ClaimCheckStore as _, ErrorKind, FileClaimCheckStore};
+use bytes::Bytes;
+use tempfile::{TempDir, tempdir};
+
+const SCAN: Bytes = Bytes::from_static(b"a scan");
+
+/// A directory that can be moved away, as if it were unmounted.
+struct Disk(TempDir);
+
+impl Disk {
+    fn mounted() -> Self {
+        let disk = Self(tempdir().unwrap());
+        fs::create_dir(disk.path()).unwrap();
+        disk
+    }
+
+    fn path(&self) -> PathBuf {
+        self.0.path().join("claims")
+    }
+
+    fn unmount(&self) {
+        fs::rename(self.path(), self.0.path().join("away")).unwrap();
+    }
+
+    /// Fails if a file was written to the mount point.
+    fn mount(&self) {
+        fs::rename(self.0.path().join("away"), self.path()).unwrap();
+    }
+}
+
+async fn assert_outage(store: &FileClaimCheckStore, key: &str) {
+    let errors = [
+        store.put(SCAN).await.unwrap_err(),
+        store.get(key).await.unwrap_err(),
+        store.delete(key).await.unwrap_err(),
+    ];
+    for error in errors {
+        assert!(error.is_transient() && error.to_string().contains("mounted"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn directory_missing_after_start_is_outage_and_not_created() {
+    let disk = Disk::mounted();
+    let key = FileClaimCheckStore::new(disk.path()).put(SCAN).await.unwrap();
+    let unused = FileClaimCheckStore::new(disk.path());
+    disk.unmount();
+    assert_outage(&unused, &key).await;
+    assert!(!disk.path().exists());
+
+    disk.mount();
+    assert_eq!(unused.get(&key).await.unwrap(), SCAN);
+    unused.put(SCAN).await.unwrap();
+}
+
+#[tokio::test]
+async fn directory_created_by_first_put_is_not_created_again_by_clone() {
+    let disk = Disk(tempdir().unwrap());
+    let store = FileClaimCheckStore::new(disk.path());
+    let clone = store.clone();
+    let key = store.put(SCAN).await.unwrap();
+    disk.unmount();
+    assert_outage(&clone, &key).await;
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn empty_mount_point_is_outage_not_expiry() {
+    let disk = Disk::mounted();
+    let store = FileClaimCheckStore::new(disk.path());
+    let key = store.put(SCAN).await.unwrap();
+    disk.unmount();
+    fs::create_dir(disk.path()).unwrap();
+    assert_outage(&store, &key).await;
+
+    disk.mount();
+    assert_eq!(store.get(&key).await.unwrap(), SCAN);
+}
+
+#[tokio::test]
+async fn directory_restored_from_copy_is_used_and_its_payloads_can_expire() {
+    let disk = Disk::mounted();
+    let store = FileClaimCheckStore::new(disk.path());
+    let key = store.put(SCAN).await.unwrap();
+    disk.unmount();
+    fs::create_dir(disk.path()).unwrap();
+    fs::write(disk.path().join(&key), SCAN).unwrap();
+    assert_eq!(store.get(&key).await.unwrap(), SCAN);
+
+    fs::remove_file(disk.path().join(&key)).unwrap();
+    assert_eq!(store.get(&key).await.unwrap_err().kind(), ErrorKind::NotFound);
+}

@@ -1,0 +1,5 @@
+//! Codecs in combination, and across deploys.
+
+mod avro;
+mod events;
+mod keys;

@@ -1,0 +1,214 @@
+//! Steps in the inbox's transaction, and runs that start from an outbox.
+
+use std::{
+    collections::HashSet,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use acemq::{
+    CommitError, Error, ErrorKind, Itinerary, Message, OutboxRecord, OutboxRelay, RetryPolicy,
+    TransactionClaim, TransactionalStore,
+    codec::Compression,
+    outbox::{MemoryOutboxStore, TransactionalOutbox},
+    pipeline::Pipeline,
+};
+use testkit::eventually;
+
+use crate::{
+    consumer::fixture::SOON,
+    on_every_broker,
+    pipeline::fixture::{Fixture, Seen},
+    support::Broker,
+};
+
+/// An inbox, an outbox and a table that commit together.
+#[derive(Clone, Default)]
+struct Database {
+    keys: Arc<Mutex<HashSet<String>>>,
+    rows: Seen,
+    outbox: MemoryOutboxStore,
+    loses_next_answer: Arc<AtomicBool>,
+}
+
+#[derive(Default)]
+struct Tx {
+    rows: Vec<String>,
+    records: Vec<OutboxRecord>,
+}
+
+impl TransactionalStore for Database {
+    type Transaction = Tx;
+    type Hold = String;
+
+    async fn begin(&self, key: &str, _: Duration) -> acemq::Result<TransactionClaim<Tx, String>> {
+        Ok(match self.keys.lock().unwrap().contains(key) {
+            true => TransactionClaim::AlreadyConfirmed,
+            false => TransactionClaim::Owned { transaction: Tx::default(), hold: key.to_owned() },
+        })
+    }
+
+    async fn commit(&self, key: String, tx: Tx) -> Result<(), CommitError> {
+        self.keys.lock().unwrap().insert(key);
+        tx.rows.into_iter().for_each(|row| self.rows.note(row));
+        tx.records.iter().for_each(|record| self.outbox.try_add(record).unwrap());
+        match self.loses_next_answer.swap(false, Ordering::SeqCst) {
+            true => Err(CommitError::Unknown(Error::new(ErrorKind::Lost, "no answer"))),
+            false => Ok(()),
+        }
+    }
+
+    async fn roll_back(&self, _: String) {}
+
+    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+}
+
+impl TransactionalOutbox<Tx> for Database {
+    async fn add_in(&self, tx: &mut Tx, record: &OutboxRecord) -> acemq::Result<()> {
+        tx.records.push(record.clone());
+        Ok(())
+    }
+}
+
+/// Fails once for the text "flaky", after its write.
+async fn index(text: Message<String>, tx: &mut Tx) -> anyhow::Result<Option<String>> {
+    tx.rows.push(text.payload().clone());
+    anyhow::ensure!(text.payload() != "flaky" || text.attempt() > 1, "unavailable");
+    Ok(Some(format!("{}+", text.payload())))
+}
+
+async fn check(_: Seen, text: Message<String>, _: &mut Tx) -> anyhow::Result<bool> {
+    Ok(text.payload() != "rejected")
+}
+
+async fn note(seen: Seen, text: Message<String>) -> anyhow::Result<()> {
+    seen.note(text.into_payload());
+    Ok(())
+}
+
+struct Service {
+    fixture: Fixture,
+    database: Database,
+    seen: Seen,
+    line: Pipeline<String>,
+    _relay: OutboxRelay,
+}
+
+const DELAY: Duration = Duration::from_millis(100);
+
+async fn start(broker: &Broker) -> Service {
+    let fixture = Fixture::new(broker, &["check", "index", "note"]).await;
+    broker.leaves(fixture.queue("index.retry.quorum.100ms"));
+    let (database, seen) = (Database::default(), Seen::default());
+    let line = Pipeline::builder(&fixture.mq, &*fixture.name)
+        .with_state(seen.clone())
+        .with_inbox(database.clone(), database.clone())
+        .filter("check", check)
+        .retry(RetryPolicy::none())
+        .step("index", index)
+        .retry(RetryPolicy::fixed(2, DELAY).wait_in_broker_from(DELAY))
+        .last("note", note)
+        .retry(RetryPolicy::none())
+        .start()
+        .await
+        .unwrap();
+    let relay = OutboxRelay::builder(&fixture.mq, database.outbox.clone()).start();
+    Service { fixture, database, seen, line, _relay: relay }
+}
+
+// promise: PL-17
+#[tokio::test(start_paused = true)]
+async fn output_survives_redelivery_after_commit() {
+    let service = start(&Broker::memory()).await;
+    service.database.loses_next_answer.store(true, Ordering::SeqCst);
+    service.line.send(&"x".to_owned()).through(["index", "note"]).await.unwrap();
+    let step = service.line.step("index").unwrap();
+    eventually("it is a duplicate", SOON, async || step.consumers().counters().duplicates == 1)
+        .await;
+    service.seen.eventually(&["x+"]).await;
+    assert_eq!(service.database.rows.all(), ["x"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn recorded_run_takes_declared_or_own_route() {
+    let Service { fixture, database, seen, line, _relay } = start(&Broker::memory()).await;
+    let [rejected, a, b, c, d] = ["rejected", "a", "b", "c", "d"].map(str::to_owned);
+    let slip =
+        Itinerary::empty().then(&*fixture.name, "index", "").then(&*fixture.name, "note", "");
+    let elsewhere = fixture.mq.publisher::<String>(&*fixture.name, "check");
+    database.outbox.add(&line.record(&rejected).await.unwrap());
+    for (record, expected) in [
+        (line.record(&a), "a+"),
+        (line.record(&b).through(["index", "index", "note"]), "b++"),
+        (line.record(&c).along(slip), "c+"),
+        (elsewhere.record(&d).through(["note"]), "d"),
+    ] {
+        database.outbox.add(&record.await.unwrap());
+        eventually(expected, SOON, async || seen.all().last().is_some_and(|it| it == expected))
+            .await;
+    }
+    assert_eq!(database.rows.all(), ["a", "b", "b+", "c"]);
+    assert_eq!(line.counters().ended_early, 1);
+
+    for record in [
+        line.record(&a).through([""; 0]),
+        line.record(&a).through(["a,b"]),
+        line.record(&a).along(Itinerary::empty()),
+    ] {
+        assert_eq!(record.await.unwrap_err().kind(), ErrorKind::Config);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn compressed_input_stays_readable_after_filter_in_transaction() {
+    let service = start(&Broker::memory()).await;
+    let first = service.fixture.mq.publisher::<String>(&*service.fixture.name, "check");
+    first.compress(Compression::Gzip).send(&"x".to_owned()).await.unwrap();
+    service.seen.eventually(&["x+"]).await;
+}
+
+on_every_broker! {
+    // The broker adds headers in the delay queue that an outbox cannot store.
+    async fn failed_step_rolls_back_and_its_retry_is_forwarded(broker: Broker) {
+        let service = start(&broker).await;
+        service.line.send(&"flaky".to_owned()).await.unwrap();
+        service.seen.eventually(&["flaky+"]).await;
+        assert_eq!(service.database.rows.all(), ["flaky"]);
+        assert_eq!(service.database.outbox.records().len(), 2);
+        service.fixture.mq.close().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn output_for_event_with_another_codec_is_dead_lettered_not_recorded() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Indexed(String);
+    impl acemq::Event for Indexed {
+        const EXCHANGE: &str = "documents";
+        const TYPE: &str = "document.indexed";
+        const CUSTOM_CODEC: bool = true;
+    }
+    let (broker, database) = (acemq::testing::MemoryBroker::new(), Database::default());
+    let mq =
+        acemq::connect(broker.url()).event_codec::<Indexed>(acemq::Format::Text).await.unwrap();
+    let line = Pipeline::<String>::builder(&mq, "intake")
+        .with_inbox(database.clone(), database.clone())
+        .step("index", index)
+        .last("unused", async |_: Message<String>| anyhow::Ok(()))
+        .start()
+        .await
+        .unwrap();
+    let route = Itinerary::empty().then("intake", "index", "index");
+    let route = route.then("documents", "document.indexed", "event");
+    line.send(&"a".to_owned()).along(route).await.unwrap();
+
+    let letters = || broker.queue("intake.index.dlq").unwrap();
+    eventually("the run is dead-lettered", SOON, async || letters().len() == 1).await;
+    assert!(letters()[0].envelope().error().unwrap().contains("its codec writes"));
+    assert!(database.keys.lock().unwrap().is_empty(), "nothing was committed");
+}

@@ -1,0 +1,176 @@
+//! Outages of a store behind a codec, for one replica or for all.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use acemq::{
+    Consumer, Error, Json,
+    codec::Decode,
+    consume::{ConsumerState, router::Plain},
+};
+use bytes::Bytes;
+
+use super::*;
+
+/// Decodes like a claim check, whose store can be unavailable.
+#[derive(Clone, Default)]
+struct Remote(Arc<AtomicBool>);
+
+impl Remote {
+    fn down() -> Self {
+        Self(Arc::new(true.into()))
+    }
+
+    fn recover(&self) {
+        self.0.store(false, Ordering::SeqCst);
+    }
+}
+
+impl Decode<Changed> for Remote {
+    fn accepts(&self, _: Option<&str>) -> bool {
+        true
+    }
+
+    async fn decode(&self, body: Bytes, content_type: Option<&str>) -> acemq::Result<Changed> {
+        if self.0.load(Ordering::SeqCst) {
+            return Err(Error::new(ErrorKind::Store, "the bucket is unreachable"));
+        }
+        Json.decode(body, content_type).await
+    }
+}
+
+fn replica(
+    mq: &Client,
+    queue: &str,
+    store: &Remote,
+    handled: &Log<Changed>,
+) -> Subscribe<Log<Changed>, Plain, Remote> {
+    let first_attempt = async |handled: Log<Changed>, event: Message<Changed>| {
+        assert_eq!(event.attempt(), 1);
+        record(handled, event).await
+    };
+    let router = Router::with_codec(Arc::clone(handled), store.clone());
+    mq.subscribe(queue, router.on(Changed::TYPE, first_attempt))
+}
+
+/// Starts three ordered replicas, of which the first is active, and sends more than their prefetch.
+async fn fleet(
+    broker: &Broker,
+    declared: fn(&str) -> Queue,
+    stores: &[Remote; 3],
+    handled: &Log<Changed>,
+) -> Vec<(Client, Consumer)> {
+    let (queue, mut replicas) = (queue_on(broker), Vec::new());
+    broker.client().await.declare_queue(&declared(&queue)).await.unwrap();
+    for store in stores {
+        let mq = broker.client().await;
+        let consumer = replica(&mq, &queue, store, handled).ordered().concurrency(4).await.unwrap();
+        replicas.push((mq, consumer));
+    }
+    for event in deployed_events() {
+        send_to(&replicas[0].0, &queue, event).await;
+    }
+    replicas
+}
+
+fn ordered(name: &str) -> Queue {
+    Queue::new(name).ordered()
+}
+
+async fn assert_handled_in_order(handled: &Log<Changed>, within: Duration) {
+    eventually("all are handled", within, async || handled.lock().unwrap().len() >= 60).await;
+    let (mut handled, mut expected) = (handled.lock().unwrap(), Vec::from_iter(deployed_events()));
+    handled.sort_by_key(|event| event.0);
+    expected.sort_by_key(|event| event.0);
+    assert_eq!(*handled, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_kind_of_consumer_waits_without_using_an_attempt() {
+    let ((_broker, mq), store, handled) = (client().await, Remote::down(), Log::default());
+    for queue in ["plain", "batch", "by-payload"] {
+        mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
+    }
+    let consumer = |queue| mq.consumer::<Changed>(queue).codec(store.clone());
+    let accept_all = async |_: Vec<Message<Changed>>| Ok(());
+    let consumers = [
+        replica(&mq, "subscription", &store, &handled).await.unwrap(),
+        consumer("plain").start(accept).await.unwrap(),
+        consumer("batch").batch(3, SOON).start(accept_all).await.unwrap(),
+        consumer("by-payload").ordered_by(|it| it.0.to_string()).start(accept).await.unwrap(),
+    ];
+    for (consumer, number) in consumers.iter().flat_map(|it| [(it, 1), (it, 2), (it, 3)]) {
+        send_to(&mq, consumer.queue(), Changed('a', number)).await;
+    }
+    sleep(HOUR / 3).await;
+    for consumer in &consumers {
+        let state = consumer.state();
+        assert!(matches!(state, ConsumerState::Waiting { .. }), "{}: {state:?}", consumer.queue());
+    }
+    store.recover();
+    sleep(2 * SOON).await;
+    for counters in consumers.iter().map(Consumer::counters) {
+        assert_eq!((counters.acknowledged, counters.retried, counters.dead_lettered), (3, 0, 0));
+    }
+    assert_eq!(degradation(&mq).await, None);
+}
+
+// promise: OR-11
+#[tokio::test(start_paused = true)]
+async fn cut_off_replica_hands_over_within_30_seconds() {
+    let broker = Broker::memory();
+    let (stores, handled) =
+        ([Remote::down(), Remote::default(), Remote::default()], Log::default());
+    let replicas = fleet(&broker, ordered, &stores, &handled).await;
+    assert_handled_in_order(&handled, Duration::from_secs(30)).await;
+    let detail = degradation(&replicas[0].0).await.unwrap();
+    assert!(detail.contains("the bucket is unreachable"), "{detail}");
+
+    stores[0].recover();
+    let is_back = async || replicas[0].1.state() == ConsumerState::Receiving;
+    eventually("it stands by again", SOON, is_back).await;
+    for (mq, _) in &replicas {
+        mq.close().await.unwrap();
+    }
+}
+
+// promise: OR-11
+#[tokio::test(start_paused = true)]
+async fn outage_of_all_replicas_requeues_once_per_replica() {
+    let (broker, stores) = (Broker::memory(), [(); 3].map(|()| Remote::down()));
+    let handled = Log::default();
+    let replicas = fleet(&broker, ordered, &stores, &handled).await;
+    sleep(HOUR).await;
+    for (_, consumer) in &replicas {
+        assert_eq!(consumer.counters().returned, 2, "one for each key");
+    }
+    stores[1].recover();
+    assert_handled_in_order(&handled, Duration::from_secs(30)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn queue_with_delivery_limit_is_not_handed_over() {
+    let (stores, handled) =
+        ([Remote::down(), Remote::default(), Remote::default()], Log::default());
+    let (broker, limited) =
+        (Broker::memory(), |name: &str| Queue::new(name).dead_letters().single_active_consumer());
+    let replicas = fleet(&broker, limited, &stores, &handled).await;
+    sleep(HOUR / 3).await;
+    assert_eq!((handled.lock().unwrap().len(), replicas[0].1.counters().returned), (0, 0));
+    stores[0].recover();
+    assert_handled_in_order(&handled, SOON).await;
+}
+
+mod soak {
+    use super::*;
+
+    on_every_broker! {
+        async fn outage_of_all_replicas_keeps_order_and_attempts(broker: Broker) {
+            let (stores, handled) = ([(); 3].map(|()| Remote::down()), Log::default());
+            let replicas = fleet(&broker, ordered, &stores, &handled).await;
+            let has_left = async || replicas.iter().all(|(_, it)| it.counters().returned > 0);
+            eventually("all have handed over", SOON, has_left).await;
+            stores.iter().for_each(Remote::recover);
+            assert_handled_in_order(&handled, SOON).await;
+        }
+    }
+}
