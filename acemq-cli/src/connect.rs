@@ -2,13 +2,14 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use acemq::{Client, Connect, Credentials, ErrorKind, Tls};
+use acemq::{Client, Connect, Credentials, CredentialsProvider, ErrorKind, Tls};
 use clap::Args;
 
 use crate::{
     context::Context,
     exit::Exit,
     failure::{Failure, Result},
+    rotation::{Rotating, credentials_in},
     secret::Secret,
 };
 
@@ -80,7 +81,8 @@ impl BrokerArguments {
                     "others on this machine can read the password in --url; keep it in {URL} or --url-file"
                 ));
         }
-        let url = self.address(context)?;
+        let source = self.url(context)?;
+        let url = source.latest();
         if url.expose().trim_start().to_ascii_lowercase().starts_with("memory:") {
             return Err(Failure::usage(
                 "connect: a memory:// broker exists only inside one process",
@@ -90,7 +92,7 @@ impl BrokerArguments {
         let mut connect = acemq::connect(url.expose())
             .client_name("acemq-cli")
             .connect_timeout(self.connect_timeout);
-        if let Some(credentials) = self.credentials()? {
+        if let Some(credentials) = self.provider(source)? {
             connect = connect.credentials(credentials);
         }
         if let Some(bytes) = self.max_message_size {
@@ -105,33 +107,60 @@ impl BrokerArguments {
         })
     }
 
+    /// Reads the password file or the URL file again for each connection attempt.
+    fn provider(&self, url: Rotating) -> Result<Option<CredentialsProvider>> {
+        if let Some((user, password)) = self.login()? {
+            return Ok(Some(CredentialsProvider::function(move || {
+                let (user, password) = (user.clone(), password.clone());
+                async move { Ok(Credentials::new(user, password.reread().await.expose())) }
+            })));
+        }
+        let is_external =
+            self.external_login || url.latest().expose().to_lowercase().contains("=external");
+        let first = credentials_in(&url.latest()).filter(|_| url.can_change() && !is_external);
+        Ok(first.map(|first| {
+            CredentialsProvider::function(move || {
+                let (url, first) = (url.clone(), first.clone());
+                async move { Ok(credentials_in(&url.reread().await).unwrap_or(first)) }
+            })
+        }))
+    }
+
     /// The credentials that override those in the URL.
     pub(crate) fn credentials(&self) -> Result<Option<Credentials>> {
+        Ok(self.login()?.map(|(user, password)| Credentials::new(user, password.latest().expose())))
+    }
+
+    fn login(&self) -> Result<Option<(String, Rotating)>> {
         let Some(user) = &self.user else { return Ok(None) };
         let password = match &self.password_file {
-            Some(file) => Secret::read(file)?,
-            None => Secret::environment(PASSWORD).ok_or_else(|| {
+            Some(file) => Rotating::password_file(file)?,
+            None => Secret::environment(PASSWORD).map(Rotating::from).ok_or_else(|| {
                 Failure::usage(format!("authenticate as {user}: no password given"))
                     .help(format!("set {PASSWORD}, or pass --password-file"))
             })?,
         };
-        Ok(Some(Credentials::new(user, password.expose())))
+        Ok(Some((user.clone(), password)))
     }
 
     pub(crate) fn address(&self, context: &Context) -> Result<Secret> {
+        Ok(self.url(context)?.latest())
+    }
+
+    fn url(&self, context: &Context) -> Result<Rotating> {
         if let Some(url) = &self.url {
-            return Ok(url.clone());
+            return Ok(url.clone().into());
         }
         if let Some(file) = &self.url_file {
-            return Secret::read_url(file);
+            return Rotating::url_file(file);
         }
         if let Some(url) = Secret::environment(URL) {
-            return Ok(url);
+            return Ok(url.into());
         }
         let config = &context.config;
         match (&config.url, &config.url_file) {
-            (Some(url), _) => Ok(url.clone()),
-            (None, Some(file)) => Secret::read_url(file),
+            (Some(url), _) => Ok(url.clone().into()),
+            (None, Some(file)) => Rotating::url_file(file),
             (None, None) => Err(Failure::usage("connect: no broker URL given")
                 .help(format!("set {URL}=amqp://user:password@host, or pass --url or --url-file"))),
         }

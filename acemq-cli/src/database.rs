@@ -17,6 +17,7 @@ use crate::{
     context::Context,
     exit::Exit,
     failure::{Failure, Result, is_disconnect},
+    rotation::Rotating,
     secret::Secret,
 };
 
@@ -26,6 +27,8 @@ const FALLBACK_URL: &str = "DATABASE_URL";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a pool may take to open before a probe finds out why.
 const PROBE_AFTER: Duration = Duration::from_millis(250);
+/// How often a running command reads its database file again.
+const REREAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The pool size.
 const CONNECTIONS: u32 = 4;
 
@@ -93,8 +96,8 @@ pub(crate) use at_table;
 
 impl Database {
     /// Connects to the database at this URL.
-    pub(crate) async fn at(address: &Secret) -> Result<Self> {
-        let options: Options = address.expose().parse()?;
+    pub(crate) async fn at(address: &Rotating) -> Result<Self> {
+        let options: Options = address.latest().expose().parse()?;
         Ok(match options {
             Options::MySql(options) => Self::MySql(pool(options).await?),
             Options::Postgres(options) => Self::Postgres(pool(options).await?),
@@ -103,13 +106,26 @@ impl Database {
     }
 
     /// Creates a pool that connects on first use.
-    pub(crate) fn unopened_at(address: &Secret) -> Result<Self> {
-        let options: Options = address.expose().parse()?;
+    pub(crate) fn unopened_at(address: &Rotating) -> Result<Self> {
+        let options: Options = address.latest().expose().parse()?;
         Ok(match options {
             Options::MySql(options) => Self::MySql(lazy_pool(options)),
             Options::Postgres(options) => Self::Postgres(lazy_pool(options)),
             Options::Sqlite(options) => Self::Sqlite(lazy_pool(options)),
         })
+    }
+
+    /// Gives new connections the current credentials of `address`, until it is dropped. It polls,
+    /// because a pool has no hook before it connects or after a refused login.
+    pub(crate) async fn follow(self, address: Rotating) {
+        while address.can_change() {
+            sleep(REREAD_INTERVAL).await;
+            match (&self, address.reread().await.expose().parse()) {
+                (Self::MySql(pool), Ok(Options::MySql(it))) => pool.set_connect_options(it),
+                (Self::Postgres(pool), Ok(Options::Postgres(it))) => pool.set_connect_options(it),
+                _ => {}
+            }
+        }
     }
 }
 
@@ -117,6 +133,11 @@ impl DatabaseArguments {
     /// Whether a flag sets the URL.
     pub(crate) fn is_given(&self) -> bool {
         self.database.is_some() || self.database_file.is_some()
+    }
+
+    /// Whether a flag, the environment or the config file sets the URL.
+    pub(crate) fn is_set(&self, context: &Context) -> bool {
+        self.is_given() || context.config.database_file.is_some() || self.address(context).is_ok()
     }
 
     /// Connects immediately, to distinguish an unreachable database from a slow one.
@@ -129,7 +150,7 @@ impl DatabaseArguments {
         Database::unopened_at(&self.address(context)?)
     }
 
-    pub(crate) fn address(&self, context: &Context) -> Result<Secret> {
+    pub(crate) fn address(&self, context: &Context) -> Result<Rotating> {
         if let Some(url) = &self.database {
             if url.holds_password() {
                 context.output.warn(format!(
@@ -137,18 +158,18 @@ impl DatabaseArguments {
                      --database-file"
                 ));
             }
-            return Ok(url.clone());
+            return Ok(url.clone().into());
         }
         if let Some(file) = &self.database_file {
-            return Secret::read_url(file);
+            return Rotating::url_file(file);
         }
         if let Some(url) = Secret::environment(URL).or_else(|| Secret::environment(FALLBACK_URL)) {
-            return Ok(url);
+            return Ok(url.into());
         }
         let config = &context.config;
         match (&config.database, &config.database_file) {
-            (Some(url), _) => Ok(url.clone()),
-            (None, Some(file)) => Secret::read_url(file),
+            (Some(url), _) => Ok(url.clone().into()),
+            (None, Some(file)) => Rotating::url_file(file),
             (None, None) => Err(Failure::usage("open the database: no URL given").help(format!(
                 "set {URL}=postgres://user:password@host/database, or pass --database or \
                  --database-file"

@@ -123,7 +123,7 @@ impl From<acemq::Error> for Failure {
                  have taken effect",
             );
         }
-        match help(error.kind()) {
+        match help(&error) {
             Some(help) => failure.help(help),
             None => failure,
         }
@@ -159,8 +159,8 @@ pub(crate) fn is_disconnect(refusal: &dyn DatabaseError) -> bool {
 }
 
 /// CLI-specific advice for a library error.
-fn help(kind: ErrorKind) -> Option<&'static str> {
-    Some(match kind {
+fn help(error: &acemq::Error) -> Option<&'static str> {
+    Some(match error.kind() {
         ErrorKind::Authentication => {
             "check the user and password, and that the user may connect from this host"
         }
@@ -169,7 +169,10 @@ fn help(kind: ErrorKind) -> Option<&'static str> {
             "check the URL and that the server is running; `acemq doctor` runs more checks"
         }
         ErrorKind::Refused => "grant this user the permission, or connect as another user",
-        ErrorKind::Tls => "pass the server's CA certificate with --ca FILE",
+        // No CA helps with a certificate that has to be reissued.
+        ErrorKind::Tls if !error.to_string().contains("reissue it") => {
+            "pass the server's CA certificate with --ca FILE"
+        }
         ErrorKind::TooLarge => {
             "put the payload into a claim-check store, or raise the broker's max_message_size and \
              pass it as --max-message-size"

@@ -3,6 +3,7 @@
 //! `main` parses the arguments and turns a command's result into an exit code. Each command is a
 //! module in [`commands`]. CONTRIBUTING.md describes how to add one.
 
+mod avro;
 mod commands;
 mod config;
 mod connect;
@@ -23,6 +24,7 @@ mod output;
 mod property;
 #[cfg(test)]
 mod released;
+mod rotation;
 mod search;
 mod secret;
 mod store;

@@ -64,6 +64,7 @@ fn released_commands_flags_and_variables_still_work() {
         include_str!("../tests/released/dc9b3bb.txt"),
         include_str!("../tests/released/f69e564.txt"),
         include_str!("../tests/released/11e4b77.txt"),
+        include_str!("../tests/released/c7b16ed.txt"),
     ];
     for line in records.into_iter().flat_map(str::lines) {
         let (name, released) = line.split_once(": ").unwrap();

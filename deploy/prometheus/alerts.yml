@@ -5,13 +5,24 @@
 groups:
   - name: acemq-health
     rules:
-      # The scrape jobs add this label. It also covers a process that has never started.
+      # The scrape jobs add this label. It also covers a process that fails at its start.
       - alert: AcemqServiceDown
         expr: max by (namespace, job) (up{library="acemq"}) == 0
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "No replica of {{ $labels.job }} can be scraped. Check that it runs, and read its log."
+
+      # A pod that cannot be scheduled has no address, so it is no target and has no `up`. This also
+      # fires for an hour after a service is removed. It cannot see a service that never had a target.
+      - alert: AcemqServiceVanished
+        expr: |
+          max by (namespace, job) (max_over_time(up{library="acemq", lifetime="service"}[1h]))
+          unless max by (namespace, job) (up{library="acemq"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has no running pod any more. Check that its pods can be scheduled."
 
       # max_over_time keeps a moment of recovery from restarting the wait. A broker outage takes
       # every consumer down, and has an alert of its own.
@@ -139,11 +150,20 @@ groups:
           summary: "A handler of {{ $labels.queue }} may be hanging. Set handler_timeout."
 
       - alert: AcemqConsumerHalted
-        expr: sum by (namespace, job, queue) (acemq_consume_halted) > 0
+        expr: |
+          sum by (namespace, job, queue) (acemq_consume_halted) > 0
+          unless sum by (namespace, job, queue) (acemq_consume_stopped) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "A key or partition of {{ $labels.queue }} is blocked by a failing message. /acemq-health names it."
+          summary: "A key of {{ $labels.queue }} waits behind a failing message. Other keys continue, but the broker may keep their messages on disk. /acemq-health names the key."
+
+      - alert: AcemqQueueStopped
+        expr: sum by (namespace, job, queue) (acemq_consume_stopped) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "All of {{ $labels.queue }} waits behind a failing message. /acemq-health names it."
 
   - name: acemq-scheduler
     rules:

@@ -49,6 +49,19 @@ tests:
           - { labels: '{alertname="AcemqComponentDown"}', value: 1 }
           - { labels: '{alertname="AcemqServiceDown"}', value: 1 }
 
+  - name: a service whose new pods cannot be scheduled, one whose pod is replaced, and a finished Job
+    interval: 1m
+    input_series:
+      - { series: 'up{job="pending",instance="a",library="acemq",lifetime="service"}', values: 1x2 stale }
+      - { series: 'up{job="replaced",instance="a",library="acemq",lifetime="service"}', values: 1x2 stale }
+      - { series: 'up{job="replaced",instance="b",library="acemq",lifetime="service"}', values: _x4 1x10 }
+      - { series: 'up{job="import",instance="a",library="acemq"}', values: 1x2 stale }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="AcemqServiceVanished"}', value: 1 }
+
   - name: broker outage
     interval: 1m
     input_series:
@@ -133,6 +146,17 @@ tests:
           - { labels: '{alertname="AcemqScheduledUnroutable"}', value: 1 }
       - { expr: 'count_over_time(ALERTS[20m])', eval_time: 40m, exp_samples: [] }
       - { expr: *firing, eval_time: 42m, exp_samples: *all_three }
+
+  - name: a stopped queue is not reported as a halted key
+    interval: 1m
+    input_series:
+      - { series: 'acemq_consume_halted{job="j",instance="a",queue="q"}', values: 1x10 }
+      - { series: 'acemq_consume_stopped{job="j",instance="a",queue="q"}', values: 1x10 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="AcemqQueueStopped"}', value: 1 }
 
   - name: an alarm, an unresolved saga, a stalled handler, a halted key and a late scheduler
     interval: 1m

@@ -20,6 +20,11 @@ scrape_configs:
       # Selects the target for AcemqServiceDown, which must not fire for a finished Job.
       - target_label: library
         replacement: acemq
+      # Selects it for AcemqServiceVanished.
+      - source_labels: [__meta_kubernetes_pod_controller_kind]
+        regex: ReplicaSet|StatefulSet|DaemonSet
+        target_label: lifetime
+        replacement: service
       - source_labels: [__meta_kubernetes_pod_phase]
         regex: Succeeded
         action: drop

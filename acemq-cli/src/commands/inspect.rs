@@ -7,6 +7,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::{
+    avro,
     context::Context,
     failure::Result,
     input,
@@ -32,8 +33,6 @@ Examples:
   acemq inspect body.bin
   acemq inspect --content-type application/vnd.acemq.avro body.bin
   acemq consume orders --peek --count 1 --body-only | acemq inspect";
-
-const AVRO: &str = "application/vnd.acemq.avro";
 
 /// One layer of a body's framing.
 #[derive(Debug, PartialEq, Serialize)]
@@ -129,7 +128,7 @@ fn innermost(body: &[u8], content_type: Option<&str>) -> Layer {
     if let Some(key_id) = Encrypted::key_id_of(body) {
         return Layer::Encrypted { key_id: key_id.to_owned(), bytes };
     }
-    let is_avro = content_type.map(|content_type| content_type.starts_with(AVRO));
+    let is_avro = content_type.map(|_| avro::is_registered(content_type));
     if let (Some(id), None | Some(true)) = (AvroReader::schema_id_of(body), is_avro) {
         return Layer::Avro { schema_id: id.get(), bytes, is_guess: is_avro.is_none() };
     }
@@ -183,6 +182,7 @@ impl Layer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::avro::CONTENT_TYPE as AVRO;
 
     #[test]
     fn body_layers_are_detected_by_prefix() {

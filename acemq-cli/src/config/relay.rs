@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 
 use crate::{
     failure::{Failure, Result},
+    rotation::Rotating,
     secret::Secret,
 };
 
@@ -104,13 +105,13 @@ impl std::fmt::Display for TableName {
 
 impl OutboxConfig {
     /// The database URL, if one is configured.
-    pub(crate) fn address(&self) -> Result<Option<Secret>> {
+    pub(crate) fn address(&self) -> Result<Option<Rotating>> {
         match (&self.database, &self.database_file, &self.database_env) {
             (None, None, None) => Ok(None),
-            (Some(url), None, None) => Ok(Some(url.clone())),
-            (None, Some(file), None) => Secret::read_url(file).map(Some),
+            (Some(url), None, None) => Ok(Some(url.clone().into())),
+            (None, Some(file), None) => Rotating::url_file(file).map(Some),
             (None, None, Some(name)) => match Secret::environment(name) {
-                Some(url) => Ok(Some(url)),
+                Some(url) => Ok(Some(url.into())),
                 None => Err(Failure::usage(format!(
                     "open the database of an outbox: the environment variable {name} is not set"
                 ))

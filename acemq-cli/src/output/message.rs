@@ -6,10 +6,10 @@ use acemq::{Envelope, HeaderValue, Headers, Message, Properties, QueuedMessage};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value, json, value::RawValue};
 
 use super::{Body, Line, Output, counted, timestamp};
-use crate::failure::Result;
+use crate::{failure::Result, input};
 
 /// The column in which field values start.
 const INDENT: usize = 14;
@@ -29,6 +29,8 @@ pub(crate) struct MessageView<'a> {
     reason: Option<&'a str>,
     failed_at: Option<SystemTime>,
     body: Body<'a>,
+    /// A binary body as JSON.
+    decoded: Option<&'a str>,
     content_type: Option<&'a str>,
 }
 
@@ -47,6 +49,7 @@ impl<'a> From<&'a Message<Bytes>> for MessageView<'a> {
             reason: message.envelope().error(),
             failed_at: None,
             body: Body::new(content_type, message.payload()),
+            decoded: None,
             content_type,
         }
     }
@@ -67,6 +70,7 @@ impl<'a> From<&'a QueuedMessage> for MessageView<'a> {
             reason: message.reason(),
             failed_at: message.failed_at(),
             body: Body::new(content_type, message.body()),
+            decoded: None,
             content_type,
         }
     }
@@ -101,9 +105,16 @@ struct Fields<'a> {
     content_type: Option<&'a str>,
     #[serde(flatten)]
     body: Body<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decoded: Option<&'a RawValue>,
 }
 
-impl MessageView<'_> {
+impl<'a> MessageView<'a> {
+    /// Shows this JSON for a binary body. JSON output has both.
+    pub(crate) fn decoded(self, decoded: Option<&'a str>) -> Self {
+        Self { decoded, ..self }
+    }
+
     /// Prints a line of JSON, or a block of text.
     pub(crate) fn print(&self, output: &Output) -> Result {
         if output.is_json() { output.object(&self.fields()) } else { self.print_block(output) }
@@ -149,6 +160,7 @@ impl MessageView<'_> {
             redelivered: self.redelivered,
             content_type: self.content_type,
             body: self.body,
+            decoded: self.decoded.and_then(|json| serde_json::from_str(json).ok()),
         }
     }
 
@@ -215,7 +227,8 @@ impl MessageView<'_> {
                 .faint(format!("  {:<width$}", "body", width = INDENT - 2))
                 .text(self.body.summary()),
         )?;
-        output.body(&self.body)?;
+        let decoded = self.decoded.map(|json| Body::new(Some(input::JSON), json.as_bytes()));
+        output.body(&decoded.unwrap_or(self.body))?;
         output.line("")
     }
 

@@ -19,6 +19,10 @@ pub(crate) struct Fields<'a> {
     texts: Vec<(&'static str, Cow<'a, str>)>,
     /// Whether the end of the body was left out.
     pub(crate) is_partial: bool,
+    /// Whether the body is not text, so that a search can miss what it holds.
+    pub(crate) is_unreadable: bool,
+    /// How many bytes of the body are covered.
+    limit: usize,
 }
 
 impl<'a> Fields<'a> {
@@ -79,6 +83,16 @@ impl<'a> Fields<'a> {
         fields
     }
 
+    /// Covers the decoded form of a binary body, if there is one, instead of its bytes.
+    pub(crate) fn with_body(mut self, decoded: Option<&'a str>) -> Self {
+        let body = self.texts.iter_mut().find(|(field, _)| *field == "body");
+        if let Some(((_, body), decoded)) = body.zip(decoded) {
+            *body = decoded[..decoded.floor_char_boundary(self.limit)].into();
+            (self.is_partial, self.is_unreadable) = (decoded.len() > self.limit, false);
+        }
+        self
+    }
+
     pub(crate) fn find(&self, term: &Term) -> Option<Match> {
         self.texts.iter().find_map(|(field, text)| term.find(field, text))
     }
@@ -93,10 +107,13 @@ impl<'a> Fields<'a> {
     }
 
     fn add_body(&mut self, body: &[u8], limit: usize) {
-        if let Some((text, is_partial)) = body_text(body, limit) {
-            self.add("body", Some(text));
-            self.is_partial = is_partial;
-        }
+        let text = body_text(body, limit);
+        // Avro and Protobuf can be valid UTF-8, but their numbers are not digits.
+        let is_binary = |c: char| c.is_ascii_control() && !c.is_ascii_whitespace();
+        self.is_unreadable = text.as_ref().is_none_or(|(text, _)| text.contains(is_binary));
+        let (text, is_partial) = text.unwrap_or_default();
+        (self.is_partial, self.limit) = (is_partial, limit);
+        self.add("body", Some(text));
     }
 
     /// Leaves out the reserved headers, whose counters and times would match most numbers.
@@ -111,6 +128,11 @@ impl<'a> Fields<'a> {
     }
 }
 
+/// Says that a search has left out the bodies of `messages`, such as "2 messages".
+pub(crate) fn unreadable_note(messages: &str) -> String {
+    format!("cannot search the body of {messages}: encrypted, in a claim-check store or binary")
+}
+
 /// About the first `limit` bytes of a text body, on one line.
 pub(crate) fn readable_body(body: &[u8], limit: usize) -> Option<String> {
     let (text, is_partial) = body_text(body, limit)?;
@@ -118,8 +140,7 @@ pub(crate) fn readable_body(body: &[u8], limit: usize) -> Option<String> {
 }
 
 /// The start of a body without its compression and claim-check frame, and whether more follows.
-/// `None` if it is not UTF-8.
-fn body_text(body: &[u8], limit: usize) -> Option<(String, bool)> {
+pub(crate) fn unwrapped(body: &[u8], limit: usize) -> (Vec<u8>, bool) {
     let (body, mut bytes) = (ClaimCheck::inline_payload_of(body).unwrap_or(body), Vec::new());
     if body.starts_with(&[0x1f, 0x8b]) {
         // The text before a damaged or missing end is still useful.
@@ -129,6 +150,12 @@ fn body_text(body: &[u8], limit: usize) -> Option<(String, bool)> {
     }
     let is_partial = bytes.len() > limit;
     bytes.truncate(limit);
+    (bytes, is_partial)
+}
+
+/// [`unwrapped`] as text. `None` if it is not UTF-8.
+fn body_text(body: &[u8], limit: usize) -> Option<(String, bool)> {
+    let (mut bytes, is_partial) = unwrapped(body, limit);
     // The limit may have split a character.
     if let Err(error) = str::from_utf8(&bytes)
         && error.error_len().is_none()

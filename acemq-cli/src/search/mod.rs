@@ -5,7 +5,7 @@ mod stores;
 mod term;
 
 pub(crate) use self::{
-    fields::{Fields, readable_body},
+    fields::{Fields, readable_body, unreadable_note, unwrapped},
     stores::{Findings, SCANNED, sagas, stuck_records},
     term::{Match, Term},
 };

@@ -22,6 +22,8 @@ pub(crate) struct Findings<T> {
     pub(crate) rows: Vec<(T, Match)>,
     /// Whether there was more to search than [`SCANNED`].
     pub(crate) is_partial: bool,
+    /// The rows that did not match, but whose body could not be searched.
+    pub(crate) unreadable: u64,
 }
 
 /// The matching stuck records, oldest first.
@@ -32,15 +34,18 @@ pub(crate) async fn stuck_records(
     let mut stuck = outbox.stuck(SCANNED + 1).await?;
     let (is_partial, mut matches) = (stuck.len() > SCANNED, HashMap::new());
     stuck.truncate(SCANNED);
+    let mut unreadable = 0;
     for records in stuck.chunks(RECORDS_PER_READ) {
         let ids: Vec<&str> = records.iter().map(|record| &*record.id).collect();
         for entry in outbox.entries(&ids).await? {
-            let found = Fields::of_record(&entry).find(term);
+            let fields = Fields::of_record(&entry);
+            let found = fields.find(term);
+            unreadable += u64::from(found.is_none() && fields.is_unreadable);
             matches.extend(found.map(|found| (entry.id, found)));
         }
     }
     let rows = stuck.into_iter().filter_map(|it| matches.remove(&it.id).map(|found| (it, found)));
-    Ok(Findings { rows: rows.collect(), is_partial })
+    Ok(Findings { rows: rows.collect(), is_partial, unreadable })
 }
 
 /// The matching instances in `statuses`, and those in any status that the term names as `ID` or
@@ -52,7 +57,7 @@ pub(crate) async fn sagas(
     term: &Term,
 ) -> Result<Findings<SagaInstance>> {
     let (mut findings, mut sagas) =
-        (Findings { rows: Vec::new(), is_partial: false }, BTreeSet::new());
+        (Findings { rows: Vec::new(), is_partial: false, unreadable: 0 }, BTreeSet::new());
     let matching = |instance: SagaInstance| {
         let found = Fields::of_saga(&instance).find(term)?;
         Some((instance, found))

@@ -2,6 +2,7 @@
 
 mod deployments;
 mod gauges;
+mod rotation;
 mod running;
 
 use std::{

@@ -11,6 +11,7 @@ use super::{
     readings::Readings, shared::copy, snapshot::Snapshot, stores::Stores,
 };
 use crate::{
+    avro::{Registry, RegistryArguments},
     exit::Exit,
     failure::{Failure, Result},
 };
@@ -23,6 +24,7 @@ pub(super) struct App {
     /// Where discarded messages are saved.
     pub(super) discard_dir: Option<PathBuf>,
     pub(super) stores: Option<Stores>,
+    pub(super) registry: RegistryArguments,
     pub(super) is_demo: bool,
     pub(super) mq: Client,
     pub(super) actions: Actions,
@@ -39,8 +41,18 @@ pub(super) struct App {
 pub(super) struct Indexed {
     pub(super) snapshot: Option<Arc<Snapshot>>,
     pub(super) failure: Option<Arc<Failure>>,
-    /// Whether an operator is waiting for the monitor to read the queue if it has changed.
-    pub(super) is_requested: bool,
+    /// Known from the first attempt to read it.
+    pub(super) is_quorum: bool,
+    /// Set while an operator is waiting for the monitor to read the queue if it has changed.
+    pub(super) request: Option<Request>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Request {
+    /// A filter or search, which reads only if that has no side effect.
+    Implied,
+    /// The operator has been told what reading does.
+    Explicit,
 }
 
 impl App {
@@ -66,6 +78,10 @@ impl App {
             Failure::new(Exit::NotFound, "no database is configured")
                 .help("set ACEMQ_DATABASE_URL and start the console again")
         })
+    }
+
+    pub(super) fn registry(&self) -> Result<Registry> {
+        self.registry.open(self.stores.iter().map(|stores| &stores.database))
     }
 
     /// Fails while the client is reconnecting, instead of waiting for a timeout.

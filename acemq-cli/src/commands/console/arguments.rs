@@ -6,7 +6,10 @@ use axum::http::uri::Authority;
 use clap::{Args, builder::NonEmptyStringValueParser};
 
 use super::proxy::Proxy;
-use crate::{commands::doctor, connect::BrokerArguments, management::ManagementArguments};
+use crate::{
+    avro::RegistryArguments, commands::doctor, connect::BrokerArguments,
+    management::ManagementArguments,
+};
 
 /// Serve a web console for dead letters, the outbox and sagas
 ///
@@ -58,9 +61,11 @@ pub(crate) struct Console {
     pub(super) management: ManagementArguments,
     #[command(flatten)]
     pub(super) stores: doctor::Stores,
+    #[command(flatten)]
+    pub(super) registry: RegistryArguments,
 }
 
-const NOT_IN_DEMO: [&str; 8] = [
+const NOT_IN_DEMO: [&str; 9] = [
     "queue",
     "url",
     "url_file",
@@ -69,6 +74,7 @@ const NOT_IN_DEMO: [&str; 8] = [
     "database_file",
     "outbox_table",
     "saga_table",
+    "registry_table",
 ];
 
 const EXAMPLES: &str = "\

@@ -6,7 +6,11 @@ use acemq::{AvroReader, BodyView, ClaimCheck, Encrypted, Headers, QueuedMessage}
 use flate2::read::MultiGzDecoder;
 use serde_json::Value;
 
-use crate::output::{escape, header_value};
+use crate::{
+    avro::{self, AvroText},
+    input,
+    output::{escape, header_value},
+};
 
 /// The most bytes of text that are shown, edited or decompressed.
 pub(super) const LARGEST: usize = 256 * 1024;
@@ -30,7 +34,7 @@ pub(super) fn decode(message: &QueuedMessage) -> Decoded<'_> {
 pub(super) fn decode_body<'a>(content_type: Option<&'a str>, body: &'a [u8]) -> Decoded<'a> {
     let inline = ClaimCheck::inline_payload_of(body);
     let body = inline.unwrap_or(body);
-    let is_avro = content_type.is_some_and(|it| it.starts_with("application/vnd.acemq.avro"));
+    let is_avro = avro::is_registered(content_type);
     let opaque = if let Some(key) = ClaimCheck::key_of(body) {
         Some(format!("claim check: the payload is stored under the key {key}"))
     } else if let Some(key) = Encrypted::key_id_of(body) {
@@ -40,7 +44,7 @@ pub(super) fn decode_body<'a>(content_type: Option<&'a str>, body: &'a [u8]) -> 
             .filter(|_| is_avro)
             .map(|id| format!("Avro, schema {}", id.get()))
     };
-    let is_framed = inline.is_some() || opaque.is_some();
+    let is_framed = inline.is_some() || opaque.is_some() || is_avro;
     let (bytes, note) = match gunzip(body) {
         Some(bytes) => (bytes.into(), Some("decompressed from gzip".to_owned())),
         None => (body.into(), opaque.or_else(|| inline.map(|_| "inline claim check".to_owned()))),
@@ -49,6 +53,21 @@ pub(super) fn decode_body<'a>(content_type: Option<&'a str>, body: &'a [u8]) -> 
 }
 
 impl Decoded<'_> {
+    /// Replaces an Avro body with its JSON, or notes why there is none.
+    pub(super) fn with_avro(mut self, avro: Option<AvroText>) -> Self {
+        let outcome = match avro {
+            None => return self,
+            Some(Ok(json)) => {
+                (self.bytes, self.content_type) = (json.into_bytes().into(), Some(input::JSON));
+                "shown as JSON".to_owned()
+            }
+            Some(Err(why)) => format!("not decoded: {why}"),
+        };
+        self.note =
+            Some(self.note.map_or_else(|| outcome.clone(), |it| format!("{it}; {outcome}")));
+        self
+    }
+
     fn text(&self) -> Option<&str> {
         match BodyView::of(self.content_type, &self.bytes) {
             BodyView::Json(text) | BodyView::Text(text) => Some(text),

@@ -55,6 +55,7 @@ impl Console {
         })?;
         let access = Access::new(listener.local_addr()?, &self.allow_host, token)?;
         let demo = if self.demo { Some(Demo::start().await?) } else { None };
+        let mut _rotating = None;
         let (mq, database) = match &demo {
             Some(demo) => {
                 self.queue = demo::QUEUES.map(str::to_owned).into();
@@ -63,7 +64,14 @@ impl Console {
             }
             None => {
                 let address = self.stores.address(context)?;
+                if address.is_none() && self.registry.is_given() {
+                    return Err(Failure::usage("--registry-table needs a database")
+                        .help("set ACEMQ_DATABASE_URL to that of the registry"));
+                }
                 let database = address.as_ref().map(Database::unopened_at).transpose()?;
+                _rotating = database.clone().zip(address).map(|(database, address)| {
+                    AbortOnDropHandle::new(tokio::spawn(database.follow(address)))
+                });
                 (self.connect(context).await?, database)
             }
         };
@@ -115,6 +123,7 @@ impl Console {
             history: audit.as_ref().map(|it| self.history(it, mq, context)).unwrap_or_default(),
             audit,
             stores: database.map(|it| Stores::new(it, &self.stores, context)).transpose()?,
+            registry: self.registry.clone(),
             is_demo: self.demo,
             mq: mq.clone(),
             actions,
@@ -122,6 +131,8 @@ impl Console {
             snapshots: Default::default(),
             changed: Default::default(),
         });
+        // An invalid table name fails here, and not at each read.
+        app.registry()?;
         let router = pages::router(Arc::clone(&app));
         let _server = AbortOnDropHandle::new(tokio::spawn(server::serve(listener, router)));
         context.interrupt.keep();

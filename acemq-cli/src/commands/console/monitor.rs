@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
-use acemq::{ConnectionState, OutboxStore as _, SagaStatus, management::Management};
+use acemq::{ConnectionState, ErrorKind, OutboxStore as _, SagaStatus, management::Management};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    app::{App, Indexed},
+    app::{App, Indexed, Request},
     arguments::Console,
     readings::{Reading, UNRESOLVED},
     shared::copy,
@@ -93,6 +93,12 @@ impl Monitor<'_> {
         let mut findings = Vec::new();
         if is_check_due && !app.is_demo {
             findings.push(doctor::version(mq));
+            // Reaching it again reads the broker's secret files again.
+            if let Some(known) = management.as_ref()
+                && known.user().await.is_err_and(|it| it.kind() == ErrorKind::Authentication)
+            {
+                *management = None;
+            }
             if management.is_none() {
                 match arguments.management.reach(&arguments.broker, mq, context).await {
                     Ok(reached) => *management = Some(reached),
@@ -105,7 +111,7 @@ impl Monitor<'_> {
         }
         // Only a sample that starts after a request can answer it.
         let mut requested = app.snapshots.lock().clone();
-        requested.retain(|_, indexed| indexed.is_requested);
+        requested.retain(|_, indexed| indexed.request.is_some());
         let depths = match management.as_ref().filter(|_| arguments.queue.is_empty()) {
             Some(management) => all_depths(management).await?,
             None => self.named_depths(absent).await?,
@@ -181,17 +187,18 @@ impl Monitor<'_> {
                 continue;
             }
             match self.app.snapshots.lock().get_mut(name) {
-                None if *depth > 0 => due.push(name),
+                None if *depth > 0 => due.push((name, Request::Implied)),
                 Some(indexed) if requested.contains_key(name) => match &indexed.snapshot {
-                    Some(it) if it.summary().matches(*depth) => indexed.is_requested = false,
-                    _ => due.extend(indexed.is_requested.then_some(name)),
+                    Some(it) if it.summary().matches(*depth) => indexed.request = None,
+                    _ => due.extend(indexed.request.map(|request| (name, request))),
                 },
                 _ => {}
             }
         }
         let reading = actions.started().iter().filter(|action| action.is_read()).count();
         due.truncate(AUTOMATIC_READS.saturating_sub(reading));
-        due.into_iter().try_for_each(|name| actions.read(name, true))
+        due.into_iter()
+            .try_for_each(|(name, request)| actions.read(name, request == Request::Implied))
     }
 
     async fn sample_stores(&self, stores: &Stores, is_check_due: bool) {

@@ -30,6 +30,7 @@ use super::{
     stores::{Resolution, bounded_call},
 };
 use crate::{
+    avro::Registry,
     commands::dlq::archive,
     context::Context,
     exit::Exit,
@@ -93,11 +94,7 @@ impl Worker<'_> {
         let ended = match &action.task {
             Task::Read { queue, is_automatic } => {
                 // A request that arrives during this read stays for the next sample.
-                self.app
-                    .snapshots
-                    .lock()
-                    .entry(queue.clone())
-                    .and_modify(|it| it.is_requested = false);
+                self.app.snapshots.lock().entry(queue.clone()).and_modify(|it| it.request = None);
                 let read = self.read(action, queue, *is_automatic).await;
                 let mut snapshots = self.app.snapshots.lock();
                 let indexed = snapshots.entry(queue.clone()).or_default();
@@ -168,6 +165,8 @@ impl Worker<'_> {
     async fn read(&self, action: &Action, queue: &str, is_automatic: bool) -> Result<Snapshot> {
         self.app.check_connection()?;
         let guard = self.guard();
+        let is_quorum = guard.probe(queue).await? == Some(PeekHazard::Quorum);
+        self.app.snapshots.lock().entry(queue.to_owned()).or_default().is_quorum = is_quorum;
         if (is_automatic || !self.app.may_act())
             && let Some(hazard) = self.side_effect(&guard, queue).await?
         {
@@ -187,8 +186,7 @@ impl Worker<'_> {
         let limit = self.arguments.index_limit;
         let peek = guard.peek(queue).await?.limit(limit);
         action.set_total(self.available(&guard, queue).await?.min(limit));
-        let is_quorum = guard.probe(queue).await? == Some(PeekHazard::Quorum);
-        index(peek, action, Snapshot::create(is_quorum).await?).await
+        index(peek, action, Snapshot::create(is_quorum).await?, &self.app.registry()?).await
     }
 
     /// The number of ready messages. Fails if the queue has another reader.
@@ -337,14 +335,20 @@ impl Worker<'_> {
     }
 }
 
-async fn index(peek: Peek, action: &Action, snapshot: Snapshot) -> Result<Snapshot> {
+async fn index(
+    peek: Peek,
+    action: &Action,
+    snapshot: Snapshot,
+    registry: &Registry,
+) -> Result<Snapshot> {
     let (mut batch, mut bytes, mut read, mut stored) = (Vec::new(), 0, 0, Ok(()));
     let scan = peek.scan(|message| {
         (bytes, read) = (bytes + message.body().len(), read + 1);
         batch.push(message);
         if batch.len() >= BATCH.0 || bytes >= BATCH.1 {
             // The callback is synchronous. Blocking it is the backpressure that bounds memory.
-            stored = block_in_place(|| Handle::current().block_on(snapshot.insert(&batch)));
+            stored =
+                block_in_place(|| Handle::current().block_on(snapshot.insert(&batch, registry)));
             batch.clear();
             bytes = 0;
         }
@@ -353,7 +357,7 @@ async fn index(peek: Peek, action: &Action, snapshot: Snapshot) -> Result<Snapsh
     });
     let ready = scan.await?;
     stored?;
-    snapshot.insert(&batch).await?;
+    snapshot.insert(&batch, registry).await?;
     snapshot.complete(ready.saturating_sub(read)).await?;
     Ok(snapshot)
 }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use acemq::QueuedMessage;
+use acemq::{Encrypted, QueuedMessage};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::Value;
 
@@ -14,8 +14,10 @@ use crate::{
     exit::Exit,
     failure::{self, Failure},
     output::{Output, counted, header_value},
-    search::{Fields, Match, Term},
+    search::{Fields, Match, Term, unreadable_note},
 };
+
+const ENCRYPTED: &str = "application/vnd.acemq.encrypted";
 
 // A message must match every filter. Empty values are refused, or an unset shell variable would
 // select every message.
@@ -31,6 +33,9 @@ pub(super) struct Filter {
     /// Match this text in the ids, decoded body, headers or reason, ignoring case
     #[arg(long, value_name = "TEXT")]
     search: Option<Term>,
+    /// Match bodies that are encrypted with this key
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    key_id: Option<String>,
     /// Match this queue position, starting at 1; may be repeated
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     position: Vec<u64>,
@@ -76,7 +81,7 @@ impl Filter {
 
     /// Whether it looks for particular messages, and not for a kind of failure.
     pub(super) fn is_search(&self) -> bool {
-        self.search.is_some() || self.correlation_id.is_some()
+        self.search.is_some() || self.correlation_id.is_some() || self.key_id.is_some()
     }
 
     /// Where the message contains the search term.
@@ -90,7 +95,41 @@ impl Filter {
         self.failed_since.or(self.failed_before).is_some() && message.failed_at().is_none()
     }
 
+    /// Whether a message that does not match might, if its body could be read.
+    pub(super) fn cannot_read(&self, message: &QueuedMessage, now: SystemTime) -> bool {
+        // A stored claim check or compression hides the key id.
+        let may_have_key = |id: &str| match Encrypted::key_id_of(message.body()) {
+            Some(found) => found == id,
+            None => message.content_type().is_some_and(|it| it.starts_with(ENCRYPTED)),
+        };
+        self.matches_metadata(message, now)
+            && self.key_id.as_deref().is_none_or(may_have_key)
+            && (self.search.is_none() || Fields::of_message(message).is_unreadable)
+    }
+
+    /// Warns of the messages that it [cannot read](Self::cannot_read).
+    pub(super) fn report_unreadable(&self, count: u64, queue: &str, output: &Output) {
+        if count == 0 {
+            return;
+        }
+        let messages = format!("{} in \"{queue}\"", counted(count, "message"));
+        output.warn(match self.search {
+            Some(_) => unreadable_note(&messages),
+            None => format!(
+                "cannot read the key id of {messages}: in a claim-check store or compressed; \
+                 they may need this key"
+            ),
+        });
+    }
+
     pub(super) fn matches(&self, message: &QueuedMessage, now: SystemTime) -> bool {
+        self.matches_metadata(message, now)
+            && (self.key_id.is_none()
+                || self.key_id.as_deref() == Encrypted::key_id_of(message.body()))
+            && (self.search.is_none() || self.explain(message).is_some())
+    }
+
+    fn matches_metadata(&self, message: &QueuedMessage, now: SystemTime) -> bool {
         let (envelope, age) = (message.envelope(), age(message, now));
         let failed_at = message.failed_at();
         let has_header = |(name, wanted): &(String, String)| match message
@@ -118,7 +157,6 @@ impl Filter {
             && self.failed_since.is_none_or(|bound| failed_at.is_some_and(|at| at >= bound))
             && self.failed_before.is_none_or(|bound| failed_at.is_some_and(|at| at < bound))
             && self.correlation_id.as_deref().is_none_or(|id| id == envelope.correlation_id())
-            && (self.search.is_none() || self.explain(message).is_some())
     }
 }
 

@@ -221,6 +221,7 @@ impl Pass {
             let outcome = self.execute(replay, plan, ready, context).await?;
             ignore_broken_pipe(plan.print(&outcome, ready, &tally.borrow(), &context.output))?;
             report_undated(tally.borrow().undated, plan.from, &context.output);
+            self.filter.report_unreadable(tally.borrow().unreadable, plan.from, &context.output);
             if let Some(warning) = retention::warning(tally.borrow().forgotten) {
                 context.output.warn(warning);
             }
@@ -321,6 +322,8 @@ impl Pass {
                     missing.send_modify(|missing| missing.remove(message));
                 } else if filter.cannot_date(message) {
                     tally.send_modify(|tally| tally.undated += 1);
+                } else if filter.cannot_read(message, now) {
+                    tally.send_modify(|tally| tally.unreadable += 1);
                 }
                 matches
             });

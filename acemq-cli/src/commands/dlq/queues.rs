@@ -132,17 +132,20 @@ impl Queues<'_> {
     ) -> Result<Coverage> {
         let (mut wanted, now) = (limit.unwrap_or(u64::MAX), SystemTime::now());
         let (bound, mut read) = (if filter.is_empty() { wanted } else { u64::MAX }, 0);
-        let mut undated = 0;
+        let (mut undated, mut unreadable) = (0, 0);
         let select = |message| {
             read += 1;
             undated += u64::from(filter.cannot_date(&message));
             if filter.matches(&message, now) {
                 wanted = if see(message) { wanted - 1 } else { 0 };
+            } else if filter.cannot_read(&message, now) {
+                unreadable += 1;
             }
             wanted > 0
         };
         let total = self.scan(queue, bound, select).await?;
         report_undated(undated, &queue.name, &self.context.output);
+        filter.report_unreadable(unreadable, &queue.name, &self.context.output);
         Ok(Coverage { read, unread: total.saturating_sub(read) })
     }
 

@@ -5,8 +5,10 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 
 use super::queues::{QueueArguments, Queues};
 use crate::{
+    avro::{self, AvroText, RegistryArguments},
     commands::inspect,
     context::Context,
+    database::DatabaseArguments,
     exit::Exit,
     failure::{Failure, Result},
     output::MessageView,
@@ -15,6 +17,7 @@ use crate::{
 /// Show a dead letter's envelope, reason, headers and body
 ///
 /// The message stays in the queue. It and the messages before it may be marked as redelivered.
+/// An Avro body is shown as JSON if the database of its schema registry is given.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Show {
@@ -31,6 +34,10 @@ pub(super) struct Show {
     body_only: bool,
     #[command(flatten)]
     queues: QueueArguments,
+    #[command(flatten)]
+    database: DatabaseArguments,
+    #[command(flatten)]
+    registry: RegistryArguments,
 }
 
 const EXAMPLES: &str = "\
@@ -46,9 +53,15 @@ impl Show {
         if self.body_only {
             return output.bytes(message.body(), false);
         }
-        MessageView::from(&message).print(output)?;
+        let avro =
+            self.decode(&message, context).await.unwrap_or_else(|it| Some(Err(it.text().into())));
+        let decoded = avro.as_ref().and_then(|it| it.as_deref().ok());
+        MessageView::from(&message).decoded(decoded).print(output)?;
         if !output.is_json() {
             inspect::explain_frames(message.body(), message.content_type(), output)?;
+        }
+        if let Some(Err(why)) = avro {
+            output.warn(format!("the Avro body is not decoded: {why}"));
         }
         if !message.has_id() {
             output.note(
@@ -56,6 +69,18 @@ impl Show {
             );
         }
         Ok(())
+    }
+
+    /// Uses the database only for Avro, so that its outage cannot hide a dead letter.
+    async fn decode(&self, message: &QueuedMessage, context: &Context) -> Result<Option<AvroText>> {
+        if !avro::is_registered(message.content_type()) {
+            return Ok(None);
+        }
+        let database = match self.database.is_set(context) {
+            true => Some(self.database.open(context).await?),
+            false => None,
+        };
+        Ok(self.registry.open(&database)?.decode(message.content_type(), message.body()).await)
     }
 
     async fn find(&self, queues: &Queues<'_>) -> Result<QueuedMessage> {

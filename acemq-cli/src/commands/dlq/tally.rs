@@ -15,6 +15,8 @@ pub(super) struct Tally {
     pub(super) targets: BTreeMap<String, u64>,
     /// Messages that a time filter skipped because they have no time of failure.
     pub(super) undated: u64,
+    /// Messages that a filter skipped because it could not read their body.
+    pub(super) unreadable: u64,
     /// Replayed messages that their receivers may have forgotten.
     pub(super) forgotten: u64,
     pub(super) reasons: Breakdown,

@@ -27,9 +27,9 @@ pub(crate) struct Finding {
     pub(crate) status: Status,
     pub(crate) check: &'static str,
     /// The queue, table, saga or node.
-    subject: Option<String>,
+    pub(super) subject: Option<String>,
     /// Of messages, records or instances.
-    count: Option<u64>,
+    pub(super) count: Option<u64>,
     pub(crate) message: String,
     pub(crate) advice: Option<String>,
     /// For a POSIX shell, in the order in which they are run.

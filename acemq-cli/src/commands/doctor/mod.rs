@@ -4,11 +4,13 @@ mod broker;
 mod clock;
 mod finding;
 mod ordering;
+mod pipelines;
 mod policies;
 mod queues;
 mod retries;
 mod settings;
 mod stores;
+mod stranded;
 
 use std::time::Duration;
 

@@ -1,6 +1,9 @@
-//! Settings and consumers that make an ordered queue skip or reorder messages.
+//! Settings and consumers that make an ordered queue skip, reorder or hold up messages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use acemq::{
     HeaderValue,
@@ -21,6 +24,9 @@ const CHECK: &str = "ordering";
 const ORDERED: &str = "x-acemq-ordered";
 /// Only a queue's policy with the highest priority applies.
 const POLICY_PRIORITY: &str = "1000";
+
+/// The preset handler timeout. A queue without an acknowledgement for this long is not just slow.
+const STALLED_FOR: Duration = Duration::from_secs(60);
 
 /// Checks the queues that have a single active consumer or an ordered one.
 pub(super) async fn check(
@@ -46,6 +52,7 @@ pub(super) async fn check(
         }
         checked += 1;
         findings.extend(of_consumers(queue, &consumers, ordered));
+        findings.extend(of_progress(queue, &consumers, management).await);
         // Policy definitions come with the statistics, as does the consumer count.
         if queue.consumers.is_none() && queue.effective_policy.is_empty() {
             findings.push(found(Status::Unknown, queue, "its policies are not reported"));
@@ -63,6 +70,33 @@ pub(super) async fn check(
 
 fn found(status: Status, queue: &QueueDetails, text: &str) -> Finding {
     status.of(CHECK, format!("{}: {text}", queue.name)).about(&queue.name)
+}
+
+/// The broker cannot see a waiting key while it gets the acknowledgements of other keys.
+async fn of_progress(
+    queue: &QueueDetails,
+    consumers: &[&Consumer],
+    management: &Management,
+) -> Option<Finding> {
+    let held = queue.messages_unacknowledged.filter(|held| *held > 0)?;
+    let prefetch = consumers.iter().find(|consumer| consumer.active)?.prefetch;
+    match management.is_stalled(&queue.name, STALLED_FOR).await {
+        Ok(is_stalled) => is_stalled.then_some(())?,
+        Err(error) => return Some(found(Status::Unknown, queue, &error.to_string())),
+    }
+    let waiting = format!("{} unacknowledged for over a minute", counted(held, "message"));
+    let finding = match (1..=held).contains(&prefetch) {
+        true => {
+            let text = format!("the queue has stopped: its prefetch is full, with {waiting}");
+            found(Status::Problem, queue, &text)
+        }
+        false => found(Status::Warning, queue, &format!("a key waits, with {waiting}")),
+    };
+    Some(finding.advise(format!(
+        "the active replica's health names the key and the error; fix the cause, or restart the \
+         replicas with ACEMQ_SKIP_MESSAGES={}/key=KEY",
+        queue.name
+    )))
 }
 
 fn of_consumers(queue: &QueueDetails, consumers: &[&Consumer], ordered: usize) -> Vec<Finding> {

@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{
     finding::{Finding, Status, some_of},
-    ordering, policies, retries,
+    ordering, pipelines, policies, retries,
     settings::{delay_target, value},
 };
 use crate::{
@@ -68,7 +68,11 @@ pub(super) async fn check(
     }
     let (set_aside, in_use): (Vec<_>, Vec<_>) =
         queues.iter().partition(|queue| home_of(&queue.name).is_some());
-    findings.extend(consumers(&in_use));
+    let mut of_consumers = consumers(&in_use);
+    if let (Some(management), Some(listed)) = (management, &listed) {
+        pipelines::explain(&mut of_consumers, management, listed, flags).await;
+    }
+    findings.extend(of_consumers);
     findings.extend(dead_letters(&set_aside, flags));
     if let Some(listed) = &listed {
         let mut selected = retries::without_leftovers(listed);

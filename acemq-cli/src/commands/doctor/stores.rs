@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use super::{
     CLOSE_TIMEOUT, clock,
     finding::{Finding, Status},
+    stranded::unreadable,
 };
 use crate::{
     context::Context,
@@ -21,7 +22,7 @@ use crate::{
     exit::Exit,
     failure::{Failure, Result},
     output::{counted, elapsed},
-    secret::Secret,
+    rotation::Rotating,
     store::BEFORE_THE_SQL,
 };
 
@@ -33,7 +34,7 @@ const UNPURGED: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 const STALLED: Duration = Duration::from_secs(60 * 60);
 /// Workers poll every second, so an instance that is due for this long has none, or too few.
 const OVERDUE: Duration = Duration::from_secs(10);
-/// How many instances of a saga are counted: each is read for it.
+/// How many saga instances or old records are counted: each is read for it.
 const COUNTED: usize = 1_000;
 
 const UNFINISHED: [SagaStatus; 3] =
@@ -80,7 +81,7 @@ impl Stores {
     }
 
     /// The database URL; `None` if there is none and no argument needs one.
-    pub(crate) fn address(&self, context: &Context) -> Result<Option<Secret>> {
+    pub(crate) fn address(&self, context: &Context) -> Result<Option<Rotating>> {
         let is_asked_for = self.database.is_given()
             || context.config.database_file.is_some()
             || !(self.outbox_table.is_empty() && self.saga_table.is_empty());
@@ -212,11 +213,17 @@ async fn outbox(
             findings.push(behind.command("acemq outbox status", &flags));
         }
     }
-    if let old @ 1.. = outbox.published_count(UNPURGED).await? {
-        let rest = format!(" published over {} ago", elapsed(UNPURGED));
-        findings.push(found(Status::Warning, old, "record", &rest).advise(
-            "nothing seems to purge it; start `Maintenance` for the outbox, inbox and saga tables",
-        ));
+    match outbox.published_count_up_to(UNPURGED, COUNTED).await {
+        Ok(0) => {}
+        Ok(old) => {
+            let or_more = if old == COUNTED as u64 { " or more" } else { "" };
+            let rest = format!("{or_more} published over {} ago", elapsed(UNPURGED));
+            findings.push(found(Status::Warning, old, "record", &rest).advise(
+                "nothing seems to purge it; start `Maintenance` for the outbox, inbox and saga tables",
+            ));
+        }
+        // The findings so far matter more than this one.
+        Err(error) => findings.push(table.failed("outbox", error)),
     }
     for warning in inspection.warnings {
         let text = format!("{}: {warning}", table.name);
@@ -253,6 +260,7 @@ async fn sagas(pool: &Pool<impl SqlDatabase>, table: &Table<'_>) -> acemq::Resul
         unfinished.extend(store.sagas_with(status).await?);
     }
     for saga in unfinished {
+        findings.extend(unreadable(&store, &saga, COUNTED, &table.flags).await?);
         findings.extend(stranded(&store, &saga, &table.flags).await?);
     }
     if findings.is_empty() {

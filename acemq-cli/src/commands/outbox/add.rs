@@ -71,7 +71,7 @@ struct RecordEnvelope {
 const EXAMPLES: &str = "\
 Examples:
   acemq outbox add --queue orders '{\"id\": \"o-1\"}'
-  acemq outbox add --exchange events --routing-key order.placed --id order-17 --file order.json";
+  acemq outbox add --exchange events --routing-key order.placed --id ops/order/17 --file order.json";
 
 impl Add {
     pub(super) async fn run<DB: SqlDatabase>(

@@ -11,7 +11,7 @@ use super::records::{destination, failed_once};
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
-    output::{Output, Table, timestamp},
+    output::{Output, Table, counted, timestamp},
     search::{self, Match, SCANNED, Term},
     store::{Store, age},
 };
@@ -76,6 +76,9 @@ async fn print_matches(
     print(&records, &matches, "no stuck record matches", output)?;
     if all > limit {
         output.warn(format!("showing {limit} of {all}; increase --limit for more"));
+    }
+    if found.unreadable > 0 {
+        output.warn(search::unreadable_note(&counted(found.unreadable, "record")));
     }
     if found.is_partial {
         let text = format!("the search is incomplete: it covers the oldest {SCANNED} records");

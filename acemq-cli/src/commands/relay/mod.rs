@@ -191,6 +191,7 @@ async fn run_until_signal(
     for outbox in outboxes {
         let relay = outbox.relay(client, settings, log).start();
         beside.spawn(outbox::follow(outbox.name().to_owned(), relay.states(), log.clone()));
+        beside.spawn(outbox.rotating());
         if let Some(age) = settings.purge_age {
             beside.spawn(outbox.purging(age, log));
         }

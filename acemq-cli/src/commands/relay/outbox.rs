@@ -24,7 +24,7 @@ use crate::{
     database::{Database, on_database},
     exit::Exit,
     failure::{Failure, Result},
-    secret::Secret,
+    rotation::Rotating,
     store::BEFORE_THE_SQL,
 };
 
@@ -38,7 +38,7 @@ const CONNECT_AHEAD: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) name: String,
-    pub(super) address: Secret,
+    pub(super) address: Rotating,
     pub(super) table: Option<TableName>,
     pub(super) order: Option<Order>,
 }
@@ -64,6 +64,7 @@ impl Names {
 pub(super) struct Outbox {
     name: String,
     order: Option<Order>,
+    address: Rotating,
     database: Database,
     store: Store,
 }
@@ -104,7 +105,7 @@ impl Outbox {
                 away(&failure);
                 let database = Database::unopened_at(&address)?;
                 let store = Store::new(&database, table.as_ref(), settings)?;
-                return Ok(Self { name, order, database, store });
+                return Ok(Self { name, order, address, database, store });
             }
             Err(failure) if failure.exit() == Exit::Unreachable => {
                 return Err(failure
@@ -114,7 +115,7 @@ impl Outbox {
             Err(failure) => return Err(failure.during(format!("relay {name}"))),
         };
         let store = Store::new(&database, table.as_ref(), settings)?;
-        let outbox = Self { name, order, database, store };
+        let outbox = Self { name, order, address, database, store };
         let (inspected, ()) =
             tokio::join!(biased; outbox.inspect(settings), outbox.connect_ahead());
         let (table, counts) = inspected.map_err(|error| match error.kind() {
@@ -219,6 +220,11 @@ impl Outbox {
                 sleep((age / 10).clamp(PURGES.0, PURGES.1)).await;
             }
         }
+    }
+
+    /// Follows the credentials in the database file.
+    pub(super) fn rotating(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.database.clone().follow(self.address.clone())
     }
 
     /// Closes the pool.

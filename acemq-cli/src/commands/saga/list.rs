@@ -6,7 +6,7 @@ use acemq::{SagaFilter, SagaInstance, SagaInstances, SagaStatus};
 use acemq_sql::{SqlDatabase, SqlSagaStore};
 use clap::Args;
 
-use super::view::{InstanceView, decisive, name, shortened};
+use super::view::{InstanceView, decisive, name, reason, shortened};
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
@@ -136,9 +136,6 @@ impl List {
         let mut table = Table::new(["instance", "status", "unchanged", "step", last]).keyed();
         for (instance, matched) in rows {
             let step = decisive(instance);
-            let reason = step.and_then(|step| {
-                step.compensation.failure.as_deref().or(step.attempts.failure.as_deref())
-            });
             table.row([
                 name(instance),
                 instance.status.to_string(),
@@ -146,7 +143,7 @@ impl List {
                 step.map(|step| step.name.clone()).unwrap_or_default(),
                 match matched {
                     Some(matched) => matched.to_string(),
-                    None => instance.fault.as_deref().or(reason).map(shortened).unwrap_or_default(),
+                    None => shortened(&reason(instance).unwrap_or_default()),
                 },
             ]);
         }

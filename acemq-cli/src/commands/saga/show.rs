@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::{
     InstanceArguments,
-    view::{InstanceView, decisive, name, shortened, status},
+    view::{InstanceView, STRANDED_ADVICE, decisive, name, shortened, status},
 };
 use crate::{
     failure::Result,
@@ -55,6 +55,7 @@ fn print(instance: &SagaInstance, output: &Output) -> Result {
         ("deadline", instance.deadline_at.map(when).unwrap_or_default()),
         ("input", shortened(&instance.input)),
         ("fault", instance.fault.as_deref().map(shortened).unwrap_or_default()),
+        ("stranded", instance.stranded.as_deref().map(shortened).unwrap_or_default()),
     ])?;
     let mut table = Table::new(["step", "status", "output", "history"]).keyed();
     for step in &instance.steps {
@@ -66,8 +67,14 @@ fn print(instance: &SagaInstance, output: &Output) -> Result {
 }
 
 fn advise(instance: &SagaInstance, store: &Store<'_>) {
-    if instance.due_at.and_then(|due| due.elapsed().ok()) > Some(OVERDUE) {
+    let is_overdue = instance.due_at.and_then(|due| due.elapsed().ok()) > Some(OVERDUE);
+    if is_overdue {
         store.advise("the instance is overdue; check that a worker with these steps is running");
+    }
+    if instance.stranded.is_some() {
+        store.advise(STRANDED_ADVICE);
+    }
+    if is_overdue || instance.stranded.is_some() {
         let abandon = format!("resolve {} --abandon --note TEXT", quoted(&name(instance)));
         store.advise(format!("to end it after a manual fix: {}", store.command(&abandon)));
     }

@@ -12,6 +12,10 @@ use crate::{
 /// The most bytes of an input, output or reason in text output.
 const SHOWN: usize = 1_000;
 
+/// The remedy for an instance whose stored values a worker cannot read.
+pub(crate) const STRANDED_ADVICE: &str = "deploy a release that can read the stored values, for \
+    example with `#[serde(default)]` on a new field; its workers resume within a minute";
+
 /// `SAGA/ID`.
 pub(crate) fn name(instance: &SagaInstance) -> String {
     format!("{}/{}", instance.saga, instance.id)
@@ -45,6 +49,15 @@ pub(crate) fn decisive(instance: &SagaInstance) -> Option<&SagaStep> {
     }
 }
 
+/// Why an instance is stranded, or else its last failure.
+pub(crate) fn reason(instance: &SagaInstance) -> Option<String> {
+    let stranded = instance.stranded.as_ref().map(|reason| format!("stranded: {reason}"));
+    instance.fault.clone().or(stranded).or_else(|| {
+        let step = decisive(instance)?;
+        step.compensation.failure.as_ref().or(step.attempts.failure.as_ref()).cloned()
+    })
+}
+
 /// An instance in JSON. Its input and its steps' outputs are passed through unchanged.
 #[derive(Serialize)]
 pub(super) struct InstanceView<'a> {
@@ -57,6 +70,7 @@ pub(super) struct InstanceView<'a> {
     due_at: Option<String>,
     deadline_at: Option<String>,
     fault: Option<&'a str>,
+    stranded: Option<&'a str>,
     input: Option<&'a RawValue>,
     steps: Vec<StepView<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,6 +109,7 @@ impl<'a> InstanceView<'a> {
             due_at: instance.due_at.map(timestamp),
             deadline_at: instance.deadline_at.map(timestamp),
             fault: instance.fault.as_deref(),
+            stranded: instance.stranded.as_deref(),
             input: serde_json::from_str(&instance.input).ok(),
             steps: steps.collect(),
             matched: None,

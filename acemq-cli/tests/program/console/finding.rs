@@ -248,23 +248,37 @@ async fn stale_snapshot_shows_no_count_and_filtering_reads_it_again() {
     for (new, page) in (1..).zip(["/dead-letters", &format!("/dead-letters/{}", scene.dlq)]) {
         scene.fail([failed("new", "no column vat_id", Duration::ZERO)]).await;
         let filtered = format!("{page}?since=1h");
-        let stale = console.until(&filtered, &format!("now holds {}.", new + 1)).await.body;
+        let answer = console.until(&filtered, &format!("now holds {}.", new + 1)).await;
+        let stale = &answer.body;
         assert!(!stale.contains("failed in this period") && !stale.contains("<span>1<"), "{stale}");
-        assert!(stale.contains(r#"name="read" value="true""#), "{stale}");
+        let linked = console.get(&format!("{filtered}&read=true")).await;
+        assert!(linked.body.contains("now holds"), "a link must not read: {}", linked.status);
 
-        let submitted = console.get(&format!("{filtered}&until=&read=true")).await;
+        let submitted = console.post(&answer.form("/filter"), "since=1h&until=").await;
         assert_eq!(submitted.header("location"), Some(&*filtered), "live updates must not read");
         let fresh = console.until(&filtered, "failed in this period").await.body;
         assert!(fresh.contains(&format!(">{new} message")) && fresh.contains("vat_id"), "{fresh}");
     }
     scene.fail([letter(7)]).await;
     // No sample may have shown this message yet.
-    console.get("/search?search=o-7&read=true").await;
+    console.post("/snapshots/search", "search=o-7").await;
     console.until("/search?search=o-7", "<mark>o-7</mark>").await;
     drop(console);
 
     let partial = scene.console(&["--index-limit", "1"]).await;
     let page = partial.until("/dead-letters?since=1h", "lacks the last 3 messages").await.body;
     assert!(!page.contains("failed in this period"), "{page}");
+    scene.close().await;
+}
+
+#[tokio::test]
+async fn search_counts_bodies_that_it_cannot_read() {
+    let Some(scene) = Scene::new("opaque").await else { return };
+    scene.fail([letter(1), (letter(2).0, b"\xac\x01\x01stored".into())]).await;
+    let console = scene.console(&[]).await;
+    let note = "Cannot search the body of 1 message";
+    console.until(&format!("{}?search=4711", scene.page), note).await;
+    console.until("/search?search=4711", note).await;
+    drop(console);
     scene.close().await;
 }

@@ -2,13 +2,16 @@
 
 mod access;
 mod acting;
+mod avro;
 mod browser;
 mod finding;
 mod http;
 mod management;
 mod proxy;
+mod quorum;
 mod running;
 mod scene;
+mod stranded;
 mod webdriver;
 
 use std::time::Duration;

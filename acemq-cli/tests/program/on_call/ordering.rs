@@ -161,3 +161,49 @@ pub(super) async fn assert_wrong_ordered_setups_reported(site: &Site) {
     site.ends(0, "doctor right --strict");
     connection.close(200, "OK".into()).await.expect("closed");
 }
+
+mod soak {
+    use std::time::Duration;
+
+    use acemq::consume::Router;
+
+    use super::*;
+    use crate::on_call::policies;
+
+    async fn reports_progress(version: BrokerVersion) {
+        let Some((_broker, site)) = policies::start(version, "").await else { return };
+        let fail = async |_: Message<u32>| Err::<(), HandlerError>("no such tenant".into());
+        let slow = async |_: Message<u32>| {
+            tokio::time::sleep(Duration::from_secs(15)).await;
+            Ok::<_, HandlerError>(())
+        };
+        let mut consumers = Vec::new();
+        for (queue, router, messages) in [
+            ("slow", Router::new().on("slow", slow), 40),
+            ("stopped", Router::new().on("stopped", fail), 40),
+            ("waiting", Router::new().on("waiting", fail), 3),
+        ] {
+            consumers.push(site.mq.subscribe(queue, router).ordered().await.expect("a consumer"));
+            for number in 0..messages {
+                site.mq.send_to_queue(queue, &number).ordering_key("a").await.expect("sent");
+            }
+        }
+        reported(&site, "slow stopped waiting", &["ok"]).await;
+        let findings = || site.command("doctor --json").ended().objects();
+        let has_both =
+            async || findings().iter().filter(|it| it["check"] == "ordering").count() > 1;
+        eventually("a minute has passed", Duration::from_secs(150), has_both).await;
+        let expected = ["problem stopped: the queue has stopped", "warning waiting: a key waits"];
+        reported(&site, "slow stopped waiting", &expected).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn doctor_tells_a_waiting_key_from_a_stopped_queue_on_rabbitmq_3() {
+        reports_progress(BrokerVersion::V3).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn doctor_tells_a_waiting_key_from_a_stopped_queue_on_rabbitmq_4() {
+        reports_progress(BrokerVersion::V4).await;
+    }
+}

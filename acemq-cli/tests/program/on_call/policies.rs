@@ -6,10 +6,10 @@ use acemq::{HandlerError, Message, Queue, RetryPolicy};
 use serde_json::{Value, json};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
-use super::{PATIENCE, Site, finding, ordering};
+use super::{PATIENCE, Site, finding, ordering, pipelines};
 use crate::support::Run as _;
 
-async fn start(version: BrokerVersion, config: &str) -> Option<(OwnBroker, Site)> {
+pub(super) async fn start(version: BrokerVersion, config: &str) -> Option<(OwnBroker, Site)> {
     let (plugins, config) = (vec!["rabbitmq_management"], config.to_owned());
     let options = BrokerOptions { version, plugins, config, ..BrokerOptions::default() };
     let broker = OwnBroker::start_with(options).await?;
@@ -41,6 +41,7 @@ async fn doctor_reports_policies_delay_queues_and_held_dlq() {
         assert_held_dead_letters_counted(&site).await;
         ordering::assert_printed_policy_lifts_delivery_limit(&site, &broker, version).await;
         ordering::assert_wrong_ordered_setups_reported(&site).await;
+        pipelines::assert_printed_command_moves_stranded_runs(&site).await;
     }
 }
 

@@ -8,10 +8,11 @@ use std::{
 };
 
 use acemq::{
-    Client, Consumer, Exchange, HandlerError, Message, OutboxRelay, OutboxStore as _, Queue,
-    RelayOrder, Topology,
+    Client, Consumer, Event, HandlerError, Message, OutboxRelay, OutboxStore as _, RelayOrder,
+    consume::Router,
 };
 use acemq_sql::{HandlerTransaction, PostgresOutbox, SqliteIdempotency};
+use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, Sqlite, SqlitePool};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, PostgresDatabase, eventually};
 
@@ -19,6 +20,19 @@ use crate::support::{Run as _, acemq};
 
 const RUNBOOK: &str = include_str!("../../../../docs/operations/recovery.md");
 const WAIT: Duration = Duration::from_secs(60);
+
+#[derive(Deserialize, Serialize)]
+struct OrderPlaced(i64);
+
+impl Event for OrderPlaced {
+    const EXCHANGE: &str = "orders";
+    const TYPE: &str = "order.placed";
+}
+
+/// The ordering key of an order. Two customers take turns to place ten, and order 0 is a timer.
+fn customer(order: i64) -> i64 {
+    if order == 0 { 2 } else { (order - 1) / 10 % 2 }
+}
 
 struct System {
     broker: OwnBroker,
@@ -63,41 +77,56 @@ impl System {
         inbox.create_table_if_absent().await.unwrap();
 
         let mq = acemq::connect(self.broker.url()).await.unwrap();
-        let topology = Topology::new().exchange(Exchange::topic("orders"));
-        let topology = topology.queue(Queue::new(name).dead_letters()).bind(name, "orders", "#");
-        mq.declare(&topology).await.unwrap();
-        let book = async |order: Message<i64>, mut tx: HandlerTransaction<Sqlite>| {
-            let insert = sqlx::query("INSERT INTO ledger VALUES ($1)").bind(*order.payload());
+        let book = async |order: Message<OrderPlaced>, mut tx: HandlerTransaction<Sqlite>| {
+            let insert = sqlx::query("INSERT INTO ledger VALUES ($1)").bind(order.payload().0);
             insert.execute(&mut *tx).await?;
             Ok::<_, HandlerError>(tx)
         };
-        let consumer = mq.consumer(name).start_in_transaction(inbox, book).await.unwrap();
+        let subscribe = mq.subscribe(name, Router::new().on_event(book));
+        let subscribe = if name == "billing" { subscribe.ordered() } else { subscribe };
+        let consumer = subscribe.in_transaction(inbox).await.unwrap();
         Subscriber { mq, pool, _consumer: consumer }
     }
 
-    /// Commits ten orders without publishing them.
-    async fn place_orders(&mut self) {
-        let publisher = acemq::connect_lazy("memory://shop").unwrap().publisher("orders", "placed");
-        let outbox = PostgresOutbox::new(self.pool.clone());
-        let mut transaction = self.pool.begin().await.unwrap();
+    fn outbox(&self) -> PostgresOutbox {
+        PostgresOutbox::new(self.pool.clone())
+    }
+
+    /// Starts the shop's relay.
+    async fn start_shop(&self) -> (Client, OutboxRelay) {
+        let mq = acemq::connect(self.broker.url()).await.unwrap();
+        let relay = OutboxRelay::builder(&mq, self.outbox()).order(RelayOrder::PerOrderingKey);
+        (mq, relay.start())
+    }
+
+    /// Commits ten orders.
+    async fn place_orders(&mut self, mq: &Client) {
+        let (outbox, mut transaction) = (self.outbox(), self.pool.begin().await.unwrap());
         for _ in 0..10 {
             self.orders += 1;
-            let record = publisher.record(&self.orders).ordering_key("customer").await.unwrap();
+            let (order, key) = (OrderPlaced(self.orders), customer(self.orders).to_string());
+            let record = mq.record(&order).ordering_key(key).await.unwrap();
             outbox.add(&mut transaction, &record).await.unwrap();
         }
         transaction.commit().await.unwrap();
     }
 
-    /// Commits ten orders, and runs the shop's own relay until they are published.
-    async fn run_shop(&mut self) {
-        self.place_orders().await;
-        let mq = acemq::connect(self.broker.url()).await.unwrap();
-        let outbox = PostgresOutbox::new(self.pool.clone());
-        let relay = OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::PerOrderingKey);
-        let _relay = relay.start();
-        let is_drained = async || outbox.pending_count().await.unwrap() == 0;
-        eventually("the outbox is drained", WAIT, is_drained).await;
-        mq.close().await.unwrap();
+    async fn set_timer(&self, mq: &Client) {
+        let record = mq.record(&OrderPlaced(0)).after(Duration::from_millis(1)).await.unwrap();
+        let mut transaction = self.pool.begin().await.unwrap();
+        self.outbox().set_timer(&mut transaction, "reminder", &record).await.unwrap();
+        transaction.commit().await.unwrap();
+    }
+
+    /// Skips the nine minutes of backoff in which failing records use up their attempts.
+    async fn wait_until_stuck(&self, records: u64) {
+        let skip = "UPDATE acemq_outbox SET locked_until = now() \
+                    WHERE attempts > 0 AND locked_until > now() AND locked_by IS NULL";
+        eventually("the records are stuck", WAIT, async || {
+            sqlx::raw_sql(skip).execute(&self.pool).await.unwrap();
+            self.outbox().counts().await.unwrap().exhausted == records
+        })
+        .await;
     }
 
     /// Runs the commands under a heading of the runbook.
@@ -119,15 +148,21 @@ impl System {
         }
     }
 
-    /// Restarts both subscribers, and expects each order once and in order. New orders queue behind
-    /// all duplicates, so none is still on its way.
-    async fn verify(&mut self) {
-        self.run_shop().await;
-        for name in ["billing", "shipping"] {
-            let subscriber = self.subscriber(name).await;
-            assert_eq!(subscriber.ledger_with(self.orders).await, Vec::from_iter(1..=self.orders));
-            subscriber.stop().await;
+    /// Starts the shop, and expects each order once and in its customer's order. The new orders
+    /// queue behind the duplicates.
+    async fn verify(&mut self, subscribers: [&Subscriber; 2]) {
+        let (mq, _relay) = self.start_shop().await;
+        let is_drained = async || self.outbox().pending_count().await.unwrap() == 0;
+        eventually("the outbox is drained", WAIT, is_drained).await;
+        self.place_orders(&mq).await;
+        let mut expected = Vec::from_iter(0..=self.orders);
+        expected.sort_by_key(|order| customer(*order));
+        for subscriber in subscribers {
+            let mut ledger = subscriber.ledger_with(self.orders).await;
+            ledger.sort_by_key(|order| customer(*order));
+            assert_eq!(ledger, expected);
         }
+        mq.close().await.unwrap();
     }
 }
 
@@ -158,28 +193,36 @@ async fn runbook_recovers_wiped_broker_and_restored_database() {
     let billing = system.subscriber("billing").await;
     let shipping = system.subscriber("shipping").await;
     system.follow("Prepare");
-    system.run_shop().await;
+    let (shop, _relay) = system.start_shop().await;
+    system.place_orders(&shop).await;
     billing.ledger_with(10).await;
     shipping.ledger_with(10).await;
 
+    // All services keep running. The first of the next orders and a timer use up their attempts.
     system.broker.kill();
     fs::remove_dir_all(system.broker.folder().join("data")).unwrap();
     system.broker.restart().await;
+    system.place_orders(&shop).await;
+    system.set_timer(&shop).await;
+    system.wait_until_stuck(2).await;
+    let has_resubscribed = async || system.broker.log().contains("no queue 'shipping'");
+    eventually("shipping has missed its queue", WAIT, has_resubscribed).await;
+
     // Only billing is restarted, so the next orders count as published but never reach shipping.
     billing.stop().await;
     fs::copy(file(&system, "billing"), file(&system, "backup")).unwrap();
     let billing = system.subscriber("billing").await;
-    system.run_shop().await;
-    system.place_orders().await;
-    billing.ledger_with(20).await;
+    system.place_orders(&shop).await;
+    billing.ledger_with(30).await;
     assert_eq!(shipping.ledger_with(10).await.len(), 10);
 
-    billing.stop().await;
-    shipping.stop().await;
+    shop.close().await.unwrap();
     system.follow("The broker lost its data");
-    system.verify().await;
+    system.verify([&billing, &shipping]).await;
 
+    billing.stop().await;
     fs::copy(file(&system, "backup"), file(&system, "billing")).unwrap();
     system.follow("A database was restored");
-    system.verify().await;
+    let billing = system.subscriber("billing").await;
+    system.verify([&billing, &shipping]).await;
 }

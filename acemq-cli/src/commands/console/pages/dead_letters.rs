@@ -1,16 +1,12 @@
 //! The list of one dead-letter queue.
 
-use axum::{
-    extract::Path,
-    http::Uri,
-    response::{IntoResponse as _, Redirect, Response},
-};
+use axum::{extract::Path, http::Uri, response::Redirect};
 use maud::{Markup, html};
 
 use super::{
-    freshness::{change, is_current, is_pending, read_stale},
+    freshness::{change, is_current, is_pending},
     parameters::Parameters,
-    parts::{act, ago, amount, empty, excerpt, failure, number, post, progress},
+    parts::{act, ago, amount, empty, excerpt, failure, number, post, progress, sentence},
     queues::{causes, period_note},
     request::{Page, State, home, link, query, queue_path},
     view::View,
@@ -21,15 +17,12 @@ use crate::{
         snapshot::{Letter, PAGE, SEARCHED, Selection, Snapshot, Sort, Summary},
     },
     output::size,
+    search::unreadable_note,
 };
 
-pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Page<Response> {
+pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Page {
     home(&queue)?;
     let parameters: Parameters = query(&uri)?;
-    let path = queue_path("dead-letters", &queue);
-    if let Some(redirect) = read_stale(&app, Some(&queue), &path, &parameters) {
-        return Ok(redirect);
-    }
     let is_pending = is_pending(&app, &queue);
     // In this order, a read that has just ended is shown with its result.
     let running = app.actions.running_on(&queue);
@@ -87,7 +80,7 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
         (Some(_), _) => 500,
         _ => 2_000,
     };
-    Ok(View::new(queue, content).refresh(millis).into_response())
+    Ok(View::new(queue, content).refresh(millis))
 }
 
 async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -> Page<Markup> {
@@ -106,11 +99,11 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
     let next = Parameters { after: position(page.letters.last()), ..at.filter() };
     Ok(html! {
         section.card {
-            (filter_form(&path, &filter, &selection))
+            (filter_form(app, queue, &filter, &selection))
             @if selection.search.is_none() { (causes(queue, &found, &filter, is_current)) }
             @else if let Some(reason) = &selection.reason { p.muted { "With the reason: " (reason) } }
             @if selection.period.is_bounded() { (period_note(&found, &summary, is_current)) }
-            @if let Some(note) = partial_note(&summary).filter(|_| selection.search.is_some()) { p.muted { (note) } }
+            @for note in search_notes(&summary).filter(|_| selection.search.is_some()) { p.muted { (note) } }
         }
         section.card {
             @if page.letters.is_empty() && summary.unread > 0 {
@@ -132,20 +125,25 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
     })
 }
 
-/// Says that a search cannot find what is far into a large body.
-pub(super) fn partial_note(summary: &Summary) -> Option<String> {
-    (summary.partial > 0).then(|| {
+/// Says that a search cannot find what is far into a large body, or in one that is not text.
+pub(super) fn search_notes(summary: &Summary) -> impl Iterator<Item = String> {
+    let unreadable = (summary.unreadable > 0)
+        .then(|| sentence(&unreadable_note(&amount(summary.unreadable, "message"))));
+    let partial = (summary.partial > 0).then(|| {
         format!(
             "Only the first {} of the body were searched in {}. `acemq dlq list --search` reads more.",
             size(SEARCHED),
             amount(summary.partial, "message")
         )
-    })
+    });
+    partial.into_iter().chain(unreadable)
 }
 
-fn filter_form(path: &str, filter: &Parameters, selection: &Selection) -> Markup {
+fn filter_form(app: &App, queue: &str, filter: &Parameters, selection: &Selection) -> Markup {
+    let (path, snapshots) = (queue_path("dead-letters", queue), queue_path("snapshots", queue));
     html! {
-        form.filter method="get" action=(path) role="search" {
+        form.filter method="post" action={ (snapshots) "/filter" } role="search" {
+            input type="hidden" name="csrf" value=(app.access.csrf);
             input type="search" name="search" value=[&filter.search]
                 placeholder="Search ids, bodies, headers and reasons" aria-label="Search" data-key="/";
             (filter.period_fields())

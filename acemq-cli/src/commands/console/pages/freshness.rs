@@ -1,9 +1,16 @@
 //! Whether a snapshot still describes its queue, and reading it again if not.
 
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::{body::Bytes, extract::Path, response::Redirect};
 
-use super::{parameters::Parameters, parts::number, request::link};
-use crate::commands::console::{app::App, snapshot::Summary};
+use super::{
+    parameters::Parameters,
+    parts::number,
+    request::{Page, State, form, home, link, queue_path},
+};
+use crate::commands::console::{
+    app::{App, Request},
+    snapshot::Summary,
+};
 
 fn depth(app: &App, queue: &str) -> Option<u64> {
     Some(app.readings.lock().depths().find(|(name, _)| *name == queue)?.1.latest())
@@ -28,26 +35,37 @@ pub(super) fn is_current(app: &App, queue: &str, summary: &Summary) -> bool {
 
 /// Whether a new snapshot may be on its way.
 pub(super) fn is_pending(app: &App, queue: &str) -> bool {
-    app.indexed(queue).is_requested || app.actions.running_on(queue).is_some_and(|it| it.is_read())
+    app.indexed(queue).request.is_some()
+        || app.actions.running_on(queue).is_some_and(|it| it.is_read())
+}
+
+pub(super) async fn search(app: State, body: Bytes) -> Page<Redirect> {
+    read_stale(&app, None, "/search", &body)
+}
+
+pub(super) async fn filter_all(app: State, body: Bytes) -> Page<Redirect> {
+    read_stale(&app, None, "/dead-letters", &body)
+}
+
+pub(super) async fn filter(app: State, Path(queue): Path<String>, body: Bytes) -> Page<Redirect> {
+    home(&queue)?;
+    read_stale(&app, Some(&queue), &queue_path("dead-letters", &queue), &body)
 }
 
 /// Handles a submitted filter or search: has the monitor take a sample and read the stale queues.
 ///
-/// The redirect keeps live updates and links from reading too. Each read clears other operators'
+/// It is a POST, so that live updates and links do not read too. Each read clears other operators'
 /// ticks and blocks the CLI.
-pub(super) fn read_stale(
-    app: &App,
-    only: Option<&str>,
-    path: &str,
-    parameters: &Parameters,
-) -> Option<Response> {
-    parameters.read.filter(|read| *read)?;
+fn read_stale(app: &App, only: Option<&str>, path: &str, body: &[u8]) -> Page<Redirect> {
+    let parameters: Parameters = form(body)?;
     let watched = Vec::from_iter(app.readings.lock().depths().map(|(name, _)| name.clone()));
     for queue in watched.into_iter().filter(|queue| only.is_none_or(|only| only == queue)) {
         app.snapshots.lock().entry(queue).and_modify(|indexed| {
-            indexed.is_requested = indexed.snapshot.as_ref().is_none_or(|it| !it.is_quorum);
+            if !indexed.is_quorum {
+                indexed.request = Some(Request::Implied);
+            }
         });
     }
     app.changed.send_replace(());
-    Some(Redirect::to(&link(path, &parameters.filter())).into_response())
+    Ok(Redirect::to(&link(path, &parameters.filter())))
 }

@@ -18,12 +18,13 @@ use super::{
     view::View,
 };
 use crate::{
+    avro::AvroText,
     commands::{
         console::{
             actions::Target,
             app::App,
             decode::{decode, header_texts},
-            snapshot::id_of,
+            snapshot::{Stored, id_of},
         },
         dlq::edit::check_edit,
     },
@@ -37,6 +38,7 @@ struct Found {
     message: QueuedMessage,
     /// The size of the body in the queue. The snapshot has only the start of a large one.
     size: usize,
+    avro: Option<AvroText>,
     list: String,
     path: String,
     /// Selects exactly this message, in this snapshot.
@@ -48,7 +50,8 @@ impl Found {
         let (position, list) =
             (query::<Parameters>(uri)?.position, queue_path("dead-letters", queue));
         if let Some(snapshot) = app.indexed(queue).snapshot
-            && let Some((message, size)) = snapshot.find(fingerprint, position).await?
+            && let Some(Stored { message, size, avro }) =
+                snapshot.find(fingerprint, position).await?
         {
             let selected = Parameters {
                 position: Some(message.position().cast_signed()),
@@ -58,6 +61,7 @@ impl Found {
             return Ok(Self {
                 message,
                 size,
+                avro,
                 path: format!("{list}/{fingerprint}"),
                 list,
                 selected,
@@ -94,7 +98,8 @@ impl Found {
 pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Uri) -> Page {
     let found = Found::at(&app, &path, &uri).await?;
     let Found { message, list, selected, .. } = &found;
-    let (decoded, headers) = (decode(message), message.envelope().headers());
+    let (decoded, headers) =
+        (decode(message).with_avro(found.avro.clone()), message.envelope().headers());
     let content = html! {
         p.crumb { a href=(list) { (path.0) } }
         div.title {

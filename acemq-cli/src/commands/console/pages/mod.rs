@@ -14,6 +14,7 @@ mod parameters;
 mod parts;
 mod prefix;
 mod queues;
+mod quorum;
 mod record;
 mod request;
 mod sagas;
@@ -53,6 +54,10 @@ fn routes(app: Arc<App>) -> Router {
             "/dead-letters/{queue}/{fingerprint}/edit",
             get(message::edit).post(message::preview),
         )
+        .route("/snapshots/filter", post(freshness::filter_all))
+        .route("/snapshots/quorum", post(quorum::read))
+        .route("/snapshots/search", post(freshness::search))
+        .route("/snapshots/{queue}/filter", post(freshness::filter))
         .route("/snapshots/{queue}/read", post(dead_letters::read))
         .route("/snapshots/{queue}/stop", post(dead_letters::stop))
         .route("/outbox", get(outbox::list))

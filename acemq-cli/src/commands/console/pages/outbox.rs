@@ -46,7 +46,7 @@ pub(super) async fn list(app: State, uri: Uri) -> Page {
         sections.push((table, records.unwrap_or_else(|error| table_failure(table, &error))));
     }
     let content = html! {
-        div.title { h1 { "Outbox" } (search_form("")) }
+        div.title { h1 { "Outbox" } (search_form(&app, "")) }
         @if sections.is_empty() { section.card { (no_database()) } }
         @for (table, records) in sections { section.card { h2 { (table) } (records) } }
     };

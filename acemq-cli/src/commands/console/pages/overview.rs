@@ -10,6 +10,7 @@ use super::{
         amount, chart, empty, failure, no_database, number, search_form, sentence, table_failure,
     },
     queues::{NAME_THE_QUEUES, summaries},
+    quorum::Origin,
     request::{Page, State},
     sagas,
     view::View,
@@ -32,10 +33,10 @@ const MAX_SAGAS: usize = 5;
 const UNKNOWN: &str = "–";
 
 pub(super) async fn show(app: State) -> Page {
-    let dead_letters = summaries(&app, &Parameters::default()).await?;
+    let dead_letters = summaries(&app, Origin::Overview, &Parameters::default()).await?;
     let readings = app.readings.lock();
     let content = html! {
-        div.title { h1 { "Overview" } (search_form("")) }
+        div.title { h1 { "Overview" } (search_form(&app, "")) }
         (tiles(&readings))
         div.columns {
             div {

@@ -27,8 +27,6 @@ pub(super) struct Parameters {
     pub(super) snapshot: Option<String>,
     /// Selects the positions in the form's fields.
     pub(super) ticked: Option<bool>,
-    /// Sent by the filter and search forms, to read stale queues again.
-    pub(super) read: Option<bool>,
 }
 
 impl Parameters {
@@ -69,7 +67,6 @@ impl Parameters {
         html! {
             label { "Failed since" input type="text" name="since" value=[&self.since] placeholder="2h" title=(HINT); }
             label { "until" input type="text" name="until" value=[&self.until] placeholder="now" title=(HINT); }
-            input type="hidden" name="read" value="true";
         }
     }
 }

@@ -127,12 +127,12 @@ pub(super) fn body(body: &Decoded<'_>) -> Markup {
 }
 
 /// The form of the search over all queues and tables.
-pub(super) fn search_form(text: &str) -> Markup {
+pub(super) fn search_form(app: &App, text: &str) -> Markup {
     html! {
-        form.search method="get" action="/search" role="search" {
+        form.search method="post" action="/snapshots/search" role="search" {
             input type="search" name="search" value=(text) placeholder="Id, correlation id or text"
                 aria-label="Search dead letters, stuck records and sagas" data-key="/" required;
-            input type="hidden" name="read" value="true";
+            input type="hidden" name="csrf" value=(app.access.csrf);
             button { "Search" }
         }
     }

@@ -10,22 +10,23 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    freshness::{change, is_current, is_pending, read_stale},
+    freshness::{change, is_current, is_pending},
     parameters::Parameters,
-    parts::{ago, amount, chart, empty, failure, number, post, search_form},
+    parts::{ago, amount, chart, empty, failure, number, post, search_form, sentence},
+    quorum::{Origin, offer},
     request::{Page, State, link, query, queue_path},
     view::View,
 };
 use crate::{
     commands::{
         console::{
-            app::App,
+            app::{App, Indexed},
             readings::Series,
             snapshot::{Cause, Causes, Summary},
         },
         dlq::{DEAD_LETTERS, home_of},
     },
-    failure::Result,
+    failure::{Failure, Result},
 };
 
 pub(super) const NAME_THE_QUEUES: &str =
@@ -45,16 +46,14 @@ pub(super) async fn list(app: State, uri: Uri) -> Page<Response> {
         return Ok(Redirect::to(&path).into_response());
     }
     let parameters: Parameters = query(&uri)?;
-    if let Some(redirect) = read_stale(&app, None, "/dead-letters", &parameters) {
-        return Ok(redirect);
-    }
     let Parameters { since, until, .. } = parameters.filter();
     let period = Parameters { since, until, ..Parameters::default() };
-    let summaries = summaries(&app, &period).await?;
+    let summaries = summaries(&app, Origin::DeadLetters, &period).await?;
     let content = html! {
-        div.title { h1 { "Dead letters" } (search_form("")) }
+        div.title { h1 { "Dead letters" } (search_form(&app, "")) }
         section.card {
-            form.filter method="get" action="/dead-letters" {
+            form.filter method="post" action="/snapshots/filter" {
+                input type="hidden" name="csrf" value=(app.access.csrf);
                 (period.period_fields())
                 button { "Filter" }
                 @if period.since.is_some() || period.until.is_some() { a href="/dead-letters" { "Clear" } }
@@ -88,14 +87,16 @@ fn unknown_queues(app: &App) -> Option<Markup> {
 }
 
 /// Each queue that holds dead letters, with its reasons in the period of `filter`.
-pub(super) async fn summaries(app: &App, filter: &Parameters) -> Result<Markup> {
+pub(super) async fn summaries(app: &App, origin: Origin, filter: &Parameters) -> Result<Markup> {
     if let Some(why) = unknown_queues(app) {
         return Ok(why);
     }
     let (period, mut sections) = (filter.selection()?.period, Vec::new());
     for (name, series) in with_dead_letters(app) {
-        let details = match app.indexed(&name).snapshot {
-            None => html! { p.muted { "Not read yet." } },
+        let Indexed { snapshot, failure, .. } = app.indexed(&name);
+        let details = match snapshot {
+            None if is_pending(app, &name) => html! { div.notice.busy { "Reading the queue…" } },
+            None => html! { p.muted { (why_unread(failure.as_deref())) } },
             Some(snapshot) => {
                 let (found, summary) = (snapshot.causes(period).await?, snapshot.summary());
                 let is_current = is_current(app, &name, &summary);
@@ -126,11 +127,17 @@ pub(super) async fn summaries(app: &App, filter: &Parameters) -> Result<Markup> 
     }
     let watched = app.readings.lock().depths().filter(|(name, _)| home_of(name).is_some()).count();
     Ok(html! {
+        (offer(app, origin, filter))
         @if sections.is_empty() {
             (empty("No dead letters", &format!("Watching {}.", amount(watched as u64, "queue"))))
         }
         @for section in sections { (section) }
     })
+}
+
+/// Why a queue has no snapshot.
+pub(super) fn why_unread(failure: Option<&Failure>) -> String {
+    failure.map_or_else(|| "Not read yet.".to_owned(), |it| sentence(it.text()))
 }
 
 /// What a filter on the time of failure has found, and what it cannot judge.

@@ -12,6 +12,7 @@ use super::{
     view::View,
 };
 use crate::{
+    avro::AvroText,
     commands::{
         console::decode::{decode_body, header_texts},
         outbox::records::{destination, state_name},
@@ -34,6 +35,10 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
     let (entry, state) = app.stores()?.record(&table, &id).await?;
     let retry = link("/outbox/retry", &[("table", &table), ("id", &id)]);
     let record = entry.record.as_ref();
+    let avro = match record {
+        Ok(record) => app.registry()?.decode(Some(record.content_type()), record.body()).await,
+        Err(_) => None,
+    };
     let time = if state == RecordState::Scheduled { "Due" } else { "Added" };
     let content = html! {
         p.crumb { a href="/outbox" { "Outbox" } }
@@ -49,7 +54,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
         }
         div.columns {
             div { @match record {
-                Ok(record) => (payload(record)),
+                Ok(record) => (payload(record, avro)),
                 Err(error) => div.notice.bad role="alert" { (sentence(&error.to_string())) },
             } }
             div { section.card { h2 { "Record" } dl {
@@ -63,9 +68,9 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
     Ok(View::new(id, content))
 }
 
-fn payload(record: &OutboxRecord) -> Markup {
+fn payload(record: &OutboxRecord, avro: Option<AvroText>) -> Markup {
     let content_type = Some(record.content_type());
-    let decoded = decode_body(content_type, record.body());
+    let decoded = decode_body(content_type, record.body()).with_avro(avro);
     html! {
         section.card #body {
             h2 { "Body" }

@@ -18,7 +18,7 @@ use crate::{
             decode::cut,
             stores::Resolution,
         },
-        saga::view::{decisive, name, status},
+        saga::view::{STRANDED_ADVICE, decisive, name, reason, status},
     },
     failure::Failure,
     output::timestamp,
@@ -96,13 +96,10 @@ fn instances(table: &str, found: &[SagaInstance]) -> Markup {
             thead { tr { th { "Instance" } th { "Step" } th.wide { "Reason" } th { "Changed" } } }
             tbody { @for instance in found.iter().take(LISTED) {
                 @let step = decisive(instance);
-                @let reason = step.and_then(|it| {
-                    it.compensation.failure.as_deref().or(it.attempts.failure.as_deref())
-                });
                 tr {
                     td { (anchor(table, instance)) }
                     td data-label="Step" { @if let Some(step) = step { (step.name) } }
-                    td { (cut(instance.fault.as_deref().or(reason).unwrap_or_default(), 200)) }
+                    td { (cut(&reason(instance).unwrap_or_default(), 200)) }
                     td.muted { (ago(instance.updated_at)) }
                 }
             } }
@@ -119,6 +116,9 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
         p.crumb { a href="/sagas" { "Sagas" } }
         div.title { h1 { (name(&instance)) } span #status .badge.(state) { (state) } }
         @if let Some(fault) = &instance.fault { div.notice.bad { (fault) } }
+        @if let Some(reason) = &instance.stranded {
+            div.notice.bad { "Stranded: " (reason) "; " (STRANDED_ADVICE) }
+        }
         div.columns {
             div { @for it in &instance.steps { (step(&app, &table, &instance, it)) } }
             div {

@@ -1,18 +1,16 @@
 //! One search over all dead-letter queues, stuck outbox records and sagas.
 
 use acemq::{SagaInstance, StuckRecord};
-use axum::{
-    http::Uri,
-    response::{IntoResponse as _, Response},
-};
+use axum::http::Uri;
 use maud::{Markup, html};
 
 use super::{
-    dead_letters::{partial_note, table},
-    freshness::{change, is_current, is_pending, read_stale},
+    dead_letters::{search_notes, table},
+    freshness::{change, is_current, is_pending},
     parameters::Parameters,
     parts::{ago, amount, empty, excerpt, number, search_form, sentence},
     queues::{NAME_THE_QUEUES, with_dead_letters},
+    quorum::{Origin, offer},
     record,
     request::{Page, State, link, query, queue_path},
     sagas,
@@ -30,7 +28,7 @@ use crate::{
     },
     exit::Exit,
     failure::Result,
-    search::{Findings, Match, SCANNED, Term},
+    search::{Findings, Match, SCANNED, Term, unreadable_note},
 };
 
 /// How many matches of a queue are shown. Its own page has the rest.
@@ -49,11 +47,8 @@ struct Results {
     is_pending: bool,
 }
 
-pub(super) async fn show(app: State, uri: Uri) -> Page<Response> {
+pub(super) async fn show(app: State, uri: Uri) -> Page {
     let parameters: Parameters = query(&uri)?;
-    if let Some(redirect) = read_stale(&app, None, "/search", &parameters) {
-        return Ok(redirect);
-    }
     let filter = Parameters { search: parameters.search, ..Parameters::default() };
     let (selection, text) = (filter.selection()?, filter.search.as_deref().unwrap_or_default());
     let mut results = Results::default();
@@ -68,7 +63,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page<Response> {
         }
     }
     let content = html! {
-        div.title { h1 { "Search" } (search_form(text)) }
+        div.title { h1 { "Search" } (search_form(&app, text)) }
         @if home_of(text.trim()).is_some() {
             p { "Open the queue " a href=(queue_path("dead-letters", text.trim())) { (text.trim()) } "." }
         }
@@ -78,6 +73,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page<Response> {
                 ul { @for gap in &results.gaps { li { (gap) } } }
             }
         }
+        (offer(&app, Origin::Search, &filter))
         @for section in &results.sections { (section) }
         @if selection.search.is_none() {
             section.card { (empty(
@@ -96,7 +92,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page<Response> {
         }
     };
     let view = View::new("Search", content);
-    Ok(if results.is_pending { view.live() } else { view }.into_response())
+    Ok(if results.is_pending { view.live() } else { view })
 }
 
 impl Results {
@@ -140,8 +136,8 @@ impl Results {
                 Some(change) => Some(format!("Its snapshot is out of date. {change}")),
                 None => Some("Its snapshot may be out of date.".to_owned()),
             };
-            let notes = [(summary.unread > 0).then_some(unread), stale, partial_note(&summary)];
-            notes.into_iter().flatten().for_each(gap);
+            let notes = [(summary.unread > 0).then_some(unread), stale];
+            notes.into_iter().flatten().chain(search_notes(&summary)).for_each(gap);
             let page = snapshot.page(selection, Sort::Newest, Cursor::Start, LETTERS).await?;
             if !page.letters.is_empty() {
                 self.sections.push(html! { section.card {
@@ -176,7 +172,7 @@ impl Results {
         [key, detail, time]: [&str; 3],
         row: fn(&str, &T, &Match) -> Markup,
     ) {
-        let Findings { rows, is_partial } = match found {
+        let Findings { rows, is_partial, unreadable } = match found {
             Ok(found) => found,
             // Many systems have only an outbox, or only sagas.
             Err(failure) if failure.exit() == Exit::NotFound => return,
@@ -185,6 +181,10 @@ impl Results {
             }
         };
         self.searched.push(table.to_owned());
+        if unreadable > 0 {
+            let note = unreadable_note(&amount(unreadable, "record"));
+            self.gaps.push(html! { (table) ": " (sentence(&note)) });
+        }
         if is_partial {
             self.gaps.push(
                 html! { (table) ": Only the oldest " (number(SCANNED as u64)) " were searched." },

@@ -7,11 +7,13 @@ use std::{
 
 use acemq::QueuedMessage;
 use aws_lc_rs::digest::{SHA256, digest};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sqlx::{QueryBuilder, Row as _, Sqlite, SqlitePool, sqlite::SqliteRow};
 
 use super::index;
 use crate::{
+    avro::{AvroText, Registry},
     commands::{
         console::decode::{LARGEST, cut},
         dlq::{home_of, masked_reason},
@@ -34,13 +36,15 @@ pub(super) const SCHEMA: &str = "
     PRAGMA journal_mode = MEMORY;
     CREATE TABLE letters (position INTEGER PRIMARY KEY, fingerprint TEXT, cause TEXT, id TEXT,
         kind TEXT, reason TEXT, attempt INTEGER, published INTEGER, failed INTEGER, tiebreak INTEGER,
-        target TEXT, size INTEGER, is_partial INTEGER, preview TEXT, words TEXT, message TEXT);
+        target TEXT, size INTEGER, is_partial INTEGER, is_unreadable INTEGER, preview TEXT,
+        words TEXT, message TEXT, avro TEXT);
     CREATE INDEX by_failure ON letters (failed, tiebreak);
     CREATE INDEX by_cause ON letters (cause, failed, tiebreak);
     CREATE INDEX by_fingerprint ON letters (fingerprint);
-    CREATE INDEX partly_searched ON letters (is_partial) WHERE is_partial;";
+    CREATE INDEX partly_searched ON letters (is_partial) WHERE is_partial;
+    CREATE INDEX not_searched ON letters (is_unreadable) WHERE is_unreadable;";
 
-/// The columns that [`Letter::read`] needs. With a search term, it also needs `message`.
+/// The columns that [`Letter::read`] needs. With a search term, it also needs `message` and `avro`.
 pub(super) const SELECT: &str =
     "SELECT position, fingerprint, id, kind, reason, attempt, published, failed, preview";
 
@@ -60,12 +64,21 @@ pub(crate) struct Letter {
     pub(crate) matched: Option<Match>,
 }
 
+/// All that the snapshot has of a message.
+pub(crate) struct Stored {
+    pub(crate) message: QueuedMessage,
+    /// The size of the body in the queue. The snapshot has only the start of a large one.
+    pub(crate) size: usize,
+    pub(crate) avro: Option<AvroText>,
+}
+
 impl Letter {
     pub(super) fn read(row: &SqliteRow, term: Option<&Term>) -> sqlx::Result<Self> {
         let matched = match term {
             Some(term) => {
                 let message = restored(row.try_get("message")?)?;
-                Fields::of_message_up_to(&message, SEARCHED).find(term)
+                let avro = restored(row.try_get("avro")?)?;
+                fields(&message, &avro).find(term)
             }
             None => None,
         };
@@ -85,15 +98,29 @@ impl Letter {
 }
 
 /// Stores and indexes at least one message.
-pub(super) async fn insert(pool: &SqlitePool, messages: &[QueuedMessage]) -> sqlx::Result<()> {
-    let stored = messages.iter().map(stored).collect::<serde_json::Result<Vec<_>>>();
+pub(super) async fn insert(
+    pool: &SqlitePool,
+    messages: &[QueuedMessage],
+    registry: &Registry,
+) -> sqlx::Result<()> {
+    let mut decoded = Vec::new();
+    for message in messages {
+        let avro = registry.decode(message.content_type(), message.body()).await;
+        // The extra character tells the pages that the text is truncated.
+        decoded.push(
+            avro.map(|it| it.map(|json| cut(&json, LARGEST + char::MAX.len_utf8()).to_owned())),
+        );
+    }
+    let rows = messages.iter().zip(&decoded);
+    let stored = rows.clone().map(|(it, avro)| Ok((stored(it)?, serde_json::to_string(avro)?)));
+    let stored = stored.collect::<serde_json::Result<Vec<_>>>();
     let stored = stored.map_err(|error| sqlx::Error::Encode(error.into()))?;
     let (mut query, mut texts) = (QueryBuilder::<Sqlite>::new("INSERT INTO letters "), Vec::new());
-    query.push_values(messages.iter().zip(stored), |mut row, (message, stored)| {
+    query.push_values(rows.zip(stored), |mut row, ((message, avro), (stored, stored_avro))| {
         let reason = message.reason().filter(|it| !it.is_empty()).unwrap_or(NO_REASON);
-        let preview = readable_body(message.body(), LISTED)
+        let preview = readable_body(json(avro).map_or(message.body(), str::as_bytes), LISTED)
             .unwrap_or_else(|| Body::new(message.content_type(), message.body()).summary());
-        let fields = Fields::of_message_up_to(message, SEARCHED);
+        let fields = fields(message, avro);
         let (position, words) = (message.position().cast_signed(), fields.folded());
         row.push_bind(position)
             .push_bind(message.fingerprint())
@@ -108,13 +135,23 @@ pub(super) async fn insert(pool: &SqlitePool, messages: &[QueuedMessage]) -> sql
             .push_bind(message.replay_target(home(message)))
             .push_bind(i64::try_from(message.body().len()).ok())
             .push_bind(fields.is_partial)
+            .push_bind(fields.is_unreadable)
             .push_bind(preview)
             .push_bind(&words)
-            .push_bind(stored);
+            .push_bind(stored)
+            .push_bind(stored_avro);
         texts.push((position, words));
     });
     query.build().persistent(false).execute(pool).await?;
     index::insert(pool, &texts).await
+}
+
+fn json(avro: &Option<AvroText>) -> Option<&str> {
+    avro.as_ref()?.as_deref().ok()
+}
+
+fn fields<'a>(message: &'a QueuedMessage, avro: &'a Option<AvroText>) -> Fields<'a> {
+    Fields::of_message_up_to(message, SEARCHED).with_body(json(avro))
 }
 
 pub(super) fn millis(at: SystemTime) -> i64 {
@@ -180,6 +217,6 @@ fn stored(message: &QueuedMessage) -> serde_json::Result<String> {
     serde_json::to_string(&record)
 }
 
-pub(super) fn restored(stored: &str) -> sqlx::Result<QueuedMessage> {
+pub(super) fn restored<T: DeserializeOwned>(stored: &str) -> sqlx::Result<T> {
     serde_json::from_str(stored).map_err(|error| sqlx::Error::Decode(error.into()))
 }

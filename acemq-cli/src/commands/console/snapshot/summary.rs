@@ -22,6 +22,8 @@ pub(crate) struct Summary {
     pub(crate) undated: u64,
     /// Messages of whose body only the start is searched.
     pub(crate) partial: u64,
+    /// Messages whose body is not searched.
+    pub(crate) unreadable: u64,
     pub(super) causes: Causes,
     pub(super) depth: Depth,
 }
@@ -57,10 +59,20 @@ pub(crate) struct Cause {
 impl Summary {
     pub(super) async fn read(pool: &SqlitePool, unread: u64) -> sqlx::Result<Self> {
         const COUNTS: &str = "SELECT (SELECT count(*) FROM letters WHERE failed = ?), \
-                              (SELECT count(*) FROM letters WHERE is_partial)";
-        let (undated, partial) = sqlx::query_as(COUNTS).bind(UNDATED).fetch_one(pool).await?;
+                              (SELECT count(*) FROM letters WHERE is_partial), \
+                              (SELECT count(*) FROM letters WHERE is_unreadable)";
+        let (undated, partial, unreadable) =
+            sqlx::query_as(COUNTS).bind(UNDATED).fetch_one(pool).await?;
         let causes = Causes::read(pool, Period::default()).await?;
-        Ok(Self { count: causes.total, unread, undated, partial, causes, depth: Depth::default() })
+        Ok(Self {
+            count: causes.total,
+            unread,
+            undated,
+            partial,
+            unreadable,
+            causes,
+            depth: Depth::default(),
+        })
     }
 
     /// Whether the queue has changed since it was read, even if it is back at the same depth.

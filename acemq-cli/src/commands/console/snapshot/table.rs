@@ -12,11 +12,12 @@ use sqlx::{
 
 use super::{
     index,
-    letter::{self, Letter, SELECT},
+    letter::{self, Letter, SELECT, Stored},
     selection::{Cursor, Period, Selection, Sort},
     summary::{Causes, Depth, Summary},
 };
 use crate::{
+    avro::Registry,
     commands::{
         console::shared::random_id,
         dlq::{
@@ -67,11 +68,11 @@ impl Snapshot {
         })
     }
 
-    pub(crate) async fn insert(&self, messages: &[QueuedMessage]) -> Result {
+    pub(crate) async fn insert(&self, messages: &[QueuedMessage], registry: &Registry) -> Result {
         if messages.is_empty() {
             return Ok(());
         }
-        letter::insert(&self.pool, messages).await.map_err(failed)
+        letter::insert(&self.pool, messages, registry).await.map_err(failed)
     }
 
     /// Ends the reading of a queue in which `unread` messages were not reached.
@@ -116,7 +117,7 @@ impl Snapshot {
         let is_backwards = from.is_some() && matches!(cursor, Cursor::Before(_));
         let (beyond, direction) =
             if (sort == Sort::Newest) == is_backwards { (">", "ASC") } else { ("<", "DESC") };
-        let message = if of.search.is_some() { ", message" } else { "" };
+        let message = if of.search.is_some() { ", message, avro" } else { "" };
         let mut query = self.query(&format!("{SELECT}{message}"), of).await?;
         if let Some((time, position)) = from {
             query.push(format_args!(" AND (failed, tiebreak) {beyond} ("));
@@ -181,19 +182,24 @@ impl Snapshot {
         self.complete(self.summary().unread).await
     }
 
-    /// The message with this fingerprint, and the full size of its body, which may be truncated.
-    /// Among identical ones, prefers the one at `position`.
+    /// The message with this fingerprint. Among identical ones, prefers the one at `position`.
     pub(crate) async fn find(
         &self,
         fingerprint: &str,
         position: Option<i64>,
-    ) -> Result<Option<(QueuedMessage, usize)>> {
-        const FIND: &str = "SELECT message, size FROM letters WHERE position = (SELECT position FROM \
-                            letters WHERE fingerprint = ? ORDER BY position IS ? DESC, 1 LIMIT 1)";
+    ) -> Result<Option<Stored>> {
+        const FIND: &str = "SELECT message, size, avro FROM letters WHERE position = (SELECT \
+                            position FROM letters WHERE fingerprint = ? \
+                            ORDER BY position IS ? DESC, 1 LIMIT 1)";
         let query = sqlx::query_as(FIND).bind(fingerprint).bind(position);
-        let row: Option<(String, u32)> = query.fetch_optional(&self.pool).await.map_err(failed)?;
-        let Some((stored, size)) = row else { return Ok(None) };
-        Ok(Some((letter::restored(&stored).map_err(failed)?, size as usize)))
+        let row: Option<(String, u32, String)> =
+            query.fetch_optional(&self.pool).await.map_err(failed)?;
+        let Some((message, size, avro)) = row else { return Ok(None) };
+        Ok(Some(Stored {
+            message: letter::restored(&message).map_err(failed)?,
+            size: size as usize,
+            avro: letter::restored(&avro).map_err(failed)?,
+        }))
     }
 
     async fn query(&self, start: &str, of: &Selection) -> Result<QueryBuilder<Sqlite>> {
