@@ -15,14 +15,13 @@ mod world;
 use std::time::Duration;
 
 use acemq::{
-    HandlerError, RetryPolicy, Saga,
+    Saga,
     saga::{DurableSaga, SagaFilter, SagaStatus, StepContext},
 };
-use acemq_sql::{HandlerTransaction, SqliteSagaStore};
+use acemq_sql::{SqliteSagaStore, SqliteTx};
 use anyhow::{Result, ensure};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
-use sqlx::Sqlite;
 
 use self::world::World;
 
@@ -38,7 +37,7 @@ struct Arguments {
     /// Pause at this point, to be killed there: "flight", "flight is booked", …
     #[arg(long)]
     linger: Option<String>,
-    /// Make hotel cancellations fail.
+    /// Make the hotel refuse cancellations.
     #[arg(long)]
     stubborn_hotel: bool,
 }
@@ -53,45 +52,26 @@ type Booking = DurableSaga<Trip, Trip, SqliteSagaStore>;
 fn booking(world: &World, store: SqliteSagaStore) -> acemq::Result<Booking> {
     let book = |what: &'static str| {
         let world = world.clone();
-        move |trip: Trip, step: StepContext| {
-            let world = world.clone();
-            async move { world.book(what, &step.key()).await.map(|()| trip) }
+        async move |trip: Trip, step: StepContext| {
+            world.book(what, &step.key()).await.map(|()| trip)
         }
     };
+    // It also runs after a failed call, which may have booked nevertheless.
     let cancel = |what: &'static str| {
         let world = world.clone();
-        move |_: Trip, step: StepContext| {
-            let world = world.clone();
-            async move { world.cancel(what, &step.key()).await }
-        }
+        async move |_: Trip, step: StepContext| world.cancel(what, &step.key()).await
     };
-    let paying = world.clone();
-    let pay = move |trip: Trip, step: StepContext, mut transaction: HandlerTransaction<Sqlite>| {
-        let world = paying.clone();
-        async move {
-            if trip.number.is_multiple_of(3) {
-                return Err(HandlerError::fatal("the card was declined"));
-            }
-            world.pay(&mut transaction, &step.key()).await?;
-            Ok((trip, transaction)) // the payment and the saga's progress commit together
-        }
+    let bank = world.clone();
+    let pay = async move |trip: Trip, step: StepContext, transaction: &mut SqliteTx| {
+        ensure!(!trip.number.is_multiple_of(3), acemq::fatal("the card was declined"));
+        bank.pay(transaction, &step.key()).await?; // commits with the saga's progress
+        Ok(trip)
     };
-    let retry = RetryPolicy::fixed(3, Duration::from_millis(50));
     Saga::durable("booking", store)
         .lease(Duration::from_secs(1)) // after a crash, trips resume when this expires
-        .step("flight", book("flight"))
-        .errors_in_doubt() // the airline may have booked it although the call failed
-        .retry(retry.clone())
-        .compensate_with(cancel("flight"))
-        .compensation_retry(retry.clone())
-        .when_in_doubt(cancel("flight"))
-        .step("hotel", book("hotel"))
-        .errors_in_doubt()
-        .retry(retry.clone())
-        .compensate_with(cancel("hotel"))
-        .compensation_retry(retry)
-        .when_in_doubt(cancel("hotel"))
-        .step_in_transaction("payment", pay)
+        .external_step("flight", book("flight"), cancel("flight"))
+        .external_step("hotel", book("hotel"), cancel("hotel"))
+        .transactional_step("payment", pay)
         .build()
 }
 

@@ -2,9 +2,8 @@
 
 use std::{str::FromStr, time::Duration};
 
-use acemq::HandlerError;
-use acemq_sql::HandlerTransaction;
-use anyhow::{Context as _, Result};
+use acemq_sql::SqliteTx;
+use anyhow::{Context as _, Result, bail};
 use sqlx::{
     Sqlite, SqlitePool, Transaction,
     sqlite::{SqliteConnectOptions, SqliteJournalMode},
@@ -44,7 +43,7 @@ impl World {
     }
 
     /// Books a flight or a hotel, at most once per key.
-    pub(crate) async fn book(&self, what: &str, key: &str) -> Result<(), HandlerError> {
+    pub(crate) async fn book(&self, what: &str, key: &str) -> Result<()> {
         self.point(what).await;
         sqlx::query("INSERT INTO bookings VALUES ($1, 'booked') ON CONFLICT (key) DO NOTHING")
             .bind(key)
@@ -55,10 +54,10 @@ impl World {
     }
 
     /// Cancels the booking with this key, if any.
-    pub(crate) async fn cancel(&self, what: &str, key: &str) -> Result<(), HandlerError> {
+    pub(crate) async fn cancel(&self, what: &str, key: &str) -> Result<()> {
         self.point(&format!("cancel {what}")).await;
         if self.stubborn_hotel && what == "hotel" {
-            return Err(HandlerError::transient("the hotel cancels nothing"));
+            bail!(acemq::fatal("the hotel cancels nothing"));
         }
         sqlx::query("UPDATE bookings SET state = 'cancelled' WHERE key = $1")
             .bind(key)
@@ -68,11 +67,7 @@ impl World {
         Ok(())
     }
 
-    pub(crate) async fn pay(
-        &self,
-        transaction: &mut HandlerTransaction<Sqlite>,
-        key: &str,
-    ) -> sqlx::Result<()> {
+    pub(crate) async fn pay(&self, transaction: &mut SqliteTx, key: &str) -> sqlx::Result<()> {
         self.point("payment").await;
         sqlx::query("INSERT INTO payments VALUES ($1)")
             .bind(key)

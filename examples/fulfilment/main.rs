@@ -1,135 +1,79 @@
-//! A pipeline of four steps, one of which applies only to large orders.
+//! A document service, of which any number of replicas can run. An upload starts a pipeline that
+//! scans it, extracts its words, has it approved if asked, and indexes it exactly once.
+//!
+//! | File | Contains |
+//! |---|---|
+//! | `messages.rs` | what travels between the steps, and the events |
+//! | `documents.rs` | the business logic |
+//! | `wiring.rs` | codecs, the pipeline, the subscription, the responder and the relay |
+//!
+//! It reads commands from standard input, and shuts down at its end:
 //!
 //! ```text
-//! cargo run --example fulfilment
-//! cargo run --example fulfilment -- --broker amqp://guest:guest@localhost
+//! export FULFILMENT_KEY=$(openssl rand -hex 16)
+//! cargo run --example fulfilment -- --data /tmp/documents --remind-after 5s
+//! upload README.md
+//! review CONTRIBUTING.md
+//! lookup README.md
 //! ```
-//!
-//! Ten orders are sent. One is empty and stops at the first step. Large orders are reviewed, and
-//! one is rejected. Stock reservation sometimes fails and is retried. Finally the program prints
-//! the counters of each step.
 
-use std::{
-    sync::atomic::{AtomicU32, Ordering},
-    time::Duration,
-};
+mod documents;
+mod messages;
+mod wiring;
 
-use acemq::{HandlerError, Message, RetryPolicy, pipeline::Pipeline};
-use anyhow::Result;
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Result, bail};
 use clap::Parser;
-use serde::{Deserialize, Serialize};
 
-/// Orders of this amount or more are reviewed.
-const LARGE: u64 = 100_000;
+use self::{messages::Upload, wiring::Service};
 
-/// Sends ten orders through a pipeline.
+/// Indexes documents. Commands: upload FILE, review FILE (upload with approval), lookup FILE.
 #[derive(Parser)]
-struct Arguments {
+struct Settings {
     /// amqp://user:password@host:port/vhost, or memory://NAME for the in-memory broker.
     #[arg(long, default_value = "memory://fulfilment")]
     broker: String,
-    /// The pipeline's name, used for its exchange and as the prefix of its queues.
-    #[arg(long, default_value = "fulfilment")]
+    /// The directory for the databases and for large uploads, which all replicas share.
+    #[arg(long)]
+    data: PathBuf,
+    /// The encryption key: 32 bytes.
+    #[arg(long, env = "FULFILMENT_KEY", hide_env_values = true)]
+    key: String,
+    /// The pipeline's name, and the prefix of all queues.
+    #[arg(long, default_value = "documents")]
     name: String,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Order {
-    id: u32,
-    quantity: u32,
-    cents: u64,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Reservation {
-    order: u32,
-    boxes: u32,
-}
-
-/// Returning `false` ends the run without an error.
-async fn validate(order: Message<Order>) -> Result<bool, HandlerError> {
-    Ok(order.payload().quantity > 0)
-}
-
-async fn approve(order: Message<Order>) -> Result<bool, HandlerError> {
-    let approved = order.payload().cents < 10 * LARGE;
-    println!("order {}: {}", order.payload().id, if approved { "approved" } else { "turned down" });
-    Ok(approved)
-}
-
-/// The return value is the next step's input.
-async fn reserve(order: Message<Order>) -> Result<Option<Reservation>, HandlerError> {
-    static ASKED: AtomicU32 = AtomicU32::new(0);
-    if ASKED.fetch_add(1, Ordering::Relaxed).is_multiple_of(4) {
-        return Err(HandlerError::transient("the stock service is unavailable")); // retried
-    }
-    let Order { id, quantity, .. } = order.into_payload();
-    Ok(Some(Reservation { order: id, boxes: quantity.div_ceil(12) }))
-}
-
-async fn dispatch(reservation: Message<Reservation>) -> Result<(), HandlerError> {
-    let Reservation { order, boxes } = reservation.payload();
-    println!("order {order}: dispatched in {boxes} boxes");
-    Ok(())
+    /// When to send a reminder about a document that has not been approved.
+    #[arg(long, value_parser = humantime::parse_duration, default_value = "1day")]
+    remind_after: Duration,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_env_filter("acemq=info").init();
-    let Arguments { broker, name } = Arguments::parse();
-    let mq = acemq::connect(broker).await?;
-    let fulfilment = mq
-        .pipeline(name)
-        .filter("validate", validate)
-        .filter("approve", approve)
-        .described_as("review large orders")
-        .step("reserve", reserve)
-        .described_as("hold stock for 15 minutes so payment cannot oversell")
-        .retry(RetryPolicy::fixed(5, Duration::from_millis(20)))
-        .concurrency(4)
-        .last("dispatch", dispatch)
-        .start()
-        .await?;
-
-    for id in 1..=10 {
-        let order = Order { id, quantity: 13 * (id - 1), cents: u64::from(id).pow(6) };
-        if order.cents >= LARGE {
-            fulfilment.send(&order).await?;
-        } else {
-            fulfilment.send(&order).through(["validate", "reserve", "dispatch"]).await?;
+    let service = Service::start(Settings::parse()).await?;
+    println!("ready");
+    // Only `main` waits for input. The handlers run on the runtime's own threads.
+    for line in std::io::stdin().lines() {
+        match execute(&service, &line?).await {
+            Ok(answer) => println!("{answer}"),
+            Err(error) => println!("error: {error:#}"),
         }
     }
-    report(&fulfilment).await?;
-
-    // Delete the topology.
-    fulfilment.close().await?;
-    for step in fulfilment.steps() {
-        for suffix in ["", ".dlq", ".parked"] {
-            mq.delete_queue(&format!("{}{suffix}", step.queue())).await?;
-        }
-    }
-    mq.delete_exchange(fulfilment.name()).await?;
-    Ok(mq.close().await?)
+    Ok(service.documents.mq.close().await?)
 }
 
-/// Waits for every run to end and prints each step's counters.
-async fn report(fulfilment: &Pipeline<Order>) -> acemq::Result<()> {
-    let unfinished = || {
-        let runs = fulfilment.counters();
-        runs.completed + runs.ended_early < runs.entered || runs.in_flight > 0
-    };
-    while unfinished() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+async fn execute(service: &Service, line: &str) -> Result<String> {
+    match line.split_once(' ') {
+        Some((command @ ("upload" | "review"), name)) => {
+            let upload = Upload { name: name.to_owned(), text: std::fs::read_to_string(name)? };
+            service.documents.accept(&service.pipeline, &upload, command == "review").await?;
+            Ok(format!("{name} is accepted"))
+        }
+        Some(("lookup", name)) => Ok(match service.lookups.request(&name.to_owned()).await? {
+            Some(words) => format!("{name} has {words} words"),
+            None => format!("{name} is not indexed"),
+        }),
+        _ => bail!("expected `upload FILE`, `review FILE` or `lookup FILE`"),
     }
-    for step in fulfilment.steps() {
-        let stats = step.stats().await?;
-        println!(
-            "{}: {} completed, {} ended here, {} retried",
-            step.name(),
-            stats.completed,
-            stats.ended_early,
-            stats.failed
-        );
-    }
-    Ok(())
 }

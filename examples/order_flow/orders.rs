@@ -9,6 +9,9 @@ use std::{
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+/// Message ids must be unique among all publishers, so they name their source.
+pub const EVENT_ID_PREFIX: &str = "shop/placed/";
+
 /// An order, as stored in the file and sent in the message.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -46,6 +49,10 @@ pub enum Trouble {
 }
 
 impl Order {
+    pub fn event_id(&self) -> String {
+        format!("{EVENT_ID_PREFIX}{}", self.id)
+    }
+
     /// The sum of its items.
     pub fn cents(&self) -> i64 {
         self.items.iter().map(|item| i64::from(item.quantity) * i64::from(item.cents)).sum()

@@ -10,7 +10,7 @@ use sqlx::Pool;
 use crate::{
     database::{self, Database},
     in_flight::InFlight,
-    orders::{Order, Trouble},
+    orders::{EVENT_ID_PREFIX, Order, Trouble},
 };
 
 /// Attempts per order, including the first.
@@ -33,10 +33,10 @@ impl<DB: Database> Payments<DB> {
         let order = message.payload();
         match order.trouble {
             Some(Trouble::FailsTwice) if message.attempt() <= 2 => {
-                return Err(HandlerError::transient("the bank is unavailable"));
+                return Err("the bank is unavailable".into());
             }
             Some(Trouble::AlwaysFails) => {
-                return Err(HandlerError::transient("the card is blocked"));
+                return Err("the card is blocked".into());
             }
             _ => {}
         }
@@ -61,9 +61,10 @@ impl<DB: Database> Payments<DB> {
     pub async fn record_failure(&self, message: Message<Bytes>) -> Result<(), HandlerError> {
         let parked = message.queue().ends_with(".parked");
         let reason = message.envelope().error().unwrap_or("no reason given");
+        let order = message.id().trim_start_matches(EVENT_ID_PREFIX);
         let mut connection = self.pool.acquire().await?;
-        database::insert_failure::<DB>(&mut connection, message.id(), parked, reason).await?;
-        self.in_flight.failed(message.id());
+        database::insert_failure::<DB>(&mut connection, order, parked, reason).await?;
+        self.in_flight.failed(order);
         Ok(())
     }
 }

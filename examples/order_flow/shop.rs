@@ -74,7 +74,7 @@ impl<DB: Database> Shop<DB> {
     /// to retry by itself while the broker is unavailable.
     async fn send_duplicate(&self, order: &Order) -> Result<()> {
         let started = Instant::now();
-        while let Err(error) = self.placed.send(order).id(&order.id).await {
+        while let Err(error) = self.placed.send(order).id(order.event_id()).await {
             if !error.is_transient() || started.elapsed() > STALL_TIMEOUT {
                 return Err(error.into());
             }
@@ -83,18 +83,18 @@ impl<DB: Database> Shop<DB> {
         Ok(())
     }
 
-    /// The event of an order, under the order's own id.
+    /// The event of an order. It has an id of its own only so that it can be sent twice.
     async fn event(&self, order: &Order) -> Result<OutboxRecord> {
         if order.trouble == Some(Trouble::Undecodable) {
             // Simulates a producer that sends invalid JSON.
-            let envelope = Envelope::new("order.placed").with_id(&order.id);
+            let envelope = Envelope::new("order.placed").with_id(order.event_id());
             let exchange = self.placed.exchange();
             let body = "{\"id\":";
             let record =
                 OutboxRecord::new(exchange, "order.placed", "application/json", body, &envelope)?;
             return Ok(record);
         }
-        Ok(self.placed.record(order).id(&order.id).await?)
+        Ok(self.placed.record(order).id(order.event_id()).await?)
     }
 }
 

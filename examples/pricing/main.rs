@@ -83,6 +83,6 @@ async fn price(message: Message<PriceWanted>) -> Result<Price, HandlerError> {
         "book" => Ok(Price { cents: 1_250 }),
         "lamp" => Ok(Price { cents: 4_999 }),
         // The shop gets the error immediately, and the request goes to `pricing.requests.dlq`.
-        article => Err(HandlerError::fatal(format!("there is no {article} in the catalogue"))),
+        article => Err(acemq::fatal(format!("there is no {article} in the catalogue")).into()),
     }
 }

@@ -63,7 +63,7 @@ async fn main() -> Result<()> {
     let placed = mq.publisher("shop", "order.placed");
     for (id, item, paid) in [("o-1", "a book", true), ("o-2", "a lamp", false)] {
         // Before the transaction opens: the first `statement` call inspects the table via the pool.
-        let record = placed.record(&OrderPlaced { id, item }).id(id).await?;
+        let record = placed.record(&OrderPlaced { id, item }).await?;
         let event = outbox.statement(&record).await?;
 
         let transaction = database.begin().await?;

@@ -12,7 +12,7 @@ use axum::{
 use super::shop::{self, Shop};
 use crate::events::OrderPlaced;
 
-/// Leaves room for a suffix such as `:placed` in an outbox id of 64 bytes.
+/// Bounds the id, which is part of a timer's name.
 const MAX_ID_BYTES: usize = 57;
 
 pub(super) fn orders(shop: Shop) -> Router {

@@ -1,6 +1,4 @@
 //! The business logic. Each function's writes and events commit in one transaction.
-//!
-//! A message id names the event and not just the order, because consumers deduplicate by it.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -39,7 +37,7 @@ pub(super) struct Shop {
 /// Saves an order and starts its payment timeout.
 pub(super) async fn place(shop: &Shop, order: &OrderPlaced) -> Result<()> {
     let id = &order.id;
-    let placed = shop.mq.record(order).id(format!("{id}:placed")).await?;
+    let placed = shop.mq.record(order).await?;
     let overdue = PaymentOverdue { id: id.clone() };
     let timeout = shop.mq.record(&overdue).after(shop.pay_within).await?;
 
@@ -62,7 +60,7 @@ pub(super) async fn pay(shop: &Shop, id: &str) -> Result<bool> {
     }
     // If the timeout is already on its way, its handler finds the order paid.
     shop.outbox.cancel_timer(&mut tx, &payment_timer(id)).await?;
-    let paid = shop.mq.record(&OrderPaid { id: id.to_owned() }).id(format!("{id}:paid")).await?;
+    let paid = shop.mq.record(&OrderPaid { id: id.to_owned() }).await?;
     shop.outbox.add(&mut tx, &paid).await?;
     tx.commit().await?;
     Ok(true)
@@ -72,33 +70,37 @@ fn payment_timer(order: &str) -> String {
     format!("{order}:unpaid")
 }
 
-pub(super) async fn cancel(shop: Shop, message: Message<PaymentOverdue>, mut tx: Tx) -> Result<Tx> {
+pub(super) async fn cancel(
+    shop: Shop,
+    message: Message<PaymentOverdue>,
+    tx: &mut Tx,
+) -> Result<()> {
     let id = &message.payload().id;
-    let decided = sqlx::query(DECIDE_PAYMENT).bind(id).bind("cancelled").execute(&mut *tx).await?;
+    let decided = sqlx::query(DECIDE_PAYMENT).bind(id).bind("cancelled").execute(&mut **tx).await?;
     if decided.rows_affected() == 1 {
-        note(&mut tx, id, "cancelled").await?;
+        note(tx, id, "cancelled").await?;
         let cancelled = OrderCancelled { id: id.clone() };
         let record = shop.mq.record(&cancelled).caused_by(message.envelope()).await?;
-        shop.outbox.add(&mut tx, &record).await?;
+        shop.outbox.add(tx, &record).await?;
     }
-    Ok(tx)
+    Ok(())
 }
 
-pub(super) async fn pack(shop: Shop, message: Message<OrderPlaced>, mut tx: Tx) -> Result<Tx> {
+pub(super) async fn pack(shop: Shop, message: Message<OrderPlaced>, tx: &mut Tx) -> Result<()> {
     let OrderPlaced { id, item } = message.payload();
     println!("packing {item} for order {id}");
-    note(&mut tx, id, "packed").await?;
+    note(tx, id, "packed").await?;
     let packed = OrderPacked { id: id.clone() };
     let record = shop.mq.record(&packed).caused_by(message.envelope()).await?;
-    shop.outbox.add(&mut tx, &record).await?;
-    Ok(tx)
+    shop.outbox.add(tx, &record).await?;
+    Ok(())
 }
 
-pub(super) async fn paid(shop: Shop, message: Message<OrderPaid>, tx: Tx) -> Result<Tx> {
+pub(super) async fn paid(shop: Shop, message: Message<OrderPaid>, tx: &mut Tx) -> Result<()> {
     ship_if_ready(&shop, message.map(|order| order.id), Step::Paid, tx).await
 }
 
-pub(super) async fn packed(shop: Shop, message: Message<OrderPacked>, tx: Tx) -> Result<Tx> {
+pub(super) async fn packed(shop: Shop, message: Message<OrderPacked>, tx: &mut Tx) -> Result<()> {
     ship_if_ready(&shop, message.map(|order| order.id), Step::Packed, tx).await
 }
 
@@ -109,41 +111,39 @@ enum Step {
 }
 
 /// Joins two events that arrive in either order, possibly at two replicas at once.
-async fn ship_if_ready(shop: &Shop, order: Message<String>, step: Step, mut tx: Tx) -> Result<Tx> {
+async fn ship_if_ready(shop: &Shop, order: Message<String>, step: Step, tx: &mut Tx) -> Result<()> {
     let id = order.payload();
     let is_ready: Option<bool> = sqlx::query_scalar(NOTE_PROGRESS)
         .bind(id)
         .bind(step == Step::Paid)
         .bind(step == Step::Packed)
-        .fetch_optional(&mut *tx)
+        .fetch_optional(&mut **tx)
         .await?;
     if is_ready == Some(true) {
-        note(&mut tx, id, "shipped").await?;
+        note(tx, id, "shipped").await?;
         let shipped = OrderShipped { id: id.clone() };
         let record = shop.mq.record(&shipped).caused_by(order.envelope()).await?;
-        shop.outbox.add(&mut tx, &record).await?;
+        shop.outbox.add(tx, &record).await?;
     }
-    Ok(tx)
+    Ok(())
 }
 
 // The two mail handlers write a row in place of a mail. A call to a mail service would be outside
 // the transaction, and could repeat.
 
-pub(super) async fn mail_confirmation(message: Message<OrderPlaced>, mut tx: Tx) -> Result<Tx> {
-    note(&mut tx, &message.payload().id, "confirmation mailed").await?;
-    Ok(tx)
+pub(super) async fn mail_confirmation(message: Message<OrderPlaced>, tx: &mut Tx) -> Result<()> {
+    note(tx, &message.payload().id, "confirmation mailed").await
 }
 
-pub(super) async fn mail_cancellation(message: Message<OrderCancelled>, mut tx: Tx) -> Result<Tx> {
-    note(&mut tx, &message.payload().id, "cancellation mailed").await?;
-    Ok(tx)
+pub(super) async fn mail_cancellation(message: Message<OrderCancelled>, tx: &mut Tx) -> Result<()> {
+    note(tx, &message.payload().id, "cancellation mailed").await
 }
 
-pub(super) async fn report(message: Message<ReportDue>, mut tx: Tx) -> Result<Tx> {
+pub(super) async fn report(message: Message<ReportDue>, tx: &mut Tx) -> Result<()> {
     let due = i64::try_from(message.payload().at.duration_since(UNIX_EPOCH)?.as_secs())?;
     let insert = sqlx::query("INSERT INTO reports SELECT $1, COUNT(*) FROM orders");
-    insert.bind(due).execute(&mut *tx).await?;
-    Ok(tx)
+    insert.bind(due).execute(&mut **tx).await?;
+    Ok(())
 }
 
 /// Lists what has happened to an order, alphabetically. `None` if there is no such order.

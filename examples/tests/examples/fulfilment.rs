@@ -1,41 +1,159 @@
-//! Runs the example as a user does: as a program, on the memory broker and on RabbitMQ.
+//! Runs the document service: alone on the memory broker, and as two replicas on RabbitMQ.
 
-use std::process::Command;
+use std::{
+    io::{BufRead as _, BufReader, Write as _},
+    path::Path,
+    process::{Child, ChildStdout, Command, Stdio},
+    time::Duration,
+};
+
+use sqlx::SqlitePool;
+use testkit::eventually;
 
 use crate::support::example;
 
-fn runs_on(broker: &str) {
-    let name = testkit::unique("fulfilment");
-    let output = Command::new(example("fulfilment"))
-        .args(["--broker", broker, "--name", &name])
-        .output()
-        .expect("run the example");
-    let (said, log) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{}: {log}", output.status);
+const SOON: Duration = Duration::from_secs(90);
+const NOTICES: &str = "SELECT name || ' ' || notice FROM notices ORDER BY 1";
 
-    let count = |text: &str| said.lines().filter(|line| line.ends_with(text)).count();
-    assert_eq!((count(": approved"), count(": turned down")), (3, 1), "{said}");
-    assert_eq!(said.lines().filter(|line| line.contains("dispatched in")).count(), 8, "{said}");
-    for line in [
-        "validate: 9 completed, 1 ended here, 0 retried",
-        "approve: 3 completed, 1 ended here, 0 retried",
-        "reserve: 8 completed, 0 ended here, 3 retried",
-        "dispatch: 8 completed, 0 ended here, 0 retried",
-    ] {
-        assert!(said.lines().any(|said| said == line), "no line says {line:?}:\n{said}");
-    }
-    let declared = format!(
-        "pipeline {name} declared with 4 steps: validate | approve (review large \
-         orders) | reserve (hold stock for 15 minutes so payment cannot oversell) | dispatch"
-    );
-    assert!(log.contains(&declared), "{log}");
+/// Dropping it sends SIGKILL.
+struct Replica {
+    program: Child,
+    output: BufReader<ChildStdout>,
 }
 
-#[test]
-fn large_and_small_orders_take_different_routes() {
-    runs_on("memory://fulfilment");
-    for (_, broker) in testkit::brokers() {
-        runs_on(&broker);
+impl Replica {
+    fn start(broker: &str, name: &str, data: &Path) -> Self {
+        let mut program = Command::new(example("fulfilment"))
+            .args(["--broker", broker, "--name", name, "--data", ".", "--remind-after", "1s"])
+            .env("FULFILMENT_KEY", "k".repeat(32))
+            .current_dir(data)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("start the example");
+        let output = BufReader::new(program.stdout.take().expect("its output"));
+        let mut replica = Self { program, output };
+        assert_eq!(replica.next_line(), "ready");
+        replica
     }
+
+    fn next_line(&mut self) -> String {
+        let mut line = String::new();
+        self.output.read_line(&mut line).expect("a line");
+        line.trim().to_owned()
+    }
+
+    fn ask(&mut self, command: &str, name: &str) -> String {
+        writeln!(self.program.stdin.as_ref().expect("its input"), "{command} {name}")
+            .expect("sent");
+        self.next_line()
+    }
+
+    fn submit(&mut self, command: &str, file: &Path, text: &str) {
+        std::fs::write(file, text).expect("a document");
+        let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
+        assert_eq!(self.ask(command, name), format!("{name} is accepted"));
+    }
+
+    fn shut_down(mut self) {
+        // Waiting closes its input.
+        assert!(self.program.wait().expect("its status").success());
+    }
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        // It may have exited.
+        let _ = self.program.kill();
+        let _ = self.program.wait();
+    }
+}
+
+async fn database(data: &Path) -> SqlitePool {
+    let url = format!("sqlite://{}", data.join("documents.db").display());
+    SqlitePool::connect(&url).await.expect("the database")
+}
+
+async fn rows(pool: &SqlitePool, sql: &'static str) -> Vec<String> {
+    sqlx::query_scalar(sql).fetch_all(pool).await.expect(sql)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_reviewed_draft_waits_for_approval_and_is_reminded() {
+    let data = tempfile::tempdir().expect("a directory");
+    let data = data.path();
+    let mut replica = Replica::start("memory://fulfilment", "documents", data);
+    replica.submit("upload", &data.join("infected"), "EICAR");
+    replica.submit("upload", &data.join("draft"), "DRAFT without review");
+    replica.submit("review", &data.join("held"), "DRAFT");
+    assert!(replica.ask("upload", "draft").starts_with("error"), "the name is taken");
+
+    let pool = database(data).await;
+    let expected = ["draft indexed", "held not approved yet"];
+    eventually("both are noticed", SOON, async || rows(&pool, NOTICES).await == expected).await;
+    assert_eq!(replica.ask("lookup", "draft"), "draft has 3 words");
+    assert_eq!(replica.ask("lookup", "infected"), "infected is not indexed");
+    replica.shut_down();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_replicas_index_each_upload_once_through_kill_and_repeats() {
+    let Some(broker) = testkit::amqp4_url() else { return };
+    let (name, data) = (testkit::unique("documents"), tempfile::tempdir().expect("a directory"));
+    let data = data.path();
+    let start = || Replica::start(&broker, &name, data);
+    let (mut killed, mut survivor) = (start(), start());
+    let large = "confidential ".repeat(20_000);
+    for number in 0..10 {
+        let replica = if number % 2 == 0 { &mut survivor } else { &mut killed };
+        let command = if number % 3 == 0 { "review" } else { "upload" };
+        replica.submit(command, &data.join(number.to_string()), &large);
+    }
+    drop(killed);
+    let mut replacement = start();
+
+    let pool = database(data).await;
+    let announced = "SELECT name FROM notices WHERE notice = 'indexed' ORDER BY 1";
+    let names = Vec::from_iter((0..10).map(|number| number.to_string()));
+    eventually("all are announced", SOON, async || rows(&pool, announced).await == names).await;
+    assert_eq!(replacement.ask("lookup", "9"), "9 has 20000 words");
+
+    // Publish every record again, as relays do that crash before they mark one.
+    let unmark = "UPDATE acemq_outbox SET published_at = NULL";
+    sqlx::query(unmark).execute(&pool).await.expect("unmark");
+    let unpublished = "SELECT id FROM acemq_outbox WHERE published_at IS NULL";
+    eventually("all are repeated", SOON, async || rows(&pool, unpublished).await.is_empty()).await;
+    let mq = acemq::connect(&broker).await.expect("connect");
+    let ready = async |queue: &str| {
+        mq.inspect_queue(queue).await.expect("inspect").expect("a queue").messages
+    };
+    let queues = [".scan", ".extract", ".approve", ".index", "-notices", "-lookups"];
+    let queues = queues.map(|suffix| format!("{name}{suffix}"));
+    // One replica handles each queue in order, so this upload follows all repeats.
+    replacement.shut_down();
+    survivor.submit("review", &data.join("last"), &large);
+    let names = [names, vec!["last".to_owned()]].concat();
+    eventually("it is announced", SOON, async || rows(&pool, announced).await.len() >= 11).await;
+    survivor.shut_down();
+    assert_eq!(rows(&pool, announced).await, names);
+    assert_eq!(rows(&pool, "SELECT name FROM search_index ORDER BY 1").await, names);
+    let decided = rows(&pool, "SELECT name FROM decisions ORDER BY 1").await;
+    assert_eq!(decided, ["0", "3", "6", "9", "last"]);
+
+    let stored = std::fs::read_dir(data.join("uploads")).expect("the claim checks");
+    let stored = stored.map(|file| std::fs::read(file.expect("a file").path()).expect("its bytes"));
+    let stored = Vec::from_iter(stored.filter(|bytes| bytes.len() > large.len()));
+    assert_eq!(stored.len(), names.len());
+    assert!(stored.iter().all(|bytes| !String::from_utf8_lossy(bytes).contains("confidential")));
+
+    for queue in queues {
+        for failed in [".dlq", ".parked"] {
+            assert_eq!(ready(&format!("{queue}{failed}")).await, 0, "{queue}{failed}");
+        }
+        for suffix in ["", ".dlq", ".parked", ".retry.quorum.2m"] {
+            mq.delete_queue(&format!("{queue}{suffix}")).await.expect("delete");
+        }
+    }
+    mq.delete_exchange(&name).await.expect("delete");
+    mq.close().await.expect("close");
 }

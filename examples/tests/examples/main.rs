@@ -7,6 +7,7 @@
 )]
 
 mod booking;
+mod deploys;
 mod frameworks;
 mod fulfilment;
 mod order_flow;

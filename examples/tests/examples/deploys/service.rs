@@ -1,0 +1,257 @@
+//! One replica of a service that passes each entry to a subscription, a saga and a pipeline.
+
+use std::{
+    any::Any,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use acemq::{
+    Client, Event, HandlerError, Message, OutboxRelay, RetryPolicy, Saga,
+    consume::Router,
+    outbox::RelayOrder,
+    pipeline::Pipeline,
+    saga::{DurableSaga, StepContext},
+};
+use acemq_sql::{HandlerTransaction, PostgresSagaStore, SqlIdempotency, SqlOutbox, SqlSagaStore};
+use futures_util::{FutureExt as _, future::BoxFuture};
+use serde::{Deserialize, Serialize};
+use sqlx::{PgExecutor, PgPool, Postgres, postgres::PgPoolOptions};
+
+use super::changes::{Fields, Steps, Type};
+
+pub(super) const SUBSCRIPTION: &str = "ledger";
+pub(super) const SAGA: &str = "checkout";
+pub(super) const PIPELINE: &str = "archive";
+
+/// The account whose sagas and pipeline runs stay in flight while [`Servers::holds`] is set.
+pub(super) const HELD_RUNS: i32 = 0;
+/// The account whose events do. Health names one halted key, so these are held only briefly.
+pub(super) const HELD_EVENTS: i32 = -1;
+/// The error with which they fail meanwhile.
+pub(super) const HOLDING: &str = "held by the test";
+
+/// Only the pipeline, which has no transaction, deduplicates here. Any other repeat would show.
+const TABLES: &str = "
+    CREATE TABLE accounts (account INT PRIMARY KEY, entries INT NOT NULL);
+    CREATE TABLE entries (account INT, number INT, cents INT);
+    CREATE TABLE effects (position SERIAL, part TEXT, account INT, number INT, cents INT);
+    CREATE UNIQUE INDEX ON effects (account, number) WHERE part = 'archive'";
+
+type Tx = HandlerTransaction<Postgres>;
+
+#[derive(Clone)]
+pub(super) struct Servers {
+    pub(super) broker: String,
+    pub(super) database: String,
+    pub(super) partitions: Option<u32>,
+    pub(super) holds: Arc<AtomicBool>,
+}
+
+impl Servers {
+    pub(super) async fn pool(&self) -> PgPool {
+        PgPoolOptions::new().max_connections(6).connect(&self.database).await.expect("connect")
+    }
+
+    fn pass(&self, account: i32, held: i32) -> Result<(), HandlerError> {
+        let is_held = account == held && self.holds.load(Ordering::Acquire);
+        if is_held { Err(HandlerError::transient(HOLDING)) } else { Ok(()) }
+    }
+}
+
+pub(super) async fn create_tables(pool: &PgPool) {
+    sqlx::raw_sql(TABLES).execute(pool).await.expect("tables");
+    SqlOutbox::new(pool.clone()).create_table_if_absent().await.expect("outbox");
+    SqlIdempotency::new(pool.clone()).create_table_if_absent().await.expect("inbox");
+    SqlSagaStore::new(pool.clone()).create_table_if_absent().await.expect("sagas");
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Entry<F> {
+    account: i32,
+    number: i32,
+    cents: i32,
+    #[serde(flatten)]
+    fields: F,
+}
+
+impl<F> Entry<F> {
+    async fn apply(&self, part: &str, to: impl PgExecutor<'_>) -> Result<(), HandlerError> {
+        let insert = "INSERT INTO effects (part, account, number, cents) VALUES ($1, $2, $3, $4)
+                      ON CONFLICT DO NOTHING";
+        let insert = sqlx::query(insert).bind(part).bind(self.account).bind(self.number);
+        insert.bind(self.cents).execute(to).await?;
+        Ok(())
+    }
+}
+
+/// An entry as the event whose [`Type`] has the index `N`.
+#[derive(Serialize, Deserialize)]
+struct Typed<F, const N: usize>(Entry<F>);
+
+impl<F: Fields, const N: usize> Event for Typed<F, N> {
+    const EXCHANGE: &str = "entries";
+    const TYPE: &str = ["entry.posted", "entry.corrected", "entry.reversed"][N];
+
+    fn ordering_key(&self) -> Option<String> {
+        Some(self.0.account.to_string())
+    }
+}
+
+async fn post<F: Fields, const N: usize>(
+    servers: Servers,
+    event: Message<Typed<F, N>>,
+    mut tx: Tx,
+) -> Result<Tx, HandlerError> {
+    let Typed(entry) = event.payload();
+    servers.pass(entry.account, HELD_EVENTS)?;
+    entry.apply(SUBSCRIPTION, &mut *tx).await?;
+    Ok(tx)
+}
+
+/// Outlasts every deploy of a test.
+fn retry() -> RetryPolicy {
+    RetryPolicy::fixed(10_000, Duration::from_millis(250))
+}
+
+type Checkout<F> = DurableSaga<Entry<F>, (), PostgresSagaStore>;
+
+/// Has no compensation that could hide a failure: a failed instance never books its entry.
+fn saga<F: Fields>(servers: &Servers, pool: &PgPool, steps: Steps) -> Checkout<F> {
+    let servers = servers.clone();
+    let admit = move |entry: Entry<F>, _| {
+        std::future::ready(servers.pass(entry.account, HELD_RUNS).map(|()| entry))
+    };
+    let book = async |entry: Entry<F>, _: StepContext, mut tx: Tx| {
+        entry.apply(SAGA, &mut *tx).await?;
+        Ok(((), tx))
+    };
+    let mut saga =
+        Saga::durable(SAGA, SqlSagaStore::new(pool.clone())).step("admit", admit).retry(retry());
+    for step in steps {
+        saga = saga.step(*step, async |entry: Entry<F>, _| Ok(entry)).retry(retry());
+    }
+    saga.step_in_transaction("book", book).build().expect("a saga")
+}
+
+async fn pipeline<F: Fields>(
+    mq: &Client,
+    servers: &Servers,
+    pool: &PgPool,
+    steps: Steps,
+) -> Pipeline<Entry<F>> {
+    let forward = async |entry: Message<Entry<F>>| anyhow::Ok(Some(entry.into_payload()));
+    let servers = servers.clone();
+    let hold = move |entry: Message<Entry<F>>| {
+        let entry = entry.into_payload();
+        std::future::ready(servers.pass(entry.account, HELD_RUNS).map(|()| Some(entry)))
+    };
+    let pool = pool.clone();
+    let store = move |entry: Message<Entry<F>>| {
+        let pool = pool.clone();
+        async move { entry.into_payload().apply(PIPELINE, &pool).await }
+    };
+    // The first step stamps the route, so a run that is held at the second keeps its release's.
+    let mut pipeline = Pipeline::builder(mq, PIPELINE).step("receive", forward).retry(retry());
+    pipeline = pipeline.step("admit", hold).retry(retry());
+    for step in steps {
+        pipeline = pipeline.step(*step, forward).retry(retry());
+    }
+    pipeline.last("store", store).retry(retry()).start().await.expect("a pipeline")
+}
+
+/// Commits an entry with its event, its saga and its pipeline run.
+async fn write<F: Fields>(
+    mq: Client,
+    pool: PgPool,
+    saga: Checkout<F>,
+    (account, cents, event): (i32, i32, Type),
+) -> anyhow::Result<()> {
+    let mut tx = pool.begin().await?;
+    // The row lock puts an account's records in commit order.
+    let next = "INSERT INTO accounts VALUES ($1, 1) ON CONFLICT (account)
+                DO UPDATE SET entries = accounts.entries + 1 RETURNING entries";
+    let number = sqlx::query_scalar(next).bind(account).fetch_one(&mut *tx).await?;
+    let insert = sqlx::query("INSERT INTO entries VALUES ($1, $2, $3)");
+    insert.bind(account).bind(number).bind(cents).execute(&mut *tx).await?;
+
+    let entry = Entry { account, number, cents, fields: F::default() };
+    let event = match event {
+        Type::Posted => mq.record(&Typed::<F, 0>(entry.clone())).await?,
+        Type::Corrected => mq.record(&Typed::<F, 1>(entry.clone())).await?,
+        Type::Reversed => mq.record(&Typed::<F, 2>(entry.clone())).await?,
+    };
+    let run = mq.publisher::<Entry<F>>(PIPELINE, "receive").record(&entry).await?;
+    let outbox = SqlOutbox::new(pool);
+    outbox.add(&mut tx, &event).await?;
+    outbox.add(&mut tx, &run).await?;
+    let _ = saga.begin(&mut tx, &format!("{account}-{number}"), &entry).await?;
+    Ok(tx.commit().await?)
+}
+
+type Write = dyn Fn((i32, i32, Type)) -> BoxFuture<'static, anyhow::Result<()>>;
+
+pub(super) struct Replica {
+    pub(super) mq: Client,
+    pub(super) types: &'static [Type],
+    pool: PgPool,
+    write: Box<Write>,
+    _running: Box<dyn Any>,
+}
+
+impl Replica {
+    /// Writes and handles `types`, and runs a saga and a pipeline for each of `versions`.
+    pub(super) async fn start<F: Fields>(
+        servers: &Servers,
+        types: &'static [Type],
+        versions: &[Steps],
+    ) -> Self {
+        let mq = acemq::connect(&servers.broker).await.expect("connect");
+        let pool = servers.pool().await;
+        let router =
+            types.iter().fold(Router::with_state(servers.clone()), |router, event| match event {
+                Type::Posted => router.on_event(post::<F, 0>),
+                Type::Corrected => router.on_event(post::<F, 1>),
+                Type::Reversed => router.on_event(post::<F, 2>),
+            });
+        let subscribe = mq.subscribe(SUBSCRIPTION, router).ordered().concurrency(4);
+        let inbox = SqlIdempotency::new(pool.clone());
+        let subscription: Box<dyn Any> = match servers.partitions {
+            Some(count) => Box::new(
+                subscribe.partitions(count).in_transaction(inbox).await.expect("subscribe"),
+            ),
+            None => Box::new(subscribe.in_transaction(inbox).await.expect("subscribe")),
+        };
+
+        let sagas = Vec::from_iter(versions.iter().map(|steps| saga::<F>(servers, &pool, steps)));
+        let workers = Vec::from_iter(sagas.iter().map(|saga| saga.worker().owned_by(&mq).start()));
+        let mut pipelines = Vec::new();
+        for steps in versions {
+            pipelines.push(pipeline::<F>(&mq, servers, &pool, steps).await);
+        }
+        let relay = OutboxRelay::builder(&mq, SqlOutbox::new(pool.clone()));
+        let relay = relay.order(RelayOrder::PerOrderingKey).start();
+
+        Self {
+            mq: mq.clone(),
+            types,
+            pool: pool.clone(),
+            write: Box::new(move |entry| {
+                write(mq.clone(), pool.clone(), sagas[0].clone(), entry).boxed()
+            }),
+            _running: Box::new((subscription, workers, pipelines, relay)),
+        }
+    }
+
+    pub(super) async fn write(&self, account: i32, cents: i32, event: Type) {
+        (self.write)((account, cents, event)).await.expect("write an entry");
+    }
+
+    pub(super) async fn stop(self) {
+        self.mq.close().await.expect("a graceful shutdown");
+        self.pool.close().await;
+    }
+}
