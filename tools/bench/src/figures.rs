@@ -15,6 +15,7 @@ mod round_trip;
 mod scheduled_claim;
 mod scheduler_memory;
 mod snapshot;
+mod stuck_key;
 mod topology;
 
 use std::{fmt::Display, fs, process::Stdio};
@@ -85,6 +86,9 @@ pub(crate) fn all() -> Vec<Row> {
             scheduled_claim::run,
         )
         .messages(1_000_000),
+        row("relay/stuck-key", stuck_key::ABOUT, stuck_key::FIGURES, stuck_key::run)
+            .rounds(1)
+            .messages(50_000),
         row("relay/snapshot", snapshot::ABOUT, snapshot::FIGURES, snapshot::run)
             .rounds(1)
             .messages(10_000),

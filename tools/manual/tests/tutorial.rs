@@ -74,7 +74,10 @@ async fn tutorial_charges_each_order_once() -> Result<()> {
     succeeds(order("o-2", "-5")?).await?;
     eventually("both records are marked", DEADLINE, &all_marked).await;
     let mq = acemq::connect(&url).await?;
-    let rejected = async || matches!(mq.peek("billing.dlq").find("o-2:placed").await, Ok(Some(_)));
+    let rejected = async || {
+        let letters = mq.peek("billing.dlq").messages().await.unwrap_or_default();
+        letters.iter().any(|letter| String::from_utf8_lossy(letter.body()).contains("o-2"))
+    };
     eventually("the poison message is dead-lettered", DEADLINE, rejected).await;
     let is_logged = async || warnings().iter().any(|line| line.contains("negative amount"));
     eventually("the dead letter is logged", DEADLINE, is_logged).await;

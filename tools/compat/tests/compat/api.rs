@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use crate::{FIRST, SECOND, THIRD, released};
+use crate::{FIRST, FOURTH, SECOND, THIRD, released};
+
+/// The prefix of items with `#[doc(hidden)]`.
+const HIDDEN: &str = "hidden ";
 
 /// Drops the modules from our own paths, since rustdoc lists an item where it is documented and not
 /// everywhere it can be imported. `management` stays: its names repeat those of other modules.
@@ -47,7 +50,19 @@ fn any_std_error_converts_into_handler_error() {
 
 /// The lines whose removal or addition can stop a dependent crate from compiling.
 fn breaking_changes(old: &str, new: &str) -> Vec<String> {
-    let [old, new] = [old, new].map(|it| it.lines().map(normalize).collect::<BTreeSet<_>>());
+    // A released item may become hidden. What a release had hidden already was not promised by it.
+    let is_hidden_type = |name: &str| {
+        let declared = new.lines().filter_map(|it| it.strip_prefix("hidden pub struct "));
+        declared.map(normalize).any(|it| path(&it) == path(name))
+    };
+    // rustdoc lists no auto traits for a hidden type, so `paths.rs` checks those.
+    let is_unlisted = |line: &str| {
+        let auto_traits = ["core::marker::Send for ", "core::marker::Sync for "];
+        auto_traits.iter().find_map(|it| line.split_once(it)).is_some_and(|it| is_hidden_type(it.1))
+    };
+    let old: BTreeSet<_> =
+        old.lines().filter(|it| !it.starts_with(HIDDEN)).map(normalize).collect();
+    let new: BTreeSet<_> = new.lines().map(|it| normalize(it.trim_start_matches(HIDDEN))).collect();
     // Variants, fields and required trait items, each with the item that it belongs to.
     let parent = |line: &str| {
         let member = line.trim_start_matches("#[non_exhaustive] ").split_once(' ')?.1;
@@ -62,7 +77,8 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
         })
         .map(path)
         .collect();
-    let removed = old.difference(&new).filter(|line| !line.starts_with("required "));
+    let removed =
+        old.difference(&new).filter(|line| !line.starts_with("required ") && !is_unlisted(line));
     let added =
         new.difference(&old).filter(|it| parent(it).is_some_and(|it| exhaustive.contains(&*it)));
     removed.map(|line| format!("- {line}")).chain(added.map(|line| format!("+ {line}"))).collect()
@@ -71,7 +87,7 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
 #[test]
 fn released_api_has_no_breaking_changes() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
-    for release in [FIRST, SECOND, THIRD] {
+    for release in [FIRST, SECOND, THIRD, FOURTH] {
         for file in ["acemq.txt", "acemq-sql.txt"] {
             let old = fs::read_to_string(released(release, "api").join(file)).unwrap();
             let old = old.replace(WIDENED.0, WIDENED.1);
@@ -99,5 +115,8 @@ fn only_breaking_changes_are_reported() {
         assert_eq!(breaking_changes(old, &format!("{old}{added}")).len(), breaks, "{added}");
     }
     assert_eq!(breaking_changes(old, &old.replace("(u8)", "(u16)")).len(), 1);
+    let retired = old.replace("pub fn", "hidden pub fn");
+    assert!(breaking_changes(old, &retired).is_empty());
+    assert_eq!(breaking_changes(old, &retired.replace("(u8)", "(u16)")).len(), 1);
     assert!(breaking_changes(old, &old.replace("acemq::", "acemq::topic::store::")).is_empty());
 }

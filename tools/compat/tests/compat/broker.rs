@@ -2,14 +2,14 @@
 
 use std::{fs, future::ready, sync::mpsc};
 
-use acemq::{Client, HandlerError, Json, Message};
+use acemq::{Client, HandlerError, Json, Message, Partitions};
 use anyhow::Result;
 use futures_util::future::try_join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
 use crate::{
-    DEADLINE, FIRST, SECOND, THIRD, released,
-    service::{self, KEYS, Order, PARTITIONS, receive},
+    DEADLINE, FIRST, FOURTH, SECOND, THIRD, released,
+    service::{self, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, receive},
     snapshot::Snapshot,
 };
 
@@ -27,7 +27,7 @@ async fn upgrade(version: BrokerVersion) -> Result<()> {
     // A private broker, because the scheduler's queues have fixed names.
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let Some(broker) = OwnBroker::start_with(options).await else { return Ok(()) };
-    try_join_all([FIRST, SECOND, THIRD].map(|it| upgrade_from(it, &broker))).await.map(drop)
+    try_join_all([FIRST, SECOND, THIRD, FOURTH].map(|it| upgrade_from(it, &broker))).await.map(drop)
 }
 
 /// Each release has a virtual host, so that their delays pass at the same time.
@@ -58,10 +58,15 @@ async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
         receive(&mq, "rooms", Json, &vec!["crashed"; copies]).await?;
         import(&mq, &fs::read_to_string(released(release, "export.jsonl"))?, "dead").await?;
     }
-    if release == THIRD {
+    if [THIRD, FOURTH].contains(&release) {
         import(&mq, &fs::read_to_string(released(release, "discarded.jsonl"))?, "discarded")
             .await?;
-        partitions(&mq).await?;
+        assert!(mq.partitions("ledger", 2 * PARTITIONS).await.is_err(), "the count is permanent");
+        partitions(&mq, mq.partitions("ledger", PARTITIONS).await?).await?;
+    }
+    if release == FOURTH {
+        partitions(&mq, service::unlimited_partitions(&mq).await?).await?;
+        subscriptions(&mq).await?;
     }
 
     for queue in &snapshot.queues {
@@ -79,9 +84,21 @@ async fn import(mq: &Client, export: &str, id: &str) -> Result<()> {
     receive(mq, "orders", Json, &[id]).await.map(drop)
 }
 
-async fn partitions(mq: &Client) -> Result<()> {
-    assert!(mq.partitions("ledger", 2 * PARTITIONS).await.is_err(), "the count is permanent");
-    let ledger = mq.partitions("ledger", PARTITIONS).await?;
+async fn subscriptions(mq: &Client) -> Result<()> {
+    for (queue, is_ordered) in SUBSCRIPTIONS {
+        let (consumer, mut handled) = service::subscribe(mq, queue, is_ordered).await?;
+        eventually(queue, DEADLINE, async || consumer.counters().acknowledged == 3).await;
+        let mut orders = Vec::new();
+        handled.recv_many(&mut orders, 10).await;
+        // Stable, so the order within each key is kept.
+        orders.sort_by_key(|it| it.envelope().ordering_key() != Some(KEYS[0]));
+        service::assert_orders(&orders, &["placed", "paid", "other"]);
+        consumer.close().await?;
+    }
+    Ok(())
+}
+
+async fn partitions(mq: &Client, ledger: Partitions) -> Result<()> {
     ledger.publisher().send(KEYS[0], &service::order("shipped")).id("shipped").await?;
     // Each key still maps to the queue that holds its earlier messages.
     for (key, messages) in KEYS.into_iter().zip([3, 1]) {

@@ -16,7 +16,9 @@ use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
 
 use crate::{
     DEADLINE,
-    service::{self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, TRIPS, headers, order},
+    service::{
+        self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, headers, order,
+    },
     snapshot::Snapshot,
 };
 
@@ -55,8 +57,14 @@ async fn messages() -> Result<()> {
     emit!(secret.send(), "encrypted");
 
     let ledger = mq.partitions("ledger", PARTITIONS).await?.publisher();
+    let journal = service::unlimited_partitions(&mq).await?.publisher();
+    for (queue, is_ordered) in SUBSCRIPTIONS {
+        service::subscribe(&mq, queue, is_ordered).await?.0.close().await?;
+    }
     for (key, id) in [(KEYS[0], "placed"), (KEYS[1], "other"), (KEYS[0], "paid")] {
         emit!(ledger.send(key), id);
+        emit!(journal.send(key), id);
+        emit!(mq.send(), id);
     }
 
     crash(&broker, &mq).await?;
@@ -135,6 +143,9 @@ async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Re
     fill_keys_and_checkpoints(&pool).await?;
     fill_outbox_and_registry(&pool, &mq).await?;
     fill_ordered_outbox(&pool, &mq).await?;
+    fill_timers(&pool, &mq).await?;
+    SqlSagaStore::new(pool.clone()).create_table_if_absent().await?;
+    fill_doubts(&pool).await?;
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;
     let output = dump.output()?;
@@ -209,6 +220,27 @@ async fn fill_ordered_outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &acemq::Clien
     service::schedule(mq, &outbox, "rarely", DECADES).await
 }
 
+async fn fill_timers<DB: SqlDatabase>(pool: &Pool<DB>, mq: &acemq::Client) -> Result<()> {
+    service::timer_outbox(pool)?.create_table_if_absent().await?;
+    // "due" is moved once.
+    for (name, delay) in [("due", DECADES), ("due", HOUR), (KEYS[0], DECADES), (KEYS[1], DECADES)] {
+        service::set_timer(pool, mq, name, delay).await?;
+    }
+    Ok(())
+}
+
+/// Leaves a charge in doubt that waits for its retry.
+async fn fill_doubts<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
+    let charge = service::charge(pool, |_| Err(HandlerError::transient("504")))?;
+    let worker = charge.worker().start();
+    ensure!(charge.start("doubtful", &100).await? == acemq::SagaBegun::New);
+    eventually("it is in doubt", DEADLINE, async || {
+        matches!(charge.instances().find("doubtful").await, Ok(Some(it)) if it.steps[0].is_in_doubt)
+    })
+    .await;
+    Ok(worker.close().await?)
+}
+
 async fn commit<DB: SqlDatabase>(
     pool: &Pool<DB>,
     outbox: &SqlOutbox<DB>,
@@ -241,7 +273,6 @@ async fn fill_sagas<DB: SqlDatabase>(
     pool: &Pool<DB>,
     mq: &acemq::Client,
 ) -> Result<acemq::SagaWorker> {
-    SqlSagaStore::new(pool.clone()).create_table_if_absent().await?;
     let trip = service::trip(pool, mq, |call: String| async move {
         match call.split('(').next() {
             Some("crashed pay") => pending().await,

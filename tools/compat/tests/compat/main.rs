@@ -4,6 +4,8 @@ mod api;
 mod broker;
 mod generate;
 mod paths;
+mod rollback;
+mod round;
 mod service;
 mod snapshot;
 mod stores;
@@ -20,6 +22,7 @@ const DEADLINE: Duration = Duration::from_secs(90);
 const FIRST: &str = "dc9b3bb";
 const SECOND: &str = "f69e564";
 const THIRD: &str = "11e4b77";
+const FOURTH: &str = "c7b16ed";
 
 fn released(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(name)

@@ -80,3 +80,12 @@ fn glob_import_does_not_clash_with_futures_modules() {
 
     let _unpolled = (stream::iter([Json]), future::ready(()), task::noop_waker());
 }
+
+/// The API record has no auto traits of hidden types.
+const _: fn() = || {
+    use acemq::pipeline::{AfterFilter, AfterJoin, AfterJoinLast, PipelineBuilder};
+
+    fn is_send<T: Send>() {}
+    is_send::<PipelineBuilder<u8, u8, AfterFilter, acemq::Json>>();
+    is_send::<(AfterJoin<u8>, AfterJoinLast)>();
+};

@@ -1,10 +1,11 @@
 //! The service that runs before the upgrade (in the generator) and after it (in the tests).
 
-use std::{path::PathBuf, time::Duration};
+use std::{future::ready, path::PathBuf, time::Duration};
 
 use acemq::{
-    ClaimCheck, Client, Decode, DurableSaga, Encrypted, FileClaimCheckStore, HandlerError, Headers,
-    Json, Keyring, Message, Queue, Recurring, RetryPolicy, Saga, SagaStatus, StepContext,
+    ClaimCheck, Client, Consumer, Decode, DurableSaga, Encrypted, Event, FileClaimCheckStore,
+    HandlerError, Headers, Json, Keyring, Message, Partitions, Queue, Recurring, RetryPolicy, Saga,
+    SagaStatus, StepContext, consume::Router,
 };
 use acemq_sql::{SqlDatabase, SqlOutbox, SqlSagaStore};
 use anyhow::{Context as _, Result};
@@ -25,6 +26,8 @@ pub(crate) const SCHEMAS: [&str; 2] = [
 /// Two ordering keys in different partitions. JSON and SQL both escape the first.
 pub(crate) const KEYS: [&str; 2] = ["Zoë's \"注文\" 100%", "order-2"];
 pub(crate) const PARTITIONS: u32 = 4;
+/// The queues of the subscriptions, and whether each is ordered.
+pub(crate) const SUBSCRIPTIONS: [(&str, bool); 2] = [("accounts", true), ("billing", false)];
 /// The stored saga instances.
 pub(crate) const TRIPS: [(&str, SagaStatus); 6] = [
     ("completed", SagaStatus::Completed),
@@ -40,6 +43,15 @@ pub(crate) struct Order {
     id: String,
     cents: i64,
     note: String,
+}
+
+impl Event for Order {
+    const EXCHANGE: &str = "shop";
+    const TYPE: &str = "OrderPlaced";
+
+    fn ordering_key(&self) -> Option<String> {
+        Some(KEYS[usize::from(self.id == "other")].to_owned())
+    }
 }
 
 pub(crate) fn order(id: &str) -> Order {
@@ -77,6 +89,44 @@ pub(crate) async fn declare(mq: &Client) -> Result<()> {
 /// A second outbox, whose records have ordering keys and due times.
 pub(crate) fn ordered_outbox<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<SqlOutbox<DB>> {
     Ok(SqlOutbox::new(pool.clone()).table("ordered_outbox")?)
+}
+
+/// A third outbox, with named timers.
+pub(crate) fn timer_outbox<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<SqlOutbox<DB>> {
+    Ok(SqlOutbox::new(pool.clone()).table("timer_outbox")?)
+}
+
+/// Sets or moves a timer, whose payload is `order(name)`. Returns its message id.
+pub(crate) async fn set_timer<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    mq: &Client,
+    name: &str,
+    delay: Duration,
+) -> Result<String> {
+    let record = mq.publisher("", "reminders").record(&order(name)).after(delay).await?;
+    let mut transaction = pool.begin().await?;
+    let id = timer_outbox(pool)?.set_timer(&mut transaction, name, &record).await?;
+    transaction.commit().await?;
+    Ok(id)
+}
+
+/// Subscribes to orders with the presets, and forwards them in the order handled.
+pub(crate) async fn subscribe(
+    mq: &Client,
+    queue: &str,
+    is_ordered: bool,
+) -> Result<(Consumer, mpsc::UnboundedReceiver<Message<Order>>)> {
+    let (sender, handled) = mpsc::unbounded_channel();
+    let forward = move |order: Message<Order>| {
+        ready(sender.send(order).map_err(|_| HandlerError::fatal("the test has ended")))
+    };
+    let subscribe = mq.subscribe(queue, Router::new().on_event(forward));
+    Ok((if is_ordered { subscribe.ordered() } else { subscribe }.await?, handled))
+}
+
+/// Partitions that may spread over replicas.
+pub(crate) async fn unlimited_partitions(mq: &Client) -> Result<Partitions> {
+    Ok(mq.partitions("journal", PARTITIONS).without_delivery_limit().await?)
 }
 
 /// Starts a schedule, which stores its next occurrence, and stops it.
@@ -162,5 +212,26 @@ where
             async move { Ok::<_, HandlerError>([rooms.record(&paid).await?]) }
         })
         .timeout(DECADES);
+    Ok(saga.build()?)
+}
+
+/// A saga whose only step can be in doubt. `effect` gets `"ID ACTION #ATTEMPT"`.
+pub(crate) fn charge<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    effect: impl Fn(String) -> Result<(), HandlerError> + Clone + Send + Sync + 'static,
+) -> Result<DurableSaga<u32, (), SqlSagaStore<DB>>> {
+    let action = |name: &'static str| {
+        let effect = effect.clone();
+        move |_: u32, step: StepContext| {
+            ready(effect(format!("{} {name} #{}", step.id(), step.attempt())))
+        }
+    };
+    let hourly = || RetryPolicy::fixed(3, Duration::from_secs(3_600));
+    let saga = Saga::durable("charge", SqlSagaStore::new(pool.clone()))
+        .step("card", action("charge"))
+        .errors_in_doubt()
+        .retry(hourly())
+        .when_in_doubt(action("void"))
+        .compensation_retry(hourly());
     Ok(saga.build()?)
 }

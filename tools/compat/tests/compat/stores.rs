@@ -13,12 +13,12 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqli
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, FIRST, THIRD, released,
+    DEADLINE, FIRST, FOURTH, THIRD, released,
     service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, receive},
 };
 
 /// The releases that have database dumps.
-const RELEASES: [&str; 2] = [FIRST, THIRD];
+const RELEASES: [&str; 3] = [FIRST, THIRD, FOURTH];
 
 #[tokio::test]
 async fn stored_work_finishes_on_sqlite() -> Result<()> {
@@ -66,9 +66,13 @@ where
     let mq = acemq::connect(format!("memory://{release}-{dump}")).await?;
     service::declare(&mq).await?;
     outbox(&pool, &mq).await?;
-    if release == THIRD {
+    if release != FIRST {
         ordered_outbox(&pool, &mq).await?;
         timers(&pool, &mq).await?;
+    }
+    if release == FOURTH {
+        named_timers(&pool, &mq).await?;
+        step_in_doubt(&pool).await?;
     }
     sagas(&pool, &mq).await?;
     idempotency(&pool, &mq).await?;
@@ -134,6 +138,37 @@ async fn timers<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     assert_eq!(outbox.counts().await?.scheduled, 1);
     Recurring::retire("rarely", mq, outbox.clone()).await?.close().await?;
     assert_eq!(outbox.counts().await?.scheduled, 0);
+    Ok(())
+}
+
+/// Each stored setting is still found by its name, so it can be moved and cancelled.
+async fn named_timers<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
+    let outbox = service::timer_outbox(pool)?;
+    let relay = OutboxRelay::builder(mq, outbox.clone()).build();
+    let due = outbox.waiting_timers(Some("due"), 10).await?;
+    assert_eq!((due.len(), relay.drain().await?), (1, 1));
+    let fired = mq.peek("reminders").messages().await?;
+    assert_eq!(fired[0].envelope().id(), due[0]);
+
+    assert_eq!(outbox.counts().await?.scheduled, 2);
+    let moved = service::set_timer(pool, mq, KEYS[0], DECADES).await?;
+    let mut transaction = pool.begin().await?;
+    assert!(outbox.cancel_timer(&mut transaction, KEYS[1]).await?);
+    transaction.commit().await?;
+    assert_eq!(outbox.waiting_timers(None, 10).await?, [moved]);
+    Ok(relay.close().await?)
+}
+
+/// A definite refusal does not rule out the effect of the attempt that the release made.
+async fn step_in_doubt<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
+    let (sender, calls) = mpsc::channel();
+    let charge = service::charge(pool, move |call| {
+        let is_charge = call.contains("charge");
+        sender.send(call)?;
+        if is_charge { Err(HandlerError::fatal("card declined")) } else { Ok(()) }
+    })?;
+    assert_eq!(charge.run("doubtful", &100).await?.compensated(), ["card"]);
+    assert_eq!(Vec::from_iter(calls.try_iter()), ["doubtful charge #2", "doubtful void #1"]);
     Ok(())
 }
 

@@ -89,6 +89,12 @@ fn needs(plugin: &str) -> &'static [&'static str] {
             &["base64url", "cowboy", "jose", "rabbitmq_management_agent", "rabbitmq_web_dispatch"]
         }
         "rabbitmq_auth_backend_oauth2" => &["base64url", "jose"],
+        "rabbitmq_federation" => &[
+            "rabbitmq_exchange_federation",
+            "rabbitmq_federation_common",
+            "rabbitmq_queue_federation",
+        ],
+        "rabbitmq_shovel" => &["gun"],
         _ => &[],
     }
 }

@@ -1,0 +1,161 @@
+//! One run of a service, between two deploys. `scripts/check-rollback` also builds this file and
+//! `service.rs` against the previous release, so they can use only its API.
+
+use std::{env, future::ready, time::Duration};
+
+use acemq::{
+    Client, HandlerError, Json, Message, OutboxRelay, RelayOrder, ReplyOutcome, SagaStatus,
+    SchemaFormat, SchemaRegistry as _, StreamCheckpointStore as _,
+};
+use acemq_sql::{
+    SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
+};
+use anyhow::{Result, ensure};
+use sqlx::{MySql, Pool, Postgres, Sqlite};
+use testkit::eventually;
+
+use crate::{
+    DEADLINE,
+    service::{self, DECADES, KEYS, Order, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, order},
+};
+
+#[tokio::test]
+#[ignore = "the rollback test runs it in the previous release"]
+async fn second() -> Result<()> {
+    run(1, &env::var("ACEMQ_ROUND_BROKER")?, &env::var("ACEMQ_ROUND_DATABASES")?).await
+}
+
+/// Starts every component, finishes the work of the round before, and leaves some for the next.
+/// `databases` are URLs, separated by spaces.
+pub(crate) async fn run(round: u32, broker: &str, databases: &str) -> Result<()> {
+    let mq = acemq::connect(broker).await?;
+    service::declare(&mq).await?;
+    let _scheduler = mq.scheduler().await?;
+    queues(round, &mq).await?;
+    pipeline(&mq).await?;
+    for url in databases.split(' ') {
+        match url.split(':').next() {
+            Some("sqlite") => tables(round, &mq, &Pool::<Sqlite>::connect(url).await?).await?,
+            Some("mysql") => tables(round, &mq, &Pool::<MySql>::connect(url).await?).await?,
+            _ => tables(round, &mq, &Pool::<Postgres>::connect(url).await?).await?,
+        }
+    }
+    Ok(mq.close().await?)
+}
+
+async fn queues(round: u32, mq: &Client) -> Result<()> {
+    let left = u64::from(round > 0);
+    for (queue, is_ordered) in SUBSCRIPTIONS {
+        let (consumer, _handled) = service::subscribe(mq, queue, is_ordered).await?;
+        eventually(queue, DEADLINE, async || consumer.counters().acknowledged == left).await;
+        consumer.close().await?;
+    }
+    mq.send(&order("left")).await?;
+
+    let limited = mq.partitions("ledger", PARTITIONS).await?;
+    for partitions in [limited, service::unlimited_partitions(mq).await?] {
+        let handler = |_: Message<Order>| ready(Ok::<_, HandlerError>(()));
+        let consumer = partitions.consumer::<Order>().start(handler).await?;
+        eventually("partitions", DEADLINE, async || consumer.counters().acknowledged == left).await;
+        consumer.close().await?;
+        partitions.publisher().send(KEYS[0], &order("left")).await?;
+    }
+    Ok(())
+}
+
+async fn pipeline(mq: &Client) -> Result<()> {
+    let (sender, mut ended) = tokio::sync::mpsc::unbounded_channel();
+    let pipeline = mq
+        .pipeline("fulfilment")
+        .step("reserve", |it: Message<u32>| ready(Ok(Some(it.payload() + 1))))
+        .retry(service::retry())
+        .last("ship", move |it: Message<u32>| {
+            ready(sender.send(*it.payload()).map_err(HandlerError::from))
+        })
+        .start()
+        .await?;
+    pipeline.send(&1).await?;
+    ensure!(tokio::time::timeout(DEADLINE, ended.recv()).await? == Some(2));
+    Ok(pipeline.close().await?)
+}
+
+async fn tables<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Result<()> {
+    let keys = SqlIdempotency::new(pool.clone());
+    keys.create_table_if_absent().await?;
+    idempotency(round, mq, keys).await?;
+    let checkpoints = SqlStreamCheckpoints::new(pool.clone());
+    checkpoints.create_table_if_absent().await?;
+    ensure!(checkpoints.load_or_insert("events", "audit", round.into()).await? == 0);
+    let registry = SqlSchemaRegistry::new(pool.clone());
+    registry.create_table_if_absent().await?;
+    ensure!(registry.register("Order", &SchemaFormat::Avro, SCHEMAS[0]).await?.get() == 1);
+
+    let timers = service::timer_outbox(pool)?;
+    timers.create_table_if_absent().await?;
+    service::set_timer(pool, mq, KEYS[0], DECADES).await?;
+    service::schedule(mq, &timers, "rarely", DECADES).await?;
+    ensure!(timers.waiting_timers(None, 10).await?.len() == 2, "each replaces its earlier record");
+
+    outbox(round, mq, pool).await?;
+    sagas(round, mq, pool).await
+}
+
+/// The messages of the earlier rounds are duplicates.
+async fn idempotency<DB: SqlDatabase>(
+    round: u32,
+    mq: &Client,
+    keys: SqlIdempotency<DB>,
+) -> Result<()> {
+    let (sender, handled) = std::sync::mpsc::channel();
+    let handler =
+        move |it: Message<u32>| ready(sender.send(*it.payload()).map_err(HandlerError::from));
+    let consumer = mq.consumer("large").idempotent(keys).start(handler).await?;
+    for id in 0..=round {
+        mq.send_to_queue("large", &id).id(id.to_string()).await?;
+    }
+    let mut ids = Vec::new();
+    eventually("the new one is handled", DEADLINE, async || {
+        ids.extend(handled.try_iter());
+        ids.contains(&round) && consumer.counters().duplicates == u64::from(round)
+    })
+    .await;
+    ensure!(ids == [round]);
+    Ok(consumer.close().await?)
+}
+
+async fn outbox<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Result<()> {
+    let outbox = SqlOutbox::new(pool.clone());
+    outbox.create_table_if_absent().await?;
+    let relay = OutboxRelay::builder(mq, outbox.clone()).order(RelayOrder::PerOrderingKey).build();
+    relay.drain().await?;
+    relay.close().await?;
+    if let Some(before) = round.checked_sub(1) {
+        service::receive(mq, "orders", Json, &[&before.to_string()]).await?;
+    }
+    let (id, orders) = (round.to_string(), mq.publisher("", "orders"));
+    let order = order(&id);
+    let record = orders.record(&order).id(id).message_type("OrderPlaced").version(3);
+    let record = record.correlation_id("checkout").headers(service::headers());
+    let mut transaction = pool.begin().await?;
+    outbox.add(&mut transaction, &record.ordering_key(KEYS[0]).await?).await?;
+    Ok(transaction.commit().await?)
+}
+
+async fn sagas<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Result<()> {
+    SqlSagaStore::new(pool.clone()).create_table_if_absent().await?;
+    let (trip, city) = (service::trip(pool, mq, |_| ready(Ok(())))?, "Lima".to_owned());
+    let worker = trip.worker().poll(Duration::from_millis(50)).start();
+    if let Some(before) = round.checked_sub(1).map(|it| it.to_string()) {
+        ensure!(trip.reply(&before, "room", &101).await? == ReplyOutcome::Continued);
+        ensure!(trip.run(&before, &city).await?.is_complete());
+        let charge = service::charge(pool, |_| Ok(()))?;
+        ensure!(charge.run("stranded", &100).await?.is_complete());
+    }
+    let id = round.to_string();
+    ensure!(trip.start(&id, &city).await? == acemq::SagaBegun::New);
+    eventually("it waits", DEADLINE, async || {
+        matches!(trip.instances().find(&id).await, Ok(Some(it)) if it.status == SagaStatus::Waiting)
+    })
+    .await;
+    Ok(worker.close().await?)
+}
