@@ -28,7 +28,6 @@ pub(crate) struct Bench {
     pub(crate) rounds: usize,
     pub(crate) messages: usize,
     pub(crate) broker: String,
-    pub(crate) mariadb: String,
     pub(crate) postgres: String,
 }
 
@@ -60,7 +59,6 @@ impl Bench {
             rounds: rounds.into(),
             messages,
             broker: options.broker.clone(),
-            mariadb: options.mariadb.clone(),
             postgres: options.postgres.clone(),
         })
     }

@@ -13,7 +13,6 @@ mod orders;
 mod outbox;
 mod pairs;
 mod peers;
-mod plot;
 mod program;
 mod raw;
 mod report;

@@ -11,7 +11,7 @@ const DEFAULT_REPORT: &str = "docs/benchmarks/report.md";
 
 /// Measures acemq against the raw clients and against peers, alternating within one run.
 ///
-/// A whole run writes docs/benchmarks/report.md, with its data and plots. One with --only, --rounds
+/// A whole run writes docs/benchmarks/report.md, with its data. One with --only, --rounds
 /// or --messages just prints, unless it has --update or --report.
 #[derive(Clone, Debug, Parser)]
 #[command(bin_name = "./bench")]
@@ -25,7 +25,7 @@ pub(crate) struct Options {
     /// Replaces the measured rows in the report, and keeps its others.
     #[arg(long)]
     pub(crate) update: bool,
-    /// Writes the report to this file, with its data and plots next to it.
+    /// Writes the report to this file, with its data next to it.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
     /// The number of measured rounds. Default: set per row.
@@ -38,10 +38,6 @@ pub(crate) struct Options {
     #[arg(long, value_name = "URL", env = "ACEMQ_TEST_AMQP4_URL", hide_env_values = true)]
     #[arg(default_value = "amqp://guest:guest@127.0.0.1:5673")]
     pub(crate) broker: String,
-    /// The MariaDB database of the rows that need one.
-    #[arg(long, value_name = "URL", env = "ACEMQ_TEST_MARIADB_URL", hide_env_values = true)]
-    #[arg(default_value = "mysql://acemq_test:acemq_test@127.0.0.1:3306/acemq_test")]
-    pub(crate) mariadb: String,
     /// The PostgreSQL database of the rows that need one.
     #[arg(long, value_name = "URL", env = "ACEMQ_TEST_POSTGRES_URL", hide_env_values = true)]
     #[arg(default_value = "postgres://acemq_test:acemq_test@127.0.0.1:5432/acemq_test")]

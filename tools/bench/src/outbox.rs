@@ -6,10 +6,7 @@ use acemq::{Client, OutboxRecord, OutboxRelayBuilder, OutboxStore as _, Publishe
 use acemq_sql::{SqlDatabase, SqlOutbox};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use sqlx::{
-    AssertSqlSafe, MySql, MySqlPool, Pool, Postgres, Sqlite,
-    sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqliteSynchronous},
-};
+use sqlx::{AssertSqlSafe, MySql, MySqlPool, Pool, Postgres};
 use testkit::OwnMySql;
 
 use crate::bench::{Bench, body, publisher, table_name};
@@ -40,8 +37,6 @@ pub(crate) trait Fill: SqlDatabase {
 }
 
 impl Fill for MySql {}
-
-impl Fill for Sqlite {}
 
 impl Fill for Postgres {
     async fn fill(
@@ -76,17 +71,6 @@ pub(crate) async fn in_postgres<T>(
     measured
 }
 
-/// Measures on an outbox in MariaDB.
-pub(crate) async fn in_mariadb<T>(
-    bench: &Bench,
-    measure: impl AsyncFnOnce(&Outbox<MySql>) -> Result<T>,
-) -> Result<T> {
-    let pool = MySqlPool::connect(&bench.mariadb)
-        .await
-        .context("connect to MariaDB; name a database with --mariadb")?;
-    in_mysql_pool(pool, measure).await
-}
-
 /// Measures on an outbox in MySQL: the one that is named, or a private one.
 pub(crate) async fn in_mysql<T>(
     measure: impl AsyncFnOnce(&Outbox<MySql>) -> Result<T>,
@@ -95,32 +79,10 @@ pub(crate) async fn in_mysql<T>(
     let server = if named.is_none() { OwnMySql::start_durable() } else { None };
     let url = named.or_else(|| server.as_ref().map(OwnMySql::url));
     let url = url.context("find MySQL; run ./bench, or set ACEMQ_TEST_MYSQL_URL")?;
-    in_mysql_pool(MySqlPool::connect(&url).await.context("connect to MySQL")?, measure).await
-}
-
-async fn in_mysql_pool<T>(
-    pool: MySqlPool,
-    measure: impl AsyncFnOnce(&Outbox<MySql>) -> Result<T>,
-) -> Result<T> {
+    let pool = MySqlPool::connect(&url).await.context("connect to MySQL")?;
     let outbox = Outbox::create(pool).await?;
     let measured = measure(&outbox).await;
     sqlx::query(outbox.drop_table()).execute(&outbox.pool).await?;
-    outbox.pool.close().await;
-    measured
-}
-
-/// Measures on an outbox in a temporary SQLite file, which is synced on every commit.
-pub(crate) async fn in_sqlite<T>(
-    measure: impl AsyncFnOnce(&Outbox<Sqlite>) -> Result<T>,
-) -> Result<T> {
-    let folder = tempfile::tempdir()?;
-    let options = SqliteConnectOptions::new()
-        .filename(folder.path().join("outbox.db"))
-        .create_if_missing(true)
-        .journal_mode(SqliteJournalMode::Wal)
-        .synchronous(SqliteSynchronous::Full);
-    let outbox = Outbox::create(SqlitePool::connect_with(options).await?).await?;
-    let measured = measure(&outbox).await;
     outbox.pool.close().await;
     measured
 }

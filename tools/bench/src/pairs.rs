@@ -33,13 +33,6 @@ pub(crate) struct Reading {
     pub(crate) cpu_seconds: f64,
 }
 
-impl Reading {
-    /// Extrapolates to `factor` times the work.
-    pub(crate) fn times(self, factor: f64) -> Self {
-        Self { seconds: self.seconds * factor, cpu_seconds: self.cpu_seconds * factor }
-    }
-}
-
 /// Measures both sides alternately, so that background load affects them equally. The order changes
 /// every round, and the first round is a warm-up.
 pub(crate) async fn alternate(

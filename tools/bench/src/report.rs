@@ -3,17 +3,16 @@
 mod cells;
 mod markdown;
 mod origin;
-mod plots;
 
 use std::{fmt, fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::{markdown::Page, origin::Origin};
+pub(crate) use self::{cells::number, markdown::Page, origin::Origin};
 use crate::{finding::Finding, peers};
 
-/// The latest result of every row. The text and plots are generated from this alone.
+/// The latest result of every row. The text is generated from this alone.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Report {
     rows: Vec<Entry>,
@@ -57,15 +56,10 @@ impl Report {
         self.rows.sort_by_key(place);
     }
 
-    /// Writes the text, its data as `.json`, and its plots into a folder of the same name.
+    /// Writes the text, and its data as `.json`.
     pub(crate) fn write(&self, file: &Path) -> Result<()> {
         replace(&file.with_extension("json"), &(serde_json::to_string_pretty(self)? + "\n"))?;
-        let folder = file.file_stem().context("the report has no name")?.to_string_lossy();
-        let page = Page::of(self, &folder)?;
-        for (path, svg) in &page.plots {
-            replace(&file.with_file_name(path), svg)?;
-        }
-        replace(&file.with_extension("md"), &page.text)
+        replace(&file.with_extension("md"), &Page::of(self).text)
     }
 
     /// The findings of one kind, each with the name of its row.
@@ -150,8 +144,6 @@ mod tests {
         for part in ["a | throughput **3.000", "b | throughput **2.000", "`update`", "`whole`"] {
             assert!(text.contains(part), "{part} is not in {text}");
         }
-        assert!(text.contains("(report/speed.svg)"));
-        assert!(folder.path().join("report/speed.svg").is_file());
     }
 
     #[test]
@@ -159,7 +151,7 @@ mod tests {
         let mut report = Report::default();
         report.put(entry("a", "", faster(2.0)), &["a"]);
         report.put(entry("a", "", Finding::Failure("one | was\nlost".to_owned())), &["a"]);
-        let text = Page::of(&report, "report").unwrap().text;
+        let text = Page::of(&report).text;
         assert!(text.contains(r"| a | one \| was lost |") && !text.contains("2.000"), "{text}");
     }
 }

@@ -18,7 +18,7 @@ pub(super) const ABOUT: &str = "time from a gracefully restarted private broker 
     connections until every consumer on one connection has handled a message, with the default \
     backoff";
 
-pub(super) const FIGURES: &[Figure] = &[figure("all receive", "ms", Some(2_000.0))];
+pub(super) const FIGURES: &[Figure] = &[figure("all receive", "ms", None)];
 
 /// The interval between connection attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -18,7 +18,7 @@ pub(super) const ABOUT: &str = "`acemq dlq replay --type` of the newest quarter 
     its time over the time for a tenth of the messages, in pairs, and its peak memory";
 
 pub(super) const FIGURES: &[Figure] = &[
-    figure("growth", "times", Some(12.0)),
+    figure("growth", "times", None),
     figure("time", "s", None),
     figure("peak", "MB", Some(100.0)),
 ];

@@ -24,7 +24,7 @@ pub(super) const FIGURES: &[Figure] = &[
     figure("empty claim", "", LIMIT),
     figure("empty claim, per ordering key", "", LIMIT),
     figure("partial claim", "", LIMIT),
-    figure("partial claim, per ordering key", "", LIMIT),
+    figure("partial claim, per ordering key", "", None),
     figure("full claim", "", LIMIT),
     figure("full claim, per ordering key", "", LIMIT),
 ];

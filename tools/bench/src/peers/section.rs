@@ -2,16 +2,13 @@
 
 use std::collections::HashSet;
 
-use anyhow::Result;
-
 use super::{
     PeerResult,
-    contestants::{ACEMQ, CONTESTANTS, RAW},
+    contestants::{CONTESTANTS, RAW},
 };
 use crate::{
     finding::Finding,
-    plot::{self, Group, number},
-    report::{Page, Report},
+    report::{Page, Report, number},
     stats::Estimate,
 };
 
@@ -28,13 +25,13 @@ const COLUMNS: &str = "contestant | messages a second | over raw | over acemq | 
 const LATENCY_COLUMNS: &str =
     "contestant | p50 | p99 | CPU per 1,000 | peak memory | lacks | remark";
 
-pub(crate) fn section(page: &mut Page, report: &Report) -> Result<()> {
+pub(crate) fn section(page: &mut Page, report: &Report) {
     let rows = report.findings(|finding| match finding {
         Finding::Peers(results) => Some(results),
         _ => None,
     });
     if rows.is_empty() {
-        return Ok(());
+        return;
     }
     page.block("## Against peers");
     page.block(INTRODUCTION);
@@ -48,9 +45,6 @@ pub(crate) fn section(page: &mut Page, report: &Report) -> Result<()> {
     page.table("contestant | versions | properties and `headers` that it writes", introduced);
     for (row, results) in &rows {
         page.block(&format!("### {row}"));
-        if !has_latency(results) {
-            page.plot(row, bars(row, results)?);
-        }
         page.table(columns(results), results.iter().map(cells));
         let absent = CONTESTANTS.iter().map(|contestant| contestant.name);
         let absent: Vec<_> = absent.filter(|name| !includes(results, name)).collect();
@@ -59,7 +53,6 @@ pub(crate) fn section(page: &mut Page, report: &Report) -> Result<()> {
             page.block(&format!("Without this job: {}.", absent.join(", ")));
         }
     }
-    Ok(())
 }
 
 fn includes(results: &[PeerResult], name: &str) -> bool {
@@ -100,20 +93,4 @@ pub(crate) fn cells(result: &PeerResult) -> Vec<String> {
         remark.clone(),
     ]);
     cells
-}
-
-fn bars(row: &str, results: &[PeerResult]) -> Result<String> {
-    let label = |PeerResult { name, lacks, score, .. }: &PeerResult| match score {
-        Err(_) => format!("{name} (failed)"),
-        Ok(_) if lacks.is_empty() => name.clone(),
-        Ok(_) => format!("{name} (fewer guarantees)"),
-    };
-    let labels: Vec<_> = results.iter().map(label).collect();
-    let groups = results.iter().zip(&labels).map(|(result, label)| {
-        let ratio = result.score.as_ref().map(|score| score.over_raw.unwrap_or(score.over_acemq));
-        Group { label, bars: vec![ratio.ok().map(Into::into)] }
-    });
-    let baseline = if includes(results, RAW) { RAW } else { ACEMQ };
-    let series = format!("throughput over {baseline}'s (longer is faster)");
-    plot::grouped_bars(row, &[&series], &groups.collect::<Vec<_>>())
 }

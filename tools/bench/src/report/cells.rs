@@ -2,7 +2,6 @@
 
 use crate::{
     finding::{Absolute, Comparison, Measure, Medians, Verdict},
-    plot::number,
     stats::Estimate,
 };
 
@@ -62,4 +61,29 @@ fn medians(comparison: &Comparison) -> [String; 2] {
         },
         both("ms", |side| side.cpu_ms_per_thousand),
     ]
+}
+
+/// Formats three significant digits, or all integer digits with thousands separators.
+pub(crate) fn number(value: f64) -> String {
+    let decimals = (2.0 - value.abs().log10().floor()).clamp(0.0, 4.0) as usize;
+    let mut text = format!("{value:.decimals$}");
+    if decimals > 0 {
+        return text.trim_end_matches('0').trim_end_matches('.').to_owned();
+    }
+    let first_digit = usize::from(value < 0.0);
+    for place in (first_digit + 1..=text.len()).rev().step_by(3).skip(1) {
+        text.insert(place, ',');
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn number_has_three_significant_digits_and_commas() {
+        let numbers = [0.0, 0.01234, 1.5, 20.0, 99.99, -100.0, 1234.4, 1e7].map(number);
+        assert_eq!(numbers, ["0", "0.0123", "1.5", "20", "100", "-100", "1,234", "10,000,000"]);
+    }
 }

@@ -1,36 +1,29 @@
 //! The report as a page.
 
-use anyhow::Result;
-
-use super::{Origin, Report, cells, plots};
+use super::{Origin, Report, cells, number};
 use crate::{
     finding::{Finding, Verdict},
     peers,
-    plot::number,
 };
 
 const MEDIANS: &str = "messages | CPU per 1,000";
 
-/// Markdown, and the plots that it shows.
+/// A page of Markdown.
 pub(crate) struct Page {
     pub(super) text: String,
-    /// Each with its path from the page.
-    pub(super) plots: Vec<(String, String)>,
-    folder: String,
 }
 
 impl Page {
-    pub(super) fn of(report: &Report, folder: &str) -> Result<Self> {
-        let text = "# Benchmark report\n".to_owned();
-        let mut page = Self { text, plots: Vec::new(), folder: folder.to_owned() };
+    pub(super) fn of(report: &Report) -> Self {
+        let mut page = Self { text: "# Benchmark report\n".to_owned() };
         summary(&mut page, report);
         failures(&mut page, report);
-        comparisons(&mut page, report)?;
-        peers::section(&mut page, report)?;
-        growth(&mut page, report)?;
+        comparisons(&mut page, report);
+        peers::section(&mut page, report);
+        growth(&mut page, report);
         figures(&mut page, report);
         origins(&mut page, report);
-        Ok(page)
+        page
     }
 
     /// Adds a heading or a paragraph.
@@ -47,12 +40,6 @@ impl Page {
             }
             self.text.push_str("|\n");
         }
-    }
-
-    pub(crate) fn plot(&mut self, name: &str, svg: String) {
-        let path = format!("{}/{}.svg", self.folder, name.replace('/', "-"));
-        self.block(&format!("![Plot: {name}]({path})"));
-        self.plots.push((path, svg));
     }
 }
 
@@ -91,27 +78,24 @@ fn failures(page: &mut Page, report: &Report) {
     }
 }
 
-fn comparisons(page: &mut Page, report: &Report) -> Result<()> {
+fn comparisons(page: &mut Page, report: &Report) {
     let found = report.findings(|finding| match finding {
         Finding::Comparison(comparison) => Some(comparison),
         _ => None,
     });
     if found.is_empty() {
-        return Ok(());
+        return;
     }
     page.block("## Against the reference");
-    page.plot("speed", plots::speed(&found)?);
     page.block(
         "A ratio is acemq's over the reference's. Where a cell has two numbers, they are \
          acemq's / the reference's.",
     );
     let rows = found.iter().map(|(row, found)| named(row, cells::comparison(found)));
     page.table(&format!("row | ratio | limit | {MEDIANS}"), rows);
-    page.plot("usage", plots::usage(&found)?);
-    Ok(())
 }
 
-fn growth(page: &mut Page, report: &Report) -> Result<()> {
+fn growth(page: &mut Page, report: &Report) {
     let found = report.findings(|finding| match finding {
         Finding::Growth(growth) => Some(growth),
         _ => None,
@@ -121,11 +105,9 @@ fn growth(page: &mut Page, report: &Report) -> Result<()> {
     }
     for (row, growth) in found {
         page.block(&format!("### {row}"));
-        page.plot(row, plots::growth(growth)?);
         let columns = format!("{} | ratio | {MEDIANS}", growth.axis);
         page.table(&columns, growth.points.iter().map(cells::point));
     }
-    Ok(())
 }
 
 fn figures(page: &mut Page, report: &Report) {

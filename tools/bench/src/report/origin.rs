@@ -73,7 +73,7 @@ fn command(arguments: impl Iterator<Item = String>) -> String {
     let mut secret = false;
     for argument in arguments {
         let (option, _) = argument.split_once('=').unwrap_or((&argument, ""));
-        let address = matches!(option, "--broker" | "--mariadb" | "--postgres");
+        let address = matches!(option, "--broker" | "--postgres");
         command.push(' ');
         command.push_str(match (secret, address) {
             (true, _) => "…",
@@ -105,14 +105,14 @@ mod tests {
             "--broker",
             "amqp://u:p@h",
             "--postgres=postgres://u:p@h",
-            "--mariadb",
-            "mysql://u:p@h",
+            "--postgres",
+            "postgres://u:p@h",
             "--rounds",
             "9",
         ];
         assert_eq!(
             command(arguments.into_iter().map(str::to_owned)),
-            "./bench --broker … --postgres --mariadb … --rounds 9"
+            "./bench --broker … --postgres --postgres … --rounds 9"
         );
     }
 }

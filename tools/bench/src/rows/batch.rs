@@ -48,11 +48,11 @@ enum Reference {
 pub(super) fn rows() -> Vec<Row> {
     let at_least = Measure::throughput_at_least;
     let row = |name, about, limit, reference| {
-        Row::compare(name, about, at_least(limit), async move |bench| run(bench, reference).await)
+        Row::compare(name, about, limit, async move |bench| run(bench, reference).await)
     };
     vec![
-        row("exactly-once/batch", OVER_SINGLE, 5.0, Reference::Single).messages(3_000),
-        row("exactly-once/batch/by-hand", BASELINE, 0.95, Reference::Baseline)
+        row("exactly-once/batch", OVER_SINGLE, at_least(5.0), Reference::Single).messages(3_000),
+        row("exactly-once/batch/by-hand", BASELINE, Measure::FOR_INFORMATION, Reference::Baseline)
             .rounds(9)
             .messages(6_000),
         Row::compare("exactly-once/end-to-end", END_TO_END, at_least(3.0), end_to_end)

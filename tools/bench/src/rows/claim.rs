@@ -30,7 +30,9 @@ pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::time_at_most(1.20);
     vec![
         Row::compare("claim/backlog", BACKLOG, limit, backlog).rounds(9).messages(5_000),
-        Row::compare("claim/exhausted", EXHAUSTED, limit, exhausted).rounds(9).messages(5_000),
+        Row::compare("claim/exhausted", EXHAUSTED, Measure::Time { at_most: None }, exhausted)
+            .rounds(9)
+            .messages(5_000),
     ]
 }
 

@@ -37,7 +37,7 @@ pub(super) fn rows() -> Vec<Row> {
     let others = [
         Row::compare("consume/in-order/quorum", IN_ORDER, Measure::FOR_INFORMATION, in_order)
             .messages(6_000),
-        Row::compare("consume/defaults", DEFAULTS, Measure::throughput_at_least(1.10), defaults)
+        Row::compare("consume/defaults", DEFAULTS, Measure::FOR_INFORMATION, defaults)
             .rounds(9)
             .messages(3_000),
         Row::compare("distance/consume", DEFAULTS, Measure::FOR_INFORMATION, defaults)

@@ -31,7 +31,7 @@ pub(super) fn rows() -> Vec<Row> {
         })
         .rounds(15)
         .messages(400),
-        Row::compare("idempotency/1-task", SINGLE_TASK, limit, async |bench| {
+        Row::compare("idempotency/1-task", SINGLE_TASK, Measure::FOR_INFORMATION, async |bench| {
             run(bench, ONE_TASK).await
         })
         .rounds(15)

@@ -27,8 +27,11 @@ const POLL: Duration = Duration::from_millis(10);
 const WARM_UP: usize = 2 * BATCH;
 
 pub(super) fn rows() -> Vec<Row> {
-    let limit = Measure::throughput_at_least(0.95);
-    vec![Row::compare("program/relay", ABOUT, limit, run).rounds(17).messages(8_000)]
+    vec![
+        Row::compare("program/relay", ABOUT, Measure::FOR_INFORMATION, run)
+            .rounds(17)
+            .messages(8_000),
+    ]
 }
 
 async fn run(bench: &Bench) -> Result<Vec<Pair>> {

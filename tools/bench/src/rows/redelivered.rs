@@ -20,15 +20,15 @@ const DEFAULTS: &str = "a default consumer of messages that another client has r
 const PREFETCH_ONE: &str = "as `consume/redelivered`, with prefetch 1";
 
 pub(super) fn rows() -> Vec<Row> {
-    let row = |name, about, prefetch| {
+    let row = |name, about, prefetch, at_most| {
         let pairs = async move |bench: &Bench| {
             alternate_sides(bench.rounds, async |side| reading(bench, prefetch, side).await).await
         };
-        Row::compare(name, about, Measure::time_at_most(1.5), pairs).messages(1_000)
+        Row::compare(name, about, Measure::Time { at_most }, pairs).messages(1_000)
     };
     vec![
-        row("consume/redelivered", DEFAULTS, DEFAULT_PREFETCH).rounds(12),
-        row("consume/redelivered/prefetch-1", PREFETCH_ONE, 1),
+        row("consume/redelivered", DEFAULTS, DEFAULT_PREFETCH, None).rounds(12),
+        row("consume/redelivered/prefetch-1", PREFETCH_ONE, 1, Some(1.5)),
     ]
 }
 

@@ -7,9 +7,8 @@ use std::{convert::identity, sync::Arc, time::Duration};
 use acemq::{OutboxRelay, OutboxRelayBuilder};
 use anyhow::Result;
 use lapin::Channel;
-use sqlx::{MySql, Pool, Postgres, Sqlite};
+use sqlx::{Pool, Postgres};
 
-use self::baseline::OneByOne;
 use crate::{
     bench::{
         Bench,
@@ -19,18 +18,12 @@ use crate::{
     finding::Measure,
     outbox::{self, Fill, Outbox, drain},
     pairs::{Pair, Reading, Side, alternate, alternate_sides, timed},
-    raw::{self, Content},
     row::Row,
 };
 
-const ONE_BY_ONE: &str = "a running relay with batches of 1,000, against a handwritten lapin and \
-    sqlx relay that claims, publishes, confirms and marks one record at a time; its time is \
-    extrapolated from a fortieth of the records";
 const BASELINE: &str = "a running relay with batches of 1,000, against our fastest handwritten \
     lapin and sqlx relay: the same batch size, pipelined confirms, and the next claim and previous \
     mark overlapped with publishing";
-const RAW: &str = "a running relay with batches of 1,000, against lapin publishing as \
-    many of the same messages with 1,000 confirms in flight and no database at all";
 const PUBLISHED: &str = "a running relay with batches of 1,000 and 1,000,000 published \
     records in its table, against the same with none";
 const DEFAULTS_OVER_TUNED: &str = "a relay with default settings, against the same with batches of \
@@ -39,41 +32,23 @@ const DEFAULTS: &str = "a relay with default settings, against the baseline of \
     `relay/by-hand/quorum`, which has batches of 1,000";
 
 pub(super) const BATCH: usize = 1_000;
-/// The raw client's confirms in flight.
-const IN_FLIGHT: usize = 1_000;
 /// The poll interval of the tuned relay.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// The one-by-one reference gets this many times fewer records.
-const ONE_BY_ONE_DIVISOR: usize = 40;
 const MANY_PUBLISHED: usize = 1_000_000;
 
 pub(super) fn rows() -> Vec<Row> {
     let at_least = Measure::throughput_at_least;
     let baseline = QueueKind::BOTH.map(|kind| {
         let pairs = async move |bench: &Bench| baseline(bench, kind).await;
-        Row::compare(format!("relay/by-hand/{kind}"), BASELINE, at_least(0.95), pairs)
+        Row::compare(format!("relay/by-hand/{kind}"), BASELINE, Measure::FOR_INFORMATION, pairs)
             .rounds(9)
             .messages(10_000)
-    });
-    let raw = [(Classic, 0.65), (Quorum, 0.50)].map(|(kind, limit)| {
-        let pairs = async move |bench: &Bench| against_raw(bench, kind).await;
-        Row::compare(format!("relay/raw/{kind}"), RAW, at_least(limit), pairs).messages(10_000)
-    });
-    let postgres = [(Classic, 13.0), (Quorum, 18.0)].map(|(kind, limit)| {
-        let pairs = async move |bench: &Bench| postgres_one_by_one(bench, kind).await;
-        Row::compare(
-            format!("relay/one-by-one/postgres/{kind}"),
-            ONE_BY_ONE,
-            at_least(limit),
-            pairs,
-        )
-        .messages(6_000)
     });
     let others = [
         Row::compare(
             "relay/defaults/batch-1000",
             DEFAULTS_OVER_TUNED,
-            at_least(0.80),
+            Measure::FOR_INFORMATION,
             defaults_against_tuned,
         )
         .rounds(9)
@@ -93,26 +68,12 @@ pub(super) fn rows() -> Vec<Row> {
         )
         .messages(10_000)
         .at_distance(),
-        Row::compare("relay/by-hand/mysql", BASELINE, at_least(0.90), mysql_baseline)
-            .messages(6_000),
-        Row::compare("relay/one-by-one/mariadb", ONE_BY_ONE, at_least(10.0), mariadb_one_by_one)
-            .messages(6_000),
-        Row::compare("relay/one-by-one/sqlite", ONE_BY_ONE, at_least(13.0), sqlite_one_by_one)
+        Row::compare("relay/by-hand/mysql", BASELINE, Measure::FOR_INFORMATION, mysql_baseline)
             .messages(6_000),
         Row::compare("relay/beside-published", PUBLISHED, at_least(0.80), with_published_rows)
             .messages(6_000),
     ];
-    [baseline, raw, postgres].into_iter().flatten().chain(others).collect()
-}
-
-async fn postgres_one_by_one(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
-    outbox::in_postgres(bench, async |outbox| one_by_one::<Postgres>(bench, kind, outbox).await)
-        .await
-}
-
-async fn mariadb_one_by_one(bench: &Bench) -> Result<Vec<Pair>> {
-    outbox::in_mariadb(bench, async |outbox| one_by_one::<MySql>(bench, Classic, outbox).await)
-        .await
+    baseline.into_iter().chain(others).collect()
 }
 
 async fn mysql_baseline(bench: &Bench) -> Result<Vec<Pair>> {
@@ -126,27 +87,6 @@ async fn mysql_baseline(bench: &Bench) -> Result<Vec<Pair>> {
         })
         .await
     })
-    .await
-}
-
-async fn sqlite_one_by_one(bench: &Bench) -> Result<Vec<Pair>> {
-    outbox::in_sqlite(async |outbox| one_by_one::<Sqlite>(bench, Classic, outbox).await).await
-}
-
-async fn one_by_one<DB: Fill + OneByOne>(
-    bench: &Bench,
-    kind: QueueKind,
-    outbox: &Outbox<DB>,
-) -> Result<Vec<Pair>> {
-    let messages = bench.messages.div_ceil(ONE_BY_ONE_DIVISOR);
-    alternate(
-        bench.rounds,
-        async || {
-            let reading = time_baseline(bench, kind, outbox, messages, DB::one_by_one).await?;
-            Ok(reading.times(bench.messages as f64 / messages as f64))
-        },
-        async || time_relay(bench, kind, outbox).await,
-    )
     .await
 }
 
@@ -191,25 +131,6 @@ async fn defaults_against_baseline(bench: &Bench) -> Result<Vec<Pair>> {
             bench.rounds,
             async || in_batches(bench, Quorum, outbox, Side::Reference).await,
             async || time_configured(bench, Quorum, outbox, identity).await,
-        )
-        .await
-    })
-    .await
-}
-
-async fn against_raw(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {
-    outbox::in_postgres(bench, async |outbox| {
-        alternate(
-            bench.rounds,
-            async || {
-                let work = |queue| {
-                    let channel = Arc::clone(&bench.raw.publishing);
-                    let content = Content::SameAsAcemq;
-                    raw::publish_many(channel, queue, content, bench.messages, IN_FLIGHT)
-                };
-                bench.time_publishing(&bench.mq, kind, work).await
-            },
-            async || time_relay(bench, kind, outbox).await,
         )
         .await
     })

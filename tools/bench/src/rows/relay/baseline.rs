@@ -10,8 +10,7 @@ use lapin::{
 };
 use serde_json::Value;
 use sqlx::{
-    AssertSqlSafe, Executor as _, FromRow as _, MySql, PgPool, Pool, Postgres, Row as _, Sqlite,
-    mysql::MySqlRow,
+    AssertSqlSafe, Executor as _, FromRow as _, MySql, PgPool, Pool, Row as _, mysql::MySqlRow,
 };
 
 use super::BATCH;
@@ -44,116 +43,6 @@ async fn publish(
         .with_message_id(id.as_str().into());
     send(channel, &queue, body.as_bytes(), properties).await?;
     Ok(id)
-}
-
-/// A serial relay: claims, publishes, awaits the confirm and marks one record at a time.
-pub(super) trait OneByOne: sqlx::Database {
-    fn one_by_one(
-        channel: Arc<Channel>,
-        pool: Pool<Self>,
-        table: String,
-        records: usize,
-    ) -> impl Future<Output = Result<()>> + Send;
-}
-
-/// Implements [`OneByOne`] for databases that claim and return a row in one statement.
-macro_rules! claim_in_one_statement {
-    ($database:ty, $now:literal, $later:literal, $skip:literal) => {
-        impl OneByOne for $database {
-            async fn one_by_one(
-                channel: Arc<Channel>,
-                pool: Pool<Self>,
-                table: String,
-                records: usize,
-            ) -> Result<()> {
-                let claim = format!(
-                    concat!(
-                        "UPDATE {table} SET locked_by = 'baseline', locked_until = ",
-                        $later,
-                        " WHERE id = (SELECT id FROM {table} \
-                         WHERE published_at IS NULL AND attempts < 10 \
-                         AND (locked_until IS NULL OR locked_until <= ",
-                        $now,
-                        ") \
-                         ORDER BY published_at, created_at, id LIMIT 1 ",
-                        $skip,
-                        ") \
-                         RETURNING {columns}"
-                    ),
-                    table = table,
-                    columns = COLUMNS,
-                );
-                let mark = format!(
-                    concat!(
-                        "UPDATE {table} SET published_at = ",
-                        $now,
-                        ", locked_by = NULL, locked_until = NULL WHERE id = $1"
-                    ),
-                    table = table,
-                );
-                let mut connection = pool.acquire().await?;
-                for _ in 0..records {
-                    let claimed: Record = sqlx::query_as(AssertSqlSafe(claim.as_str()))
-                        .fetch_one(&mut *connection)
-                        .await?;
-                    let id = publish(&channel, claimed).await?;
-                    sqlx::query(AssertSqlSafe(mark.as_str()))
-                        .bind(id)
-                        .execute(&mut *connection)
-                        .await?;
-                }
-                Ok(())
-            }
-        }
-    };
-}
-
-claim_in_one_statement!(
-    Postgres,
-    "clock_timestamp()",
-    "clock_timestamp() + INTERVAL '1 minute'",
-    "FOR UPDATE SKIP LOCKED"
-);
-claim_in_one_statement!(
-    Sqlite,
-    "strftime('%Y-%m-%d %H:%M:%f000', 'now')",
-    "strftime('%Y-%m-%d %H:%M:%f000', 'now', '+60 seconds')",
-    ""
-);
-
-impl OneByOne for MySql {
-    async fn one_by_one(
-        channel: Arc<Channel>,
-        pool: Pool<Self>,
-        table: String,
-        records: usize,
-    ) -> Result<()> {
-        let free = "published_at IS NULL AND attempts < 10 \
-            AND (locked_until IS NULL OR locked_until <= UTC_TIMESTAMP(6))";
-        let pick =
-            format!("SELECT {COLUMNS} FROM {table} WHERE {free} ORDER BY created_at, id LIMIT 1");
-        let claim = format!(
-            "UPDATE {table} SET locked_by = 'baseline', \
-             locked_until = UTC_TIMESTAMP(6) + INTERVAL 1 MINUTE WHERE id = ? AND {free}"
-        );
-        let mark = format!(
-            "UPDATE {table} SET published_at = UTC_TIMESTAMP(6), locked_by = NULL, \
-             locked_until = NULL WHERE id = ?"
-        );
-        let mut connection = pool.acquire().await?;
-        for _ in 0..records {
-            let picked: Record =
-                sqlx::query_as(AssertSqlSafe(pick.as_str())).fetch_one(&mut *connection).await?;
-            let claimed = sqlx::query(AssertSqlSafe(claim.as_str()))
-                .bind(&picked.0)
-                .execute(&mut *connection)
-                .await?;
-            ensure!(claimed.rows_affected() == 1, "another relay has claimed the record");
-            let id = publish(&channel, picked).await?;
-            sqlx::query(AssertSqlSafe(mark.as_str())).bind(id).execute(&mut *connection).await?;
-        }
-        Ok(())
-    }
 }
 
 /// The fastest relay that we found for PostgreSQL: batches with pipelined confirms, overlapped with
