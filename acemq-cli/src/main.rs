@@ -106,6 +106,8 @@ fn main() -> ExitCode {
     };
     let output = Output::new(&cli.output);
     log::start(cli.verbose);
+    // sqlx needs a default for `verify-ca` if ring is linked too, as in a build of the workspace.
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let config = match Config::read(cli.config.as_deref()) {
         Ok(config) => config,
         Err(failure) => return ended(&Err(failure), &output),
