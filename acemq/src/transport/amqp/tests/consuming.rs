@@ -93,7 +93,13 @@ async fn close_ordered_loses_no_ack_and_keeps_order() {
 
             let mut successor = match standby {
                 Some(standby) => standby,
-                None => subscribe(&link, &queue, 0xffff).await,
+                None => {
+                    // A quorum queue learns of the close after the broker has confirmed it.
+                    let is_free =
+                        async || link.inspect_queue(&queue).await.unwrap().unwrap().consumers == 0;
+                    testkit::eventually("the queue drops the consumer", BOUND, is_free).await;
+                    subscribe(&link, &queue, 0xffff).await
+                }
             };
             for number in [0].into_iter().chain(COUNT / 2..COUNT) {
                 let ConsumeEvent::Delivery(delivery) = next(&mut successor).await else {

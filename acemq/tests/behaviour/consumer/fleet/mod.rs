@@ -39,11 +39,16 @@ async fn retries_after_a_reconnect_cause_no_redelivery() {
         let mut fleet = Fleet::new(&broker, config, |queue| queue).await;
         let proxy = Proxy::in_front_of(&broker.url).await;
         fleet.config.url = proxy.url_for(&broker.url);
-        fleet.start(REPLICAS).await;
+        // RabbitMQ nacks the first publishes to a quorum queue that several connections declare at
+        // once, which repeats those handlers. So one replica declares the delay queue first.
+        fleet.start(1).await;
+        fleet.send(0..200).await;
+        fleet.until_handled(200).await;
+        fleet.start(REPLICAS - 1).await;
         proxy.reset();
         fleet.until("they reconnect", async |it| it.count(Step::Subscribed) == 2 * REPLICAS).await;
 
-        fleet.send(0..10_000).await;
+        fleet.send(200..10_000).await;
         fleet.until_handled(10_000).await;
         fleet.stop_all().await;
         assert_eq!((fleet.count(Step::Started), fleet.redeliveries()), (15_000, 0));
