@@ -65,7 +65,8 @@ impl ActuatorBuilder {
         if !self.client.meters().had_recorder {
             tracing::warn!(
                 "the client was created before a metrics recorder was installed, so its gauges can \
-                 be missing or wrong; install the recorder before `connect`"
+                 be missing or wrong; install the recorder before `connect`, from a crate that uses \
+                 `metrics` 0.25"
             );
         }
         self.render = Some(Arc::new(render));

@@ -38,6 +38,8 @@ pub(super) const SCHEDULE_LAG: &str = "acemq.schedule.lag";
 /// Registers the description and unit of every metric. Call it once, after installing the recorder.
 /// `docs/reference/telemetry.md` lists the metrics and their labels.
 ///
+/// Logs a warning if it finds no recorder, as when that uses another version of `metrics`.
+///
 /// ```
 /// # let recorder = metrics::NoopRecorder;
 /// metrics::set_global_recorder(recorder)?;
@@ -45,6 +47,12 @@ pub(super) const SCHEDULE_LAG: &str = "acemq.schedule.lag";
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub fn describe_metrics() {
+    if !super::is_recording() {
+        tracing::warn!(
+            "`describe_metrics` found no recorder, so acemq's metrics are dropped; install one \
+             first, from a crate that uses `metrics` 0.25 (`cargo tree -d` lists other versions)"
+        );
+    }
     let counters = [
         (PUBLISH_TOTAL, "messages sent, by outcome"),
         (CONSUME_TOTAL, "deliveries settled, by outcome"),

@@ -92,3 +92,16 @@ async fn recorder_installed_after_the_client_warns() {
         warns(expected, async { drop(actuator.metrics(prometheus.clone()).router::<()>()) }).await;
     }
 }
+
+/// A recorder of another version of `metrics` leaves this version's fallback in place.
+#[cfg(feature = "actuator")]
+#[tokio::test]
+async fn describing_metrics_without_a_recorder_warns() {
+    let prometheus = acemq::actuator::Prometheus::new().unwrap();
+    let cases: [(&dyn metrics::Recorder, &[&str]); 2] =
+        [(&metrics::NoopRecorder, &["`metrics` 0.25"]), (&prometheus, &[])];
+    for (installed, expected) in cases {
+        let describe = async { metrics::with_local_recorder(installed, acemq::describe_metrics) };
+        warns(expected, describe).await;
+    }
+}
