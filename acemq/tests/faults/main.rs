@@ -1,5 +1,5 @@
 //! Fault injection against private brokers and through proxies.
-//! `docs/contributing/failure-tests.md` lists the expected results and names these tests.
+//! `docs/reference/failures.md` lists the expected results.
 //!
 //! ```sh
 //! cargo test -p acemq --all-features --test faults -- --nocapture

@@ -18,13 +18,11 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::{list::Mutant, trial::Trials};
 
-const REPORT: &str = "docs/contributing/mutants.md";
-
 /// Breaks each promise on purpose, in a copy of the repository, and checks that a test notices.
 #[derive(Parser)]
 struct Arguments {
     /// Mutants or promises to try, such as ack-before-copy or OB-8. Without any, all are tried and
-    /// docs/contributing/mutants.md is written
+    /// report.md is written to the folder
     only: Vec<String>,
     /// Only check that the list fits the code and covers the promises
     #[arg(long, conflicts_with = "only")]
@@ -75,7 +73,8 @@ async fn run(Arguments { only, check, jobs, timeout, folder }: Arguments) -> Res
     let summary = report::summary(&verdicts);
     let all_caught = verdicts.iter().all(|(_, verdict)| verdict.is_caught());
     if only.is_empty() {
-        fs::write(REPORT, report::page(verdicts)).with_context(|| format!("write {REPORT}"))?;
+        let file = folder.join("report.md");
+        fs::write(&file, report::page(verdicts)).with_context(|| format!("write {}", file.display()))?;
     }
     ensure!(all_caught, "{summary}; the tests' output is in {}", trials.logs.display());
     println!("{summary}");

@@ -7,9 +7,7 @@ use crate::{list::Mutant, trial::Verdict};
 const INTRODUCTION: &str = "\
 # Mutants
 
-A mutant is a small change to the code that breaks one of the [promises](promises.md). It is *caught* when a test
-that names the promise fails with the change and passes without it. `scripts/mutants` writes this page from its run;
-[tools/mutants](../../tools/mutants) has the changes, the method and its limits.
+A mutant is *caught* when a test that names its promise fails with the change and passes without it.
 ";
 
 pub(crate) fn summary(verdicts: &[(&Mutant, Verdict)]) -> String {
@@ -28,7 +26,7 @@ pub(crate) fn page(mut verdicts: Vec<(&Mutant, Verdict)>) -> String {
         summary(&verdicts)
     );
     page.extend(verdicts.iter().map(|(Mutant { breaks, name, file, .. }, verdict)| {
-        format!("| {breaks} | [{name}](../../{file}) | {verdict} |\n")
+        format!("| {breaks} | {name} in {file} | {verdict} |\n")
     }));
     page
 }

@@ -84,18 +84,18 @@ fn mutant_is_caught_only_by_newly_failing_test() {
     ]);
     assert_says(&repository.run(&["triple"]).unwrap(), &["1 of 1 mutants caught"]);
     assert_eq!(
-        repository.read("docs/contributing/mutants.md"),
+        repository.read("target/mutants/report.md"),
         None,
         "only a whole run is reported"
     );
 
     assert_says(&repository.run(&[]).unwrap_err(), &["1 of 4 mutants caught"]);
     let rows = [
-        "[triple](../../src/lib.rs) | caught by `right`",
-        "[square](../../src/lib.rs) | SURVIVED",
-        "[zero](../../src/lib.rs) | UNDECIDED",
+        "triple in src/lib.rs | caught by `right`",
+        "square in src/lib.rs | SURVIVED",
+        "zero in src/lib.rs | UNDECIDED",
     ];
-    assert_says(&repository.read("docs/contributing/mutants.md").unwrap(), &rows);
+    assert_says(&repository.read("target/mutants/report.md").unwrap(), &rows);
     assert_eq!(repository.read("src/lib.rs").unwrap(), LIBRARY);
 }
 
@@ -110,7 +110,7 @@ fn hanging_test_is_stopped_by_timeout() {
 fn non_compiling_mutant_is_error_not_catch() {
     let repository = Repository::with(&[["typo", "n * 2", "m * 2", "right"]]);
     assert_says(&repository.run(&[]).unwrap_err(), &["does not compile", "m * 2"]);
-    assert_eq!(repository.read("docs/contributing/mutants.md"), None);
+    assert_eq!(repository.read("target/mutants/report.md"), None);
     assert_says(&repository.run(&["tpyo"]).unwrap_err(), &["tpyo is neither a mutant"]);
 }
 
