@@ -74,7 +74,8 @@ async fn run(Arguments { only, check, jobs, timeout, folder }: Arguments) -> Res
     let all_caught = verdicts.iter().all(|(_, verdict)| verdict.is_caught());
     if only.is_empty() {
         let file = folder.join("report.md");
-        fs::write(&file, report::page(verdicts)).with_context(|| format!("write {}", file.display()))?;
+        fs::write(&file, report::page(verdicts))
+            .with_context(|| format!("write {}", file.display()))?;
     }
     ensure!(all_caught, "{summary}; the tests' output is in {}", trials.logs.display());
     println!("{summary}");

@@ -83,11 +83,7 @@ fn mutant_is_caught_only_by_newly_failing_test() {
         ["eight", "7", "8", "right"],
     ]);
     assert_says(&repository.run(&["triple"]).unwrap(), &["1 of 1 mutants caught"]);
-    assert_eq!(
-        repository.read("target/mutants/report.md"),
-        None,
-        "only a whole run is reported"
-    );
+    assert_eq!(repository.read("target/mutants/report.md"), None, "only a whole run is reported");
 
     assert_says(&repository.run(&[]).unwrap_err(), &["1 of 4 mutants caught"]);
     let rows = [

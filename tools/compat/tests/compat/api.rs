@@ -1,8 +1,8 @@
-//! Compares the released API records with the current one in `docs/api`.
+//! Compares the API of the newest release, which includes that of the older ones, with `docs/api`.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use crate::{FIRST, FOURTH, SECOND, THIRD, released};
+use crate::{FOURTH, released};
 
 /// The prefix of items with `#[doc(hidden)]`.
 const HIDDEN: &str = "hidden ";
@@ -34,12 +34,7 @@ fn path(text: &str) -> &str {
     text.split([' ', '<', '(']).next().unwrap_or(text).trim_end_matches(':')
 }
 
-/// A released line and its replacement, which accepts all that the released one did.
-const WIDENED: (&str, &str) = (
-    "impl<E: core::error::Error + core::marker::Send + core::marker::Sync + 'static> core::convert::From<E> for acemq::HandlerError",
-    "impl<E: core::convert::Into<acemq::BoxError>> core::convert::From<E> for acemq::HandlerError",
-);
-
+/// The first release had this narrower bound, which the newest listing does not show.
 #[test]
 fn any_std_error_converts_into_handler_error() {
     fn convert<E: std::error::Error + Send + Sync + 'static>(error: E) -> acemq::HandlerError {
@@ -87,13 +82,10 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
 #[test]
 fn released_api_has_no_breaking_changes() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
-    for release in [FIRST, SECOND, THIRD, FOURTH] {
-        for file in ["acemq.txt", "acemq-sql.txt"] {
-            let old = fs::read_to_string(released(release, "api").join(file)).unwrap();
-            let old = old.replace(WIDENED.0, WIDENED.1);
-            let changes = breaking_changes(&old, &fs::read_to_string(current.join(file)).unwrap());
-            assert!(changes.is_empty(), "{file} breaks {release}:\n{}", changes.join("\n"));
-        }
+    for file in ["acemq.txt", "acemq-sql.txt"] {
+        let old = fs::read_to_string(released(FOURTH, "api").join(file)).unwrap();
+        let changes = breaking_changes(&old, &fs::read_to_string(current.join(file)).unwrap());
+        assert!(changes.is_empty(), "{file} breaks {FOURTH}:\n{}", changes.join("\n"));
     }
 }
 
