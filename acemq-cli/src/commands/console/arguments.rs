@@ -19,6 +19,7 @@ use crate::{
 #[command(after_help = EXAMPLES)]
 // The demo must not reach a real broker through ACEMQ_MANAGEMENT_URL.
 #[command(mut_arg("no_management", |flag| flag.default_value_if("demo", "true", "true")))]
+#[command(mut_arg("registry_table", |flag| flag.conflicts_with("demo")))]
 pub(crate) struct Console {
     /// Queues to watch, with their .dlq and .parked [default: all, which needs the management API]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -65,7 +66,7 @@ pub(crate) struct Console {
     pub(super) registry: RegistryArguments,
 }
 
-const NOT_IN_DEMO: [&str; 9] = [
+const NOT_IN_DEMO: [&str; 8] = [
     "queue",
     "url",
     "url_file",
@@ -74,7 +75,6 @@ const NOT_IN_DEMO: [&str; 9] = [
     "database_file",
     "outbox_table",
     "saga_table",
-    "registry_table",
 ];
 
 const EXAMPLES: &str = "\
