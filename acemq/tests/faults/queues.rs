@@ -87,7 +87,8 @@ on_both! {
     async fn queue_deleted_under_load_resumes_when_recreated(
         broker: Node
     ) from shared {
-        let mq = impatient(&broker.url()).await.unwrap();
+        let (mut proxy, near) = line(&broker.url()).await;
+        let mq = impatient(&near).confirm_timeout(SOON).await.unwrap();
         let (goes, stays) = (unique("goes"), unique("stays"));
         for queue in [&goes, &stays] {
             mq.declare_queue(&Queue::new(&**queue).dead_letters()).await.unwrap();
@@ -109,8 +110,11 @@ on_both! {
         mq.send_to_queue(&goes, "o-1").await.unwrap();
         assert_eq!(next(&mut gone).await, "o-1");
 
-        // Deleted externally, so that the client does not know.
+        // Deleted externally, and the client learns of it only afterwards: RabbitMQ 4.0 closes a
+        // connection that subscribes to a quorum queue during its deletion.
+        proxy.stall();
         broker.ctl(&["delete_queue", &goes]).await;
+        proxy.restore().await;
         let error = mq.send_to_queue(&goes, "o-2").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unroutable, "{error}");
         assert!(!error.may_have_been_published() && error.to_string().contains(&goes), "{error}");
