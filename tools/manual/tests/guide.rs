@@ -1,4 +1,6 @@
 //! Calls the functions that the manual shows, on the in-memory broker and SQLite.
+//!
+//! The guide's chapters have whole programs, which run as doctests.
 
 use std::time::Duration;
 
@@ -57,43 +59,12 @@ example!(shared_state, "how_to_consuming", 1, |mq| {
     ensure!(total.load(Ordering::Relaxed) == 42);
 });
 
-example!(typed_events, "guide_events", 1, |mq| {
-    let billing = start_billing(&mq).await?;
-    place_order(&mq).await?;
-    acknowledges(&billing, 1).await;
-});
-
-example!(stored_samples, "guide_changing", 1, |mq| {
-    #[derive(serde::Deserialize)]
-    struct WithOptionalField {
-        #[serde(default, rename = "currency")]
-        _currency: Option<String>,
-    }
-    #[derive(serde::Deserialize)]
-    struct WithRequiredField {
-        #[serde(rename = "currency")]
-        _currency: String,
-    }
-    let samples = tempfile::tempdir()?;
-    ensure!(check_samples::<WithOptionalField>(Json, samples.path()).await.is_err());
-    fs::write(samples.path().join("v1.json"), r#"{"cents": 250}"#)?;
-    check_samples::<WithOptionalField>(Json, samples.path()).await?;
-    let failure = check_samples::<WithRequiredField>(Json, samples.path()).await.err();
-    let failure = format!("{:#}", failure.context("the sample must not decode")?);
-    ensure!(failure.contains("v1.json") && failure.contains("`currency`"), "{failure}");
-});
-
 example!(flow_control, "how_to_flow_control", 1, |mq| {
     tokio::time::pause();
-    mq.send_to_queue("orders", "o-1").await?;
-    acknowledges(&start(&mq).await?, 1).await;
-});
-
-example!(message_types, "how_to_consuming", 3, |mq| {
-    mq.send_to_queue("orders", &42).message_type("order.placed").await?;
-    mq.send_to_queue("orders", &4_200).message_type("order.placed").version(2).await?;
-    mq.send_to_queue("orders", "o-1").message_type("order.cancelled").await?;
-    acknowledges(&start(&mq).await?, 3).await;
+    mq.send_to_queue("orders", "o-1").message_type("order.placed").await?;
+    let consumer = start(&mq).await?;
+    acknowledges(&consumer, 1).await;
+    ensure!(consumer.counters().retried == 1);
 });
 
 example!(retries, "how_to_retries", 1, |mq| {
@@ -116,179 +87,96 @@ example!(dead_letters, "how_to_dead_letters", 1, |mq| {
     ensure!(replay_timeouts(&mq).await? == 1);
 });
 
-example!(outbox, "guide_outbox", 1, |mq| {
-    use acemq::OutboxStore;
-    let (pool, outbox) = database().await?;
-    let orders = acemq::Topology::new().exchange(acemq::Exchange::topic("orders"));
-    mq.declare(&orders.bind("orders", "orders", "order.placed")).await?;
-    let relay = start_relay(&mq, &outbox);
-    place_order(&mq, &pool, &outbox, 1).await?;
-    holds(&mq, "orders", 1).await;
-    relay.close().await?;
-    ensure!(outbox.pending_count().await? == 0);
-});
-
-example!(exactly_once, "guide_exactly_once", 1, |mq| {
-    use acemq::OutboxStore;
-    let (pool, outbox) = database().await?;
-    let inbox = SqliteIdempotency::new(pool.clone());
-    inbox.create_table_if_absent().await?;
-    let consumer = start(&mq, inbox, outbox.clone()).await?;
-    for _ in 0..2 {
-        mq.send(&OrderPlaced(1)).id("duplicate").await?;
-    }
-    acknowledges(&consumer, 2).await;
-    ensure!(sqlx::query("SELECT id FROM orders").fetch_all(&pool).await?.len() == 1);
-    ensure!(outbox.pending_count().await? == 1);
-});
-
-example!(ordering, "guide_ordering", 1, |mq| {
-    let (pool, outbox) = database().await?;
-    let tables = "ALTER TABLE orders ADD state; CREATE TABLE shipments (order_id, state); \
-        INSERT INTO shipments VALUES ('o-1', 'new')";
-    sqlx::raw_sql(tables).execute(&pool).await?;
-    let inbox = SqliteIdempotency::new(pool.clone());
-    inbox.create_table_if_absent().await?;
-    let consumer = consume(&mq, inbox).await?;
-    let _relay = relay(&mq, outbox.clone());
-    pay(&mq, &pool, &outbox, "o-1").await?;
-    acknowledges(&consumer, 1).await;
-    let state: String = sqlx::query_scalar("SELECT state FROM shipments").fetch_one(&pool).await?;
-    ensure!(state == "paid");
-});
-
-example!(partitions, "guide_ordering", 2, |mq| {
+example!(partitions, "how_to_partitions", 1, |mq| {
     let (pool, _) = database().await?;
     let inbox = SqliteIdempotency::new(pool);
     inbox.create_table_if_absent().await?;
-    let consumer = consume(&mq, inbox).await?;
-    for order in ["o-1", "o-2", "o-3"] {
-        mq.send(&OrderPaid(order.to_owned())).await?;
+    let consumer = start(&mq, inbox).await?;
+    for order in 1..=3 {
+        let paid = mq.send_to_queue("shipping", &order).message_type("order.paid");
+        paid.ordering_key(order.to_string()).await?;
     }
     eventually("all are handled", DEADLINE, async || consumer.counters().acknowledged == 3).await;
 });
 
-example!(scheduling, "how_to_scheduling", 1, |mq| {
+example!(recurring_job, "how_to_scheduling", 1, |mq| {
+    use acemq::OutboxStore;
+    let (_, outbox) = database().await?;
+    let _hourly = start(&mq, outbox.clone()).await?;
+    ensure!(outbox.counts().await?.scheduled >= 1);
+});
+
+example!(scheduling, "how_to_scheduling", 2, |mq| {
     tokio::time::pause();
     let scheduler = mq.scheduler().await?;
-    remind(&scheduler, SystemTime::now() + Duration::from_secs(86_400)).await?;
+    remind(&scheduler).await?;
     tokio::time::sleep(Duration::from_secs(4 * 3_600)).await;
     holds(&mq, "orders", 1).await;
 });
 
-example!(pipelines, "guide_pipelines", 1, |mq| {
+example!(pipeline_routes, "how_to_pipeline_routes", 1, |mq| {
     mod slip {
-        manual::block!("guide_pipelines", 3);
-        pub(super) async fn follow(documents: &Pipeline<String>) -> acemq::Result<()> {
-            send(documents).await
+        manual::block!("how_to_pipeline_routes", 2);
+        pub(super) async fn follow(invoices: &Pipeline<String>) -> acemq::Result<()> {
+            send(invoices, &"final".to_owned()).await
         }
     }
-    let pipeline = start(&mq).await?;
-    eventually("the run completes", DEADLINE, async || pipeline.counters().completed == 1).await;
+    let (pool, outbox) = database().await?;
+    sqlx::query("CREATE TABLE archive (invoice)").execute(&pool).await?;
+    let inbox = SqliteIdempotency::new(pool.clone());
+    inbox.create_table_if_absent().await?;
+    let invoices = start(&mq, inbox, outbox.clone()).await?;
+    let _relay = acemq::OutboxRelay::builder(&mq, outbox.clone()).start();
+
+    let run = without_approval(&invoices, &"draft".to_owned()).await?;
+    let mut tx = pool.begin().await?;
+    outbox.add(&mut tx, &run).await?;
+    tx.commit().await?;
+    let archived = async || sqlx::query("SELECT * FROM archive").fetch_one(&pool).await.is_ok();
+    eventually("the draft skips its approval", DEADLINE, archived).await;
+
     let audit = acemq::Topology::from(acemq::Exchange::topic("audit"));
-    mq.declare(&audit.bind("orders", "audit", "document.scanned")).await?;
-    slip::follow(&pipeline).await?;
+    mq.declare(&audit.bind("orders", "audit", "invoice.approved")).await?;
+    slip::follow(&invoices).await?;
     holds(&mq, "orders", 1).await;
 });
 
-example!(durable_saga, "guide_sagas", 1, |mq| {
-    use acemq::OutboxStore;
+example!(process_manager, "how_to_joining_events", 1, |mq| {
     let (pool, outbox) = database().await?;
-    let store = SqliteSagaStore::new(pool.clone());
-    store.create_table_if_absent().await?;
-    let (trip, city) = (trip(&mq, store, outbox.clone())?, "Lima".to_owned());
-    let _worker = trip.worker().owned_by(&mq).start();
-    let mut tx = pool.begin().await?;
-    ensure!(trip.begin(&mut tx, "t-1", &city).await? == acemq::SagaBegun::New);
-    tx.commit().await?;
-    let sent = async || matches!(outbox.pending_count().await, Ok(1));
-    eventually("the room is requested", DEADLINE, sent).await;
-    _ = trip.reply("t-1", "room", &101).await?;
-    ensure!(trip.run("t-1", &city).await?.output() == Some(&101));
-});
-
-example!(cancellable_timeout, "how_to_recipes", 1, |mq| {
-    use acemq::OutboxStore;
-    let (pool, outbox) = database().await?;
-    sqlx::query("ALTER TABLE orders ADD status").execute(&pool).await?;
-    let consumer = start(&mq, pool.clone()).await?;
-    for id in ["o-1", "o-2"] {
-        place(&mq, &pool, &outbox, id).await?;
-    }
-    ensure!(pay(&pool, &outbox, "o-1").await?);
-    ensure!(outbox.counts().await?.scheduled == 1);
-
-    // Stands in for the relay, 15 minutes later. The first timeout was claimed before the payment.
-    for id in ["o-1", "o-2"] {
-        mq.send(&PaymentOverdue(id.to_owned())).await?;
-    }
-    acknowledges(&consumer, 2).await;
-    ensure!(!pay(&pool, &outbox, "o-2").await?);
-    let statuses = sqlx::query_scalar("SELECT status FROM orders ORDER BY id");
-    let statuses: Vec<String> = statuses.fetch_all(&pool).await?;
-    ensure!(statuses == ["paid", "cancelled"], "{statuses:?}");
-});
-
-example!(recurring_job, "how_to_scheduling", 2, |mq| {
-    use acemq::OutboxStore;
-    let (pool, outbox) = database().await?;
-    sqlx::query("CREATE TABLE subscriptions AS SELECT 0 AS ends_at").execute(&pool).await?;
-    let inbox = SqliteIdempotency::new(pool.clone());
-    inbox.create_table_if_absent().await?;
-    let (consumer, _hourly) = start(&mq, inbox, outbox.clone()).await?;
-    ensure!(outbox.counts().await?.scheduled >= 1);
-    mq.send(&RenewalsDue { at: SystemTime::now() }).await?;
-    acknowledges(&consumer, 1).await;
-    let ends_at: i64 =
-        sqlx::query_scalar("SELECT ends_at FROM subscriptions").fetch_one(&pool).await?;
-    ensure!(ends_at == 30 * 86_400);
-});
-
-example!(process_manager, "how_to_recipes", 2, |mq| {
-    let (pool, outbox) = database().await?;
-    let table = include_str!(concat!(env!("OUT_DIR"), "/how_to_recipes-1.sql"));
+    let table = include_str!(concat!(env!("OUT_DIR"), "/how_to_joining_events-1.sql"));
     sqlx::raw_sql(table).execute(&pool).await?;
-    let inbox = SqliteIdempotency::new(pool.clone());
-    inbox.create_table_if_absent().await?;
-    mq.declare_queue(&Queue::new("shipping").dead_letters()).await?;
+    let (paid, packed) = ((true, false), (false, true));
     let events = [
-        ("o-1", "order.paid"),
-        ("o-2", "order.packed"),
-        ("o-3", "order.paid"),
-        ("o-3", "order.paid"),
-        ("o-1", "order.packed"),
-        ("o-2", "order.paid"),
-        ("o-1", "order.paid"),
+        ("o-1", paid),
+        ("o-2", packed),
+        ("o-3", paid),
+        ("o-3", paid),
+        ("o-1", packed),
+        ("o-2", paid),
+        ("o-1", paid),
     ];
-    for (order, kind) in events {
-        mq.send_to_queue("shipping", order).message_type(kind).await?;
+    let mut tx = SqliteTx::for_test(&pool).await?;
+    for (order, flags) in events {
+        let order = Message::for_test(order.to_owned());
+        join((mq.clone(), outbox.clone()), order, flags, &mut tx).await?;
     }
-    acknowledges(&start(&mq, inbox, outbox).await?, 7).await;
     let ready = sqlx::query_scalar("SELECT CAST(body AS TEXT) FROM acemq_outbox ORDER BY 1");
-    let ready: Vec<String> = ready.fetch_all(&pool).await?;
+    let ready: Vec<String> = ready.fetch_all(&mut *tx).await?;
     ensure!(ready == [r#""o-1""#, r#""o-2""#], "{ready:?}");
 });
 
-example!(saga_replies, "how_to_recipes", 3, |mq| {
-    use acemq::{Envelope, OutboxStore, Saga};
+example!(saga_replies, "how_to_saga_steps", 1, |mq| {
+    use acemq::{Envelope, OutboxStore};
     let (pool, outbox) = database().await?;
     let store = SqliteSagaStore::new(pool);
     store.create_table_if_absent().await?;
-    let (hotel, city) = (mq.publisher::<String>("", "rooms.wanted"), "Lima".to_owned());
-    let version = |name: &str| -> acemq::Result<Trip> {
-        let hotel = hotel.clone();
-        Saga::durable(name, store.clone().outbox(outbox.clone()))
-            .step_by_message("room", move |city: String, _| {
-                let hotel = hotel.clone();
-                async move { Ok([hotel.record(&city).await?]) }
-            })
-            .build()
-    };
+    let city = "Lima".to_owned();
+    let version = |name| delivery(name, &mq, store.clone(), outbox.clone());
     let trip = version("trip")?;
-    let reply = async |correlation: &str, room: Option<u32>, expected: &str| {
-        let envelope = Envelope::new("room").with_correlation_id(correlation);
+    let reply = async |correlation: &str, number: Option<u32>, expected: &str| {
+        let envelope = Envelope::new("booked").with_correlation_id(correlation);
         let ack =
-            on_reply(vec![trip.clone()], Message::for_test(room).with_envelope(envelope)).await;
+            on_reply(vec![trip.clone()], Message::for_test(number).with_envelope(envelope)).await;
         ensure!(format!("{ack:?}").contains(expected), "expected {expected}, got {ack:?}");
         Ok(())
     };
@@ -299,10 +187,10 @@ example!(saga_replies, "how_to_recipes", 3, |mq| {
     reply("trip/t-1", Some(101), "has not asked").await?;
     let _worker = trip.worker().owned_by(&mq).start();
     let sent = async || matches!(outbox.pending_count().await, Ok(2));
-    eventually("both rooms are requested", DEADLINE, sent).await;
+    eventually("both couriers are requested", DEADLINE, sent).await;
 
-    mq.declare_queue(&Queue::new("rooms.answered").dead_letters()).await?;
-    mq.send_to_queue("rooms.answered", &101).correlation_id("trip/t-1").await?;
+    mq.declare_queue(&Queue::new("courier.answered").dead_letters()).await?;
+    mq.send_to_queue("courier.answered", &101).correlation_id("trip/t-1").await?;
     let old_replica = start(&mq, vec![trip.clone()]).await?;
     acknowledges(&old_replica, 1).await;
     reply("trip/t-1", Some(102), "Accept").await?;
@@ -310,8 +198,8 @@ example!(saga_replies, "how_to_recipes", 3, |mq| {
 
     reply("trip/t-2", None, "Accept").await?;
     reply("trip/t-2", None, "Accept").await?;
-    reply("trip/t-2", Some(103), "a trip that has failed").await?;
-    reply("trip/t-3", Some(104), "no such trip").await?;
+    reply("trip/t-2", Some(103), "a step that has failed").await?;
+    reply("trip/t-3", Some(104), "Unknown").await?;
     reply("other", Some(105), "names no saga").await?;
 
     // A rolling deploy renames the saga. The replies must arrive within their timeout of 30 s.
@@ -323,9 +211,9 @@ example!(saga_replies, "how_to_recipes", 3, |mq| {
         ensure!(renamed.start(id, &city).await? == acemq::SagaBegun::New);
     }
     let sent = async || matches!(outbox.pending_count().await, Ok(6));
-    eventually("the new rooms are requested", DEADLINE, sent).await;
+    eventually("the new couriers are requested", DEADLINE, sent).await;
     for id in ids {
-        mq.send_to_queue("rooms.answered", &7).correlation_id(format!("trip-v2/{id}")).await?;
+        mq.send_to_queue("courier.answered", &7).correlation_id(format!("trip-v2/{id}")).await?;
     }
     for id in ids {
         ensure!(renamed.run(id, &city).await?.output() == Some(&7), "{id} timed out");
@@ -360,13 +248,17 @@ example!(codecs, "how_to_codecs", 1, |mq| {
 example!(confidential_documents, "how_to_codecs", 2, |mq| {
     let (broker, files) = (MemoryBroker::new(), tempfile::tempdir()?);
     let (pool, outbox) = database().await?;
-    sqlx::query("CREATE TABLE documents (id)").execute(&pool).await?;
     SqliteSchemaRegistry::new(pool.clone()).create_table_if_absent().await?;
     let service = connect(&broker.url(), &pool, Keyring::new("k", [7; 32])?, files.path()).await?;
-    let indexing = start_indexing(&service).await?;
+    let index = async |_: acemq::Message<Uploaded>| anyhow::Ok(());
+    let indexing =
+        service.subscribe("indexing", acemq::consume::Router::new().on_event(index)).await?;
     for (id, words) in [("small", 1), ("large", 100_000)] {
         let document = Uploaded { id: id.to_owned(), text: "secret".repeat(words) };
-        upload(&service, &pool, &outbox, &document).await?;
+        let record = service.record(&document).await?;
+        let mut tx = pool.begin().await?;
+        outbox.add(&mut tx, &record).await?;
+        tx.commit().await?;
     }
 
     let mut stored: Vec<Vec<u8>> =
