@@ -23,6 +23,7 @@ mod http;
 mod json;
 mod progress;
 mod responses;
+mod routes;
 #[cfg(test)]
 mod tests;
 

@@ -149,7 +149,7 @@ impl Binding {
 /// Whether a routing key matches a topic pattern: `*` is one word, `#` any number of words.
 ///
 /// Dots separate the words, which may be empty: `a..b` has three. The empty key has none.
-fn topic_matches(pattern: &str, key: &str) -> bool {
+pub(crate) fn topic_matches(pattern: &str, key: &str) -> bool {
     let pattern: Vec<&str> = words(pattern).collect();
     let key: Vec<&str> = words(key).collect();
     let (mut p, mut k) = (0, 0);

@@ -8,7 +8,7 @@ use crate::{
 const MATCH: &str = "x-match";
 
 /// The condition of one binding.
-pub(super) struct HeaderMatch {
+pub(crate) struct HeaderMatch {
     /// Whether one matching header suffices.
     any: bool,
     headers: Vec<(String, HeaderValue)>,
@@ -16,7 +16,7 @@ pub(super) struct HeaderMatch {
 
 impl HeaderMatch {
     /// Parses a binding's arguments. `all` and `any` ignore names that start with `x-`.
-    pub(super) fn of(arguments: &Headers) -> Result<Self, (ErrorKind, String)> {
+    pub(crate) fn of(arguments: &Headers) -> Result<Self, (ErrorKind, String)> {
         let (any, with_x) = match arguments.get(MATCH) {
             None => (false, false),
             Some(HeaderValue::Text(how)) => match how.as_str() {
@@ -37,7 +37,7 @@ impl HeaderMatch {
         Ok(Self { any, headers })
     }
 
-    pub(super) fn matches(&self, headers: &Headers) -> bool {
+    pub(crate) fn matches(&self, headers: &Headers) -> bool {
         let mut found = self
             .headers
             .iter()

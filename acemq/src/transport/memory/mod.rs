@@ -35,6 +35,8 @@ use std::{
 
 pub(crate) use self::faults::FaultRates;
 use self::{broker::Broker, link::MemoryLink};
+#[cfg(feature = "_management")]
+pub(crate) use self::{exchange::topic_matches, headers::HeaderMatch};
 pub use self::{message::MemoryMessage, testing::MemoryBroker};
 use super::{DialOptions, Link, Transport};
 use crate::{

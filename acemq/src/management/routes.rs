@@ -1,0 +1,84 @@
+//! Follows the current bindings to the queues that a message would reach.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+
+use super::{Management, json};
+use crate::{
+    envelope::{HeaderValue, Headers},
+    error::{Error, ErrorKind, Result},
+    transport::{HeaderMatch, topic_matches},
+};
+
+#[derive(Deserialize)]
+struct Outgoing {
+    destination: String,
+    destination_type: String,
+    routing_key: String,
+    #[serde(default, deserialize_with = "json::table")]
+    arguments: Headers,
+}
+
+impl Management {
+    /// Returns the queues to which a named exchange would route a message now, through exchange
+    /// bindings and alternate exchanges. Empty if the exchange does not exist.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unsupported`] if the result depends on a plugin, a policy or a `CC` or `BCC`
+    /// header. Otherwise see [`Management`].
+    #[doc(hidden)]
+    pub async fn routes_of(
+        &self,
+        exchange: &str,
+        routing_key: &str,
+        headers: &Headers,
+    ) -> Result<BTreeSet<String>> {
+        let unsupported = |why: String| {
+            let text = format!("cannot follow the bindings of exchange \"{exchange}\": {why}");
+            Err(Error::new(ErrorKind::Unsupported, text))
+        };
+        if headers.contains_key("CC") || headers.contains_key("BCC") {
+            return unsupported("the message has a CC or BCC header".to_owned());
+        }
+        let (mut queues, mut visited) = (BTreeSet::new(), BTreeSet::new());
+        let mut pending = vec![exchange.to_owned()];
+        while let Some(name) = pending.pop() {
+            if !visited.insert(name.clone()) {
+                continue;
+            }
+            let Some(details) = self.exchange(&name).await? else { continue };
+            let operation = format!("read the bindings of exchange \"{name}\"");
+            let path = ["exchanges", &self.vhost, &name, "bindings", "source"];
+            let bindings: Option<Vec<Outgoing>> = self.http.find(&operation, &path, &[]).await?;
+            let mut bindings = bindings.unwrap_or_default();
+            match details.kind.as_str() {
+                "fanout" => {}
+                "direct" => bindings.retain(|it| it.routing_key == routing_key),
+                "topic" => bindings.retain(|it| topic_matches(&it.routing_key, routing_key)),
+                "headers" => bindings.retain(|it| {
+                    HeaderMatch::of(&it.arguments).is_ok_and(|it| it.matches(headers))
+                }),
+                kind => return unsupported(format!("\"{name}\" is of type {kind}")),
+            }
+            if bindings.is_empty() {
+                match details.arguments.get("alternate-exchange").and_then(HeaderValue::as_str) {
+                    Some(alternate) => pending.push(alternate.to_owned()),
+                    None if details.policy.is_some() => {
+                        let why = format!("the policy of \"{name}\" may set an alternate exchange");
+                        return unsupported(why);
+                    }
+                    None => {}
+                }
+            }
+            for Outgoing { destination, destination_type, .. } in bindings {
+                if destination_type == "queue" {
+                    queues.insert(destination);
+                } else {
+                    pending.push(destination);
+                }
+            }
+        }
+        Ok(queues)
+    }
+}
