@@ -44,6 +44,8 @@ mod postgres;
 mod purge;
 mod saga;
 mod schemas;
+#[doc(hidden)]
+pub mod search;
 mod session;
 #[cfg(feature = "sqlite")]
 mod sqlite;

@@ -12,6 +12,7 @@ pub(crate) mod republish;
 mod row;
 mod sample;
 mod sample_sql;
+pub(crate) mod search;
 pub(crate) mod sql;
 mod store;
 pub(crate) mod terms;

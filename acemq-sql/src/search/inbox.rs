@@ -1,0 +1,136 @@
+//! Looks up idempotency keys.
+
+use std::time::{Duration, SystemTime};
+
+use acemq::Result;
+use sqlx::Pool;
+
+use super::{Query, Searched, prelude, query};
+use crate::{
+    database::{Dialect, DialectOf, SqlDatabase},
+    idempotency::sql::IdempotencySql,
+    statement::Statement,
+    store_table::StoreSql,
+    syntax::Syntax,
+    table::{Layout, Shape, Table},
+};
+
+/// A row of the idempotency table.
+#[derive(Clone, Debug)]
+pub struct Key {
+    /// The key.
+    pub key: String,
+    /// Whether the message was handled. Otherwise it is claimed.
+    pub is_confirmed: bool,
+    /// Whether the lease or retention has ended.
+    pub is_expired: bool,
+    /// The message type or its hash. Only a confirmed key of the form `queue/id` can have one.
+    pub message_type: Option<String>,
+    /// When it was claimed or confirmed.
+    pub recorded_at: Option<SystemTime>,
+    /// The end of the lease or retention.
+    pub expires_at: Option<SystemTime>,
+}
+
+/// Queries on an idempotency table, by its primary key.
+pub trait InboxSearch: Send + Sync {
+    /// Returns those of the keys that exist, expired or not.
+    fn keys<'a>(&'a self, keys: &'a [String]) -> Query<'a, Vec<Key>>;
+
+    /// Returns those of the `limit` keys from `prefix` on that start with it.
+    fn sample<'a>(&'a self, prefix: &'a str, limit: usize) -> Query<'a, Vec<Key>>;
+}
+
+/// Searches the idempotency table `TABLE` or `SCHEMA.TABLE`. Does not connect.
+///
+/// # Errors
+/// [`ErrorKind::Config`](acemq::ErrorKind::Config) for an invalid name.
+pub fn inbox<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    table: &str,
+    timeout: Duration,
+) -> Result<Box<dyn InboxSearch>> {
+    Ok(Box::new(Searched::<DB, Sql>::new(pool, table, timeout)?))
+}
+
+struct Sql {
+    prelude: String,
+    /// Ends with `WHERE`.
+    keys: String,
+    is_listed: String,
+}
+
+impl<DB: SqlDatabase> StoreSql<DB> for Sql {
+    const DEFAULT_TABLE: &'static str = <IdempotencySql as StoreSql<DB>>::DEFAULT_TABLE;
+    const LABEL: &'static str = <IdempotencySql as StoreSql<DB>>::LABEL;
+    const NEEDS_READ_COMMITTED: bool = false;
+
+    type Options = ();
+
+    fn shape(layout: &mut Layout) -> &'static Shape {
+        <IdempotencySql as StoreSql<DB>>::shape(layout)
+    }
+
+    fn schema(table: &Table, (): &()) -> Vec<String> {
+        <IdempotencySql as StoreSql<DB>>::schema(table, &())
+    }
+
+    fn new(table: &Table, layout: &Layout, (): &()) -> Self {
+        let syntax = DialectOf::<DB>::syntax(table, layout);
+        let columns = [
+            syntax.text("message_id"),
+            syntax.flag("state = 'CONFIRMED'"),
+            syntax.flag(&format!("expires_at <= {}", syntax.now())),
+            syntax.text("claimed_by"),
+            syntax.time("recorded_at"),
+            syntax.time("expires_at"),
+        ];
+        Self {
+            prelude: prelude(&syntax),
+            keys: format!("{} FROM {} WHERE", columns.join(", "), syntax.table()),
+            is_listed: syntax.in_list("message_id"),
+        }
+    }
+}
+
+impl<DB: SqlDatabase> Searched<DB, Sql> {
+    async fn read(&self, statement: impl FnOnce(&Sql) -> Statement + Send) -> Result<Vec<Key>> {
+        let sql = self.table.inspected("search").await?;
+        let rows = self.select(&sql.prelude, statement(&sql)).await?;
+        let key = |row: &DB::Row| Key {
+            key: DialectOf::<DB>::text(row, 0).unwrap_or_default(),
+            is_confirmed: DialectOf::<DB>::integer(row, 1) == Some(1),
+            is_expired: DialectOf::<DB>::integer(row, 2) == Some(1),
+            message_type: DialectOf::<DB>::text(row, 3)
+                .and_then(|tag| tag.strip_prefix("type:").map(str::to_owned)),
+            recorded_at: DialectOf::<DB>::read_time(row, 4),
+            expires_at: DialectOf::<DB>::read_time(row, 5),
+        };
+        Ok(rows.iter().map(key).collect())
+    }
+}
+
+impl<DB: SqlDatabase> InboxSearch for Searched<DB, Sql> {
+    fn keys<'a>(&'a self, keys: &'a [String]) -> Query<'a, Vec<Key>> {
+        let keys = Vec::from_iter(keys.iter().filter(|key| !key.contains('\0')).cloned());
+        Box::pin(async move {
+            if keys.is_empty() {
+                return self.table.inspected("search").await.map(|_| Vec::new());
+            }
+            self.read(|sql| query(format!("{} {}", sql.keys, sql.is_listed)).list(keys)).await
+        })
+    }
+
+    // `LIKE` cannot use the primary key under every collation.
+    fn sample<'a>(&'a self, prefix: &'a str, limit: usize) -> Query<'a, Vec<Key>> {
+        Box::pin(async move {
+            let from_prefix = |Sql { keys, .. }: &Sql| {
+                query(format!("{keys} message_id >= $1 ORDER BY message_id LIMIT {limit}"))
+                    .text(prefix.replace('\0', ""))
+            };
+            let mut keys = self.read(from_prefix).await?;
+            keys.retain(|it| it.key.starts_with(prefix));
+            Ok(keys)
+        })
+    }
+}
