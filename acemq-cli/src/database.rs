@@ -34,7 +34,7 @@ const CONNECTIONS: u32 = 4;
 
 // Flags override the environment, which overrides the config file. This is not a doc comment,
 // because clap would use it as each command's help.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct DatabaseArguments {
     /// Database URL: postgres://…, mysql://… or sqlite:FILE [env: ACEMQ_DATABASE_URL,

@@ -20,6 +20,7 @@ mod request;
 mod saga;
 mod schemas;
 mod topology;
+mod trace;
 
 use crate::{context::Context, failure::Result};
 
@@ -46,6 +47,7 @@ commands! {
     Consume(consume),
     Request(request),
     Doctor(doctor),
+    Trace(trace),
     Dlq(dlq),
     Console(console),
     Relay(relay),

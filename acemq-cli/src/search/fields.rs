@@ -50,7 +50,7 @@ impl<'a> Fields<'a> {
         fields
     }
 
-    pub(super) fn of_record(entry: &'a OutboxEntry) -> Self {
+    pub(crate) fn of_record(entry: &'a OutboxEntry) -> Self {
         let mut fields = Self::default();
         fields.add("id", Some(&*entry.id));
         if let Ok(record) = &entry.record {
@@ -69,7 +69,7 @@ impl<'a> Fields<'a> {
         fields
     }
 
-    pub(super) fn of_saga(instance: &'a SagaInstance) -> Self {
+    pub(crate) fn of_saga(instance: &'a SagaInstance) -> Self {
         let mut fields = Self::default();
         // This is also the correlation id of the instance's messages.
         fields.add("id", Some(format!("{}/{}", instance.saga, instance.id)));

@@ -6,6 +6,6 @@ mod term;
 
 pub(crate) use self::{
     fields::{Fields, readable_body, unreadable_note, unwrapped},
-    stores::{Findings, SCANNED, sagas, stuck_records},
+    stores::{SCANNED, sagas, stuck_records},
     term::{Match, Term},
 };

@@ -38,7 +38,7 @@ impl Term {
     }
 
     /// The term as it was entered, in a form that a database can compare with an id.
-    pub(super) fn typed(&self) -> &str {
+    pub(crate) fn typed(&self) -> &str {
         &self.typed
     }
 

@@ -17,6 +17,7 @@ mod scheduler_memory;
 mod snapshot;
 mod stuck_key;
 mod topology;
+mod trace;
 
 use std::{fmt::Display, fs, process::Stdio};
 
@@ -86,6 +87,9 @@ pub(crate) fn all() -> Vec<Row> {
             scheduled_claim::run,
         )
         .messages(1_000_000),
+        row("program/trace", trace::ABOUT, trace::FIGURES, trace::run)
+            .rounds(9)
+            .messages(1_000_000),
         row("relay/stuck-key", stuck_key::ABOUT, stuck_key::FIGURES, stuck_key::run)
             .rounds(1)
             .messages(50_000),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-use acemq::{Client, ConnectionState};
+use acemq::{Client, ConnectionState, management::Management};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     avro::{Registry, RegistryArguments},
+    commands::trace::Sources,
     exit::Exit,
     failure::{Failure, Result},
 };
@@ -24,6 +25,12 @@ pub(super) struct App {
     /// Where discarded messages are saved.
     pub(super) discard_dir: Option<PathBuf>,
     pub(super) stores: Option<Stores>,
+    /// What a search reads: the database of `stores`, if any, and then those of other services.
+    pub(super) sources: Sources,
+    /// The queues on the command line.
+    pub(super) queues: Vec<String>,
+    /// Set by the monitor. The error is why there is none.
+    pub(super) management: Mutex<std::result::Result<Management, String>>,
     pub(super) registry: RegistryArguments,
     pub(super) is_demo: bool,
     pub(super) mq: Client,
@@ -81,7 +88,7 @@ impl App {
     }
 
     pub(super) fn registry(&self) -> Result<Registry> {
-        self.registry.open(self.stores.iter().map(|stores| &stores.database))
+        self.registry.open(&self.sources.databases)
     }
 
     /// Fails while the client is reconnecting, instead of waiting for a timeout.

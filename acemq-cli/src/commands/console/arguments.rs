@@ -8,7 +8,7 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 use super::proxy::Proxy;
 use crate::{
     avro::RegistryArguments, commands::doctor, connect::BrokerArguments,
-    management::ManagementArguments,
+    management::ManagementArguments, secret::Secret,
 };
 
 /// Serve a web console for dead letters, the outbox and sagas
@@ -64,6 +64,15 @@ pub(crate) struct Console {
     pub(super) stores: doctor::Stores,
     #[command(flatten)]
     pub(super) registry: RegistryArguments,
+    /// Database URL of another service, which only searches read; may be repeated
+    #[arg(long, value_name = "URL", conflicts_with = "demo", help_heading = "Database")]
+    pub(super) trace_database: Vec<Secret>,
+    /// Read such a URL from this file; may be repeated
+    #[arg(long, value_name = "FILE", conflicts_with = "demo", help_heading = "Database")]
+    pub(super) trace_database_file: Vec<PathBuf>,
+    /// Idempotency table for searches; may be repeated [default: acemq_idempotency, if it exists]
+    #[arg(long, value_name = "[SCHEMA.]TABLE", conflicts_with = "demo", help_heading = "Database")]
+    pub(super) inbox_table: Vec<String>,
 }
 
 const NOT_IN_DEMO: [&str; 8] = [

@@ -34,14 +34,18 @@ use self::{
     monitor::Monitor, stores::Stores, worker::Worker,
 };
 use crate::{
+    commands::trace::{self, Flags, Sources, Tables},
     context::Context,
     database::Database,
     exit::Exit,
     failure::{Failure, Result, ignore_broken_pipe},
+    rotation::Rotating,
 };
 
 /// How long the broker connection may take to close: one that an alarm has blocked never does.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The limit for each statement of a search.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Console {
     pub(crate) async fn run(mut self, context: &Context) -> Result {
@@ -55,7 +59,12 @@ impl Console {
         })?;
         let access = Access::new(listener.local_addr()?, &self.allow_host, token)?;
         let demo = if self.demo { Some(Demo::start().await?) } else { None };
-        let mut _rotating = None;
+        let (mut others, mut rotating) = (Vec::new(), Vec::new());
+        let mut open = |address: Rotating| -> Result<Database> {
+            let database = Database::unopened_at(&address)?;
+            rotating.push(AbortOnDropHandle::new(tokio::spawn(database.clone().follow(address))));
+            Ok(database)
+        };
         let (mq, database) = match &demo {
             Some(demo) => {
                 self.queue = demo::QUEUES.map(str::to_owned).into();
@@ -64,18 +73,24 @@ impl Console {
             }
             None => {
                 let address = self.stores.address(context)?;
-                if address.is_none() && self.registry.is_given() {
+                let (urls, files) = (&self.trace_database, &self.trace_database_file);
+                for address in trace::addresses("--trace-database", urls, files, context)? {
+                    others.push(open(address)?);
+                }
+                let has_database = address.is_some() || !others.is_empty();
+                if !has_database && self.registry.is_given() {
                     return Err(Failure::usage("--registry-table needs a database")
                         .help("set ACEMQ_DATABASE_URL to that of the registry"));
                 }
-                let database = address.as_ref().map(Database::unopened_at).transpose()?;
-                _rotating = database.clone().zip(address).map(|(database, address)| {
-                    AbortOnDropHandle::new(tokio::spawn(database.follow(address)))
-                });
+                if !has_database && !self.inbox_table.is_empty() {
+                    return Err(Failure::usage("--inbox-table needs a database")
+                        .help("set ACEMQ_DATABASE_URL, or pass --trace-database"));
+                }
+                let database = address.map(open).transpose()?;
                 (self.connect(context).await?, database)
             }
         };
-        let served = self.serve(listener, access, &mq, database, context).await;
+        let served = self.serve(listener, access, &mq, database, others, context).await;
         // Every action has settled its messages, unless `served` is an error.
         timeout(CLOSE_TIMEOUT, mq.close()).await.ok();
         served
@@ -105,12 +120,33 @@ impl Console {
         })
     }
 
+    fn sources(
+        &self,
+        own: Option<&Database>,
+        others: Vec<Database>,
+        context: &Context,
+    ) -> Result<Sources> {
+        let tables = Tables {
+            outboxes: &self.stores.outbox_table,
+            inboxes: &self.inbox_table,
+            sagas: &self.stores.saga_table,
+            max_attempts: self.stores.max_attempts(context),
+        };
+        let flags = Flags {
+            is_broker_given: self.broker.is_given(),
+            is_database_given: own.is_none() || self.stores.database.is_given(),
+        };
+        let databases = own.cloned().into_iter().chain(others).collect();
+        Sources::new(databases, &tables, SEARCH_TIMEOUT, flags, context)
+    }
+
     async fn serve(
         &self,
         listener: TcpListener,
         access: Access,
         mq: &Client,
         database: Option<Database>,
+        others: Vec<Database>,
         context: &Context,
     ) -> Result {
         let address = listener.local_addr()?;
@@ -122,6 +158,9 @@ impl Console {
             discard_dir: self.discard_dir.clone().or_else(|| audit.as_ref()?.folder()),
             history: audit.as_ref().map(|it| self.history(it, mq, context)).unwrap_or_default(),
             audit,
+            sources: self.sources(database.as_ref(), others, context)?,
+            queues: self.queue.clone(),
+            management: Err("the management API is not connected".to_owned()).into(),
             stores: database.map(|it| Stores::new(it, &self.stores, context)).transpose()?,
             registry: self.registry.clone(),
             is_demo: self.demo,

@@ -100,7 +100,10 @@ impl Monitor<'_> {
                 *management = None;
             }
             if management.is_none() {
-                match arguments.management.reach(&arguments.broker, mq, context).await {
+                let reached = arguments.management.reach(&arguments.broker, mq, context).await;
+                *app.management.lock() =
+                    reached.as_ref().cloned().map_err(|it| it.text().to_owned());
+                match reached {
                     Ok(reached) => *management = Some(reached),
                     Err(it) => findings.push(doctor::no_management(it, &arguments.management)),
                 }

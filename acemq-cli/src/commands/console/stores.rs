@@ -4,7 +4,6 @@ use std::time::{Duration, SystemTime};
 
 use acemq::{
     SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus, SharedOutboxStore,
-    StuckRecord,
 };
 use acemq_sql::{OutboxEntry, RecordState, SqlDatabase, SqlOutbox, SqlSagaStore};
 use sqlx::Pool;
@@ -16,7 +15,6 @@ use crate::{
     database::{Database, TableArguments, at_table, on_database},
     exit::Exit,
     failure::{Failure, Result, is_lost},
-    search::{self, Findings, Term},
     store::BEFORE_THE_SQL,
 };
 
@@ -71,33 +69,6 @@ impl Stores {
         found.ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("record {id} is not in {table}"))
                 .help("it may have been purged or discarded")
-        })
-    }
-
-    pub(super) async fn search_outbox(
-        &self,
-        table: &str,
-        term: &Term,
-    ) -> Result<Findings<StuckRecord>> {
-        let place = named(&self.outbox_places, table)?;
-        on_database!(&self.database, pool => {
-            let outbox = sql_outbox(pool, place, self.max_attempts)?;
-            bounded_call(search::stuck_records(&outbox, term)).await
-        })
-    }
-
-    /// Searches the unfinished and unresolved instances, and looks the term up as an id.
-    pub(super) async fn search_sagas(
-        &self,
-        table: &str,
-        term: &Term,
-    ) -> Result<Findings<SagaInstance>> {
-        use SagaStatus::{Compensating, Running, Unresolved, Waiting};
-        let (place, open) =
-            (named(&self.sagas, table)?, [Unresolved, Running, Waiting, Compensating]);
-        on_database!(&self.database, pool => {
-            let store = at_table!(SqlSagaStore::new(pool.clone()), place);
-            bounded_call(search::sagas(&store, None, &open, term)).await
         })
     }
 

@@ -21,6 +21,7 @@ use tokio::time::timeout;
 pub(super) use self::{
     broker::version,
     finding::{Finding, Status},
+    settings::delay_target,
     stores::Stores,
 };
 use crate::{

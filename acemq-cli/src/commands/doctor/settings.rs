@@ -18,7 +18,7 @@ pub(super) fn value<'a>(queue: &'a QueueDetails, setting: &str) -> Option<&'a He
 }
 
 /// For a delay queue of retries or scheduled messages, the queue that it leads to.
-pub(super) fn delay_target(queue: &QueueDetails) -> Option<&str> {
+pub(crate) fn delay_target(queue: &QueueDetails) -> Option<&str> {
     let name = &queue.name;
     let is_delay_queue = (name.contains(".retry.") || name.starts_with("acemq.schedule."))
         && argument(queue, "message-ttl").is_some()

@@ -45,13 +45,13 @@ const UNFINISHED: [SagaStatus; 3] =
 #[command(next_help_heading = "Database")]
 pub(crate) struct Stores {
     #[command(flatten)]
-    database: DatabaseArguments,
+    pub(crate) database: DatabaseArguments,
     /// Outbox table to check; may be repeated [default: acemq_outbox, if it exists]
     #[arg(long, value_name = "[SCHEMA.]TABLE")]
-    outbox_table: Vec<String>,
+    pub(crate) outbox_table: Vec<String>,
     /// Saga table to check; may be repeated [default: acemq_saga, if it exists]
     #[arg(long, value_name = "[SCHEMA.]TABLE")]
-    saga_table: Vec<String>,
+    pub(crate) saga_table: Vec<String>,
     /// Failed attempts after which a record is stuck [default: 10]
     #[arg(long, value_name = "COUNT", env = "ACEMQ_RELAY_MAX_ATTEMPTS", hide_env_values = true, value_parser = clap::value_parser!(u32).range(1..))]
     max_attempts: Option<u32>,

@@ -78,6 +78,18 @@ async fn dlq_show_avro_is_json_with_the_registry_and_explained_without() {
 }
 
 #[tokio::test]
+async fn trace_searches_avro_with_the_registry() {
+    let Some(scene) = scene("traced").await else { return };
+    let database = registry("acemq_schema_registry", SCHEMA).await;
+    let mut command = acemq(["trace", "order\":4711", "--queue", &scene.queue, "--no-management"]);
+    let text =
+        command.args(["--database", &database.url]).env("ACEMQ_URL", &scene.url).ended().text();
+    assert_eq!(text.matches("matches body").count(), 2, "{text}");
+    assert!(text.contains("cannot search the body of 1 message"), "{text}");
+    scene.close().await;
+}
+
+#[tokio::test]
 async fn console_avro_is_shown_and_searched_but_not_edited() {
     let Some(scene) = scene("avro").await else { return };
     let database = registry("acemq_schema_registry", SCHEMA).await;

@@ -210,10 +210,10 @@ async fn search_decodes_bodies_and_names_the_field() {
 async fn one_search_covers_queues_stuck_records_and_sagas() {
     let console = Console::start(&mut command(&["--demo"])).await;
     let search = |term| format!("/search?{}", encoded("search", term));
-    let page = console.until(&search("1093"), "orders.dlq</a></h2>").await;
-    assert_eq!(listed(&page), ["o-1093", "checkout/o-1093"]);
-    let page = console.until(&search(r#""order": 1002"#), "payments.dlq</a></h2>").await;
-    assert_eq!(listed(&page), ["o-1002", "receipt-1002"]);
+    let page = console.until(&search("1093"), "in orders.dlq").await;
+    assert_eq!(listed(&page), ["checkout/o-1093", "o-1093"]);
+    let page = console.until(&search(r#""order": 1002"#), "in payments.dlq").await;
+    assert_eq!(listed(&page), ["receipt-1002", "o-1002"]);
     let record = console.get(&page.attributes("href", "/outbox/record")[0]).await;
     for text in ["&quot;order&quot;: 1002", "there is no queue emails", "x-acemq-id", "Retry…"] {
         assert!(record.body.contains(text), "{text} is not in {}", record.body);

@@ -12,6 +12,7 @@ mod quorum;
 mod running;
 mod scene;
 mod stranded;
+mod trace;
 mod webdriver;
 
 use std::time::Duration;

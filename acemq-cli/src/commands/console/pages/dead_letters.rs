@@ -115,7 +115,7 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
                 (empty("No matches in this snapshot", "Change the filter, or read the queue again."))
             } @else {
                 @if app.may_act() { (toolbar(app, &path, &snapshot.id, &filter, &selection)) }
-                (table(&path, &page.letters, app.may_act(), Some(&filter)))
+                (table(&path, &page.letters, app.may_act(), &filter))
             }
             nav.pages aria-label="Pages" {
                 @if page.has_previous { a.button rel="prev" data-key="p" href=(link(&path, &previous)) { "Previous" } }
@@ -146,7 +146,7 @@ fn filter_form(app: &App, queue: &str, filter: &Parameters, selection: &Selectio
             input type="hidden" name="csrf" value=(app.access.csrf);
             input type="search" name="search" value=[&filter.search]
                 placeholder="Search ids, bodies, headers and reasons" aria-label="Search" data-key="/";
-            (filter.period_fields())
+            (filter.period_fields("Failed since", "2h"))
             button { "Filter" }
             @if !selection.is_everything() { a href=(path) { "Clear" } }
             @if let Some(reason) = &filter.reason { input type="hidden" name="reason" value=(reason); }
@@ -179,25 +179,18 @@ fn toolbar(
 }
 
 /// With a `filter`, the heading of the times reverses the order.
-pub(super) fn table(
-    path: &str,
-    letters: &[Letter],
-    has_ticks: bool,
-    filter: Option<&Parameters>,
-) -> Markup {
-    let heading = filter.map(|filter| {
-        let (sort, arrow, title) = match filter.sort.unwrap_or_default() {
-            Sort::Newest => (Some(Sort::Oldest), "↓", "Show the oldest first"),
-            Sort::Oldest => (None, "↑", "Show the newest first"),
-        };
-        html! { a href=(link(path, &Parameters { sort, ..filter.clone() })) title=(title) { "Failed " (arrow) } }
-    });
+fn table(path: &str, letters: &[Letter], has_ticks: bool, filter: &Parameters) -> Markup {
+    let (sort, arrow, title) = match filter.sort.unwrap_or_default() {
+        Sort::Newest => (Some(Sort::Oldest), "↓", "Show the oldest first"),
+        Sort::Oldest => (None, "↑", "Show the newest first"),
+    };
+    let sorted = link(path, &Parameters { sort, ..filter.clone() });
     html! {
         table.letters {
             thead { tr {
                 @if has_ticks { th.tick { input #tick-all type="checkbox" aria-label="Select all on this page"; } }
                 th { "Id and type" } th { "Reason and body" } th.number { "Attempt" }
-                th { @if let Some(heading) = heading { (heading) } @else { "Failed" } }
+                th { a href=(sorted) title=(title) { "Failed " (arrow) } }
             } }
             tbody { @for letter in letters { (row(path, letter, has_ticks)) } }
         }

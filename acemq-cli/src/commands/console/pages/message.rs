@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::{
     moves,
     parameters::Parameters,
-    parts::{act, ago, amount, body, failure, field, moment, post},
+    parts::{act, ago, amount, body, failure, field, moment, post, trace_link},
     request::{Page, State, form, home, link, query, queue_path},
     view::View,
 };
@@ -105,6 +105,7 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
         div.title {
             h1 { (id_of(message)) }
             div.buttons {
+                @if message.has_id() { (trace_link(message.id())) }
                 (act(&app, &link(&format!("{list}/replay"), selected), "primary", "Replay…"))
                 @if app.may_act() && found.editable().is_ok() {
                     a.button href=(found.link("/edit")) { "Edit and replay…" }

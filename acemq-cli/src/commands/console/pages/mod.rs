@@ -19,6 +19,7 @@ mod record;
 mod request;
 mod sagas;
 mod search;
+mod timeline;
 mod view;
 
 use std::sync::Arc;

@@ -61,11 +61,11 @@ impl Parameters {
             .unwrap_or(Cursor::Start)
     }
 
-    /// The form fields for the time of failure.
-    pub(super) fn period_fields(&self) -> Markup {
+    /// The form fields for a period.
+    pub(super) fn period_fields(&self, label: &str, placeholder: &str) -> Markup {
         const HINT: &str = "A duration such as 2h, or a time such as 2026-03-06T21:30:00Z";
         html! {
-            label { "Failed since" input type="text" name="since" value=[&self.since] placeholder="2h" title=(HINT); }
+            label { (label) input type="text" name="since" value=[&self.since] placeholder=(placeholder) title=(HINT); }
             label { "until" input type="text" name="until" value=[&self.until] placeholder="now" title=(HINT); }
         }
     }

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use maud::{Markup, html};
 
+use super::request::link;
 use crate::{
     commands::console::{
         actions::Action,
@@ -131,11 +132,16 @@ pub(super) fn search_form(app: &App, text: &str) -> Markup {
     html! {
         form.search method="post" action="/snapshots/search" role="search" {
             input type="search" name="search" value=(text) placeholder="Id, correlation id or text"
-                aria-label="Search dead letters, stuck records and sagas" data-key="/" required;
+                aria-label="Search messages and sagas" data-key="/" required;
             input type="hidden" name="csrf" value=(app.access.csrf);
             button { "Search" }
         }
     }
+}
+
+/// A link to the timeline of a message or saga instance.
+pub(super) fn trace_link(id: &str) -> Markup {
+    html! { a.button href=(link("/search", &[("search", id)])) { "Trace" } }
 }
 
 /// Why a row matched.

@@ -54,7 +54,7 @@ pub(super) async fn list(app: State, uri: Uri) -> Page<Response> {
         section.card {
             form.filter method="post" action="/snapshots/filter" {
                 input type="hidden" name="csrf" value=(app.access.csrf);
-                (period.period_fields())
+                (period.period_fields("Failed since", "2h"))
                 button { "Filter" }
                 @if period.since.is_some() || period.until.is_some() { a href="/dead-letters" { "Clear" } }
             }

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    parts::{act, body, field, moment, sentence},
+    parts::{act, body, field, moment, sentence, trace_link},
     request::{Page, State, link, query},
     view::View,
 };
@@ -46,6 +46,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
             h1 { (id) }
             div.buttons {
                 span #status .badge.(state_name(state)) { (state_name(state)) }
+                (trace_link(&id))
                 @if state == RecordState::Exhausted { (act(&app, &retry, "primary", "Retry…")) }
             }
         }

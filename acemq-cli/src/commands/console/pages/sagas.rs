@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    parts::{act, ago, amount, block, empty, field, no_database, post, table_failure},
+    parts::{act, ago, amount, block, empty, field, no_database, post, table_failure, trace_link},
     request::{Page, State, conflict, form, link, propose, query},
     view::View,
 };
@@ -114,7 +114,10 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
     let state = instance.status.to_string();
     let content = html! {
         p.crumb { a href="/sagas" { "Sagas" } }
-        div.title { h1 { (name(&instance)) } span #status .badge.(state) { (state) } }
+        div.title {
+            h1 { (name(&instance)) }
+            div.buttons { span #status .badge.(state) { (state) } (trace_link(&name(&instance))) }
+        }
         @if let Some(fault) = &instance.fault { div.notice.bad { (fault) } }
         @if let Some(reason) = &instance.stranded {
             div.notice.bad { "Stranded: " (reason) "; " (STRANDED_ADVICE) }

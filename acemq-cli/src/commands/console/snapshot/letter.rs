@@ -72,6 +72,13 @@ pub(crate) struct Stored {
     pub(crate) avro: Option<AvroText>,
 }
 
+impl Stored {
+    /// The texts that the snapshot has indexed.
+    pub(crate) fn fields(&self) -> Fields<'_> {
+        fields(&self.message, &self.avro)
+    }
+}
+
 impl Letter {
     pub(super) fn read(row: &SqliteRow, term: Option<&Term>) -> sqlx::Result<Self> {
         let matched = match term {

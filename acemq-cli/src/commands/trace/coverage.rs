@@ -1,0 +1,111 @@
+//! Bounds each database call, and records what was and was not searched.
+
+use std::{collections::HashSet, time::Duration};
+
+use acemq::ErrorKind;
+use tokio::time::timeout;
+
+use super::sources::{Sources, Table};
+use crate::{failure::is_lost, store::BEFORE_THE_SQL};
+
+/// Lets the server's statement timeout end a call first.
+const GRACE: Duration = Duration::from_secs(2);
+
+pub(super) struct Coverage<'a> {
+    pub(super) sources: &'a Sources,
+    pub(super) searched: Vec<String>,
+    pub(super) gaps: Vec<String>,
+    /// Each further call to these would wait for the same timeout.
+    failed: HashSet<(usize, String)>,
+    unreachable: HashSet<usize>,
+    missing: HashSet<(usize, String)>,
+}
+
+impl<'a> Coverage<'a> {
+    pub(super) fn new(sources: &'a Sources) -> Self {
+        Self {
+            sources,
+            searched: Vec::new(),
+            gaps: Vec::new(),
+            failed: HashSet::new(),
+            unreachable: HashSet::new(),
+            missing: HashSet::new(),
+        }
+    }
+
+    pub(super) fn gap(&mut self, gap: String) {
+        if !self.gaps.contains(&gap) {
+            self.gaps.push(gap);
+        }
+    }
+
+    pub(super) fn gap_in<S: ?Sized>(&mut self, table: &Table<S>, gap: &str) {
+        self.gap(format!("{}: {gap}", self.name(table)));
+    }
+
+    pub(super) fn name<S: ?Sized>(&self, table: &Table<S>) -> String {
+        self.sources.place(table).name()
+    }
+
+    pub(super) fn has_failed<S: ?Sized>(&self, table: &Table<S>) -> bool {
+        self.unreachable.contains(&table.database) || self.failed.contains(&key(table))
+    }
+
+    /// `None` if the table is missing or has failed. A failure becomes a gap.
+    pub(super) async fn ask<S: ?Sized, T>(
+        &mut self,
+        table: &Table<S>,
+        query: impl Future<Output = acemq::Result<T>>,
+    ) -> Option<T> {
+        if self.has_failed(table) || self.missing.contains(&key(table)) {
+            return None;
+        }
+        let limit = self.sources.timeout;
+        let why = match timeout(limit + GRACE, query).await {
+            Ok(Ok(answer)) => return Some(answer),
+            Ok(Err(error)) if error.kind() == ErrorKind::NotFound => {
+                self.missing.insert(key(table));
+                return None;
+            }
+            Ok(Err(error)) if is_lost(&error) => {
+                self.unreachable.insert(table.database);
+                let name = &self.sources.names[table.database];
+                self.gap(format!("database {name} is unavailable: {error}"));
+                return None;
+            }
+            Ok(Err(error)) => {
+                let text = error.to_string();
+                let fault = BEFORE_THE_SQL.iter().find_map(|end| text.split_once(end));
+                fault.map_or(&*text, |(fault, _sql)| fault).to_owned()
+            }
+            Err(_elapsed) => format!("no response within {limit:?}"),
+        };
+        self.failed.insert(key(table));
+        self.gap_in(table, &why);
+        None
+    }
+
+    /// Reports the named tables that no database has, and the databases without any table.
+    pub(super) fn report_missing(&mut self) {
+        let Sources { outboxes, inboxes, sagas, names, .. } = self.sources;
+        let tables = (outboxes.iter().map(|it| (key(it), it.is_named)))
+            .chain(inboxes.iter().map(|it| (key(it), it.is_named)))
+            .chain(sagas.iter().map(|it| (key(it), it.is_named)));
+        let (missing, others): (Vec<_>, Vec<_>) =
+            tables.partition(|(key, _)| self.missing.contains(key));
+        for ((database, name), is_named) in missing {
+            if is_named && !others.iter().any(|((_, other), _)| *other == name) {
+                self.gap(format!("no database has a table {name} that this user can see"));
+            } else if !others.iter().any(|((other, _), _)| *other == database) {
+                let name = &names[database];
+                self.gap(format!(
+                    "database {name} has no outbox, inbox or saga table that this user can see"
+                ));
+            }
+        }
+    }
+}
+
+fn key<S: ?Sized>(table: &Table<S>) -> (usize, String) {
+    (table.database, table.name.clone())
+}

@@ -1,0 +1,133 @@
+//! The dead letters that belong to a trace. The CLI reads them from the queues, and the console from
+//! its snapshots.
+
+use std::{collections::BTreeSet, time::SystemTime};
+
+use acemq::QueuedMessage;
+
+use super::{
+    sources::Sources,
+    story::{Link, Place, Step, Tone},
+};
+use crate::{
+    commands::dlq::{PARKED, home_of},
+    output::counted,
+    search::{Fields, Match, Term},
+};
+
+/// A dead letter without its body.
+pub(super) struct Letter {
+    pub(super) id: Option<String>,
+    pub(super) message_type: String,
+    pub(super) correlation_id: Option<String>,
+    pub(super) causation_id: Option<String>,
+    pub(super) published_at: Option<SystemTime>,
+    pub(super) failed_at: Option<SystemTime>,
+    pub(super) matched: Option<Match>,
+    /// The queue in which it failed.
+    pub(super) home: String,
+    /// The queue that holds it.
+    queue: String,
+    fingerprint: String,
+    position: u64,
+    attempt: u32,
+    reason: Option<String>,
+}
+
+/// Collects the dead letters that contain the term, and those of the messages already found.
+pub(crate) struct Letters {
+    term: Term,
+    ids: BTreeSet<String>,
+    limit: usize,
+    /// Those that have one of the ids, or were caused by one.
+    pub(super) related: Vec<Letter>,
+    /// The newest others that contain the term.
+    pub(super) matching: Vec<Letter>,
+    pub(super) has_more: bool,
+    /// The queues that were searched completely.
+    pub(crate) read: BTreeSet<String>,
+    /// The queues that may hold messages which were not searched.
+    pub(crate) unread: BTreeSet<String>,
+}
+
+/// Bounds the copies and follow-ups of known messages.
+const MAX_RELATED: usize = 500;
+
+impl Letters {
+    pub(super) fn new(term: Term, ids: BTreeSet<String>, limit: usize) -> Self {
+        let (related, matching, read, unread) = Default::default();
+        Self { term, ids, limit, related, matching, has_more: false, read, unread }
+    }
+
+    /// Every wanted dead letter contains one of these.
+    pub(crate) fn terms(&self) -> Vec<Term> {
+        let ids = self.ids.iter().filter_map(|id| Term::new(id));
+        [self.term.clone()].into_iter().chain(ids.filter(|id| *id != self.term)).collect()
+    }
+
+    /// Keeps the message if it is wanted, and returns whether it is.
+    pub(crate) fn offer(&mut self, message: &QueuedMessage, fields: &Fields<'_>) -> bool {
+        let (envelope, matched) = (message.envelope(), fields.find(&self.term));
+        let id = Some(message.id()).filter(|_| message.has_id());
+        let is_related =
+            id.into_iter().chain(envelope.causation_id()).any(|it| self.ids.contains(it));
+        if !is_related && matched.is_none() {
+            return false;
+        }
+        let (queue, position) = (message.queue(), message.position());
+        let kept = if is_related { &mut self.related } else { &mut self.matching };
+        if kept.iter().any(|it| it.queue == queue && it.position == position) {
+            return true;
+        }
+        kept.push(Letter {
+            id: id.map(str::to_owned),
+            message_type: envelope.message_type().to_owned(),
+            correlation_id: id.map(|_| envelope.correlation_id().to_owned()),
+            causation_id: envelope.causation_id().map(str::to_owned),
+            published_at: message.timestamp(),
+            failed_at: message.failed_at(),
+            matched,
+            home: message.replay_target(home_of(queue).unwrap_or(queue)).to_owned(),
+            queue: queue.to_owned(),
+            fingerprint: message.fingerprint(),
+            position,
+            attempt: envelope.attempt(),
+            reason: message.reason().map(str::to_owned),
+        });
+        if kept.len() > if is_related { MAX_RELATED } else { self.limit } {
+            let oldest = (0..kept.len()).min_by_key(|&it| kept[it].failed_at).unwrap_or_default();
+            kept.remove(oldest);
+            self.has_more = true;
+        }
+        true
+    }
+}
+
+impl Letter {
+    pub(super) fn step(&self, sources: &Sources) -> Step {
+        let Self { queue, position, .. } = self;
+        let state = if queue.ends_with(PARKED) { "parked" } else { "dead-lettered" };
+        let selector = match &self.id {
+            Some(id) if id.starts_with('-') => vec![format!("--id={id}")],
+            Some(id) => vec!["--id".to_owned(), id.clone()],
+            None => vec!["--position".to_owned(), position.to_string()],
+        };
+        let selector = Vec::from_iter(selector.iter().map(String::as_str));
+        let mut step = Step::new(state, Tone::Bad, Place::Queue { queue: self.home.clone() })
+            .at(self.failed_at)
+            .details([
+                self.reason.clone().unwrap_or_else(|| "no reason was recorded".to_owned()),
+                format!("in {queue} after {}", counted(self.attempt.into(), "attempt")),
+            ])
+            .fix(
+                format!("fix the cause, then replay it to {}", self.home),
+                sources.on_broker("dlq replay", &selector, queue),
+            );
+        step.link = Some(Link::Letter {
+            queue: queue.clone(),
+            fingerprint: self.fingerprint.clone(),
+            position: *position,
+        });
+        step
+    }
+}

@@ -1,0 +1,172 @@
+//! What a trace has learnt about one message.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, SystemTime},
+};
+
+use acemq::{HeaderValue, Headers};
+use acemq_sql::{
+    RecordState,
+    search::{Key, OutboxSearch, Record},
+};
+
+use super::{
+    letters::Letter,
+    sources::{Sources, Table},
+    story::{Link, Step, Tone},
+};
+use crate::{
+    commands::outbox::records::{destination, state_name},
+    output::counted,
+    search::Match,
+};
+
+/// A record that waits for longer than this suggests that no relay runs.
+const LATE: Duration = Duration::from_secs(60);
+
+/// An id, and the times at which its follow-ups would have been added.
+pub(super) type Cause = (String, Vec<SystemTime>);
+
+#[derive(Default)]
+pub(super) struct Message<'a> {
+    pub(super) id: Option<String>,
+    pub(super) message_type: Option<String>,
+    pub(super) correlation_id: Option<String>,
+    pub(super) causation_id: Option<String>,
+    pub(super) at: Option<SystemTime>,
+    pub(super) matched: Option<Match>,
+    pub(super) record: Option<Stored<'a>>,
+    pub(super) letters: Vec<Letter>,
+    /// The queues that are bound to its record, if they are known.
+    pub(super) routes: Option<BTreeSet<String>>,
+    /// Its idempotency keys, by queue.
+    pub(super) keys: BTreeMap<String, Key>,
+    /// Its bare id as a key, which names no queue.
+    pub(super) shared_key: Option<Key>,
+}
+
+/// An outbox record without its body.
+pub(super) struct Stored<'a> {
+    pub(super) table: &'a Table<dyn OutboxSearch>,
+    pub(super) state: RecordState,
+    pub(super) published_at: Option<SystemTime>,
+    /// The error is why the row cannot be read.
+    pub(super) address: Result<Address, String>,
+    attempts: u32,
+    last_error: Option<String>,
+    timer: Option<String>,
+}
+
+pub(super) struct Address {
+    pub(super) exchange: String,
+    pub(super) routing_key: String,
+    pub(super) headers: Headers,
+}
+
+impl<'a> Message<'a> {
+    pub(super) fn of_record(table: &'a Table<dyn OutboxSearch>, found: Record) -> Self {
+        let Record { entry, state, published_at } = found;
+        let record = entry.record.as_ref();
+        let header = |name: &str| {
+            record.ok()?.headers().get(name).and_then(HeaderValue::as_str).map(str::to_owned)
+        };
+        let address = record.map_err(ToString::to_string).map(|it| Address {
+            exchange: it.exchange().to_owned(),
+            routing_key: it.routing_key().to_owned(),
+            headers: it.headers().clone(),
+        });
+        Self {
+            message_type: header("x-acemq-type"),
+            correlation_id: header("x-acemq-correlation"),
+            causation_id: header("x-acemq-causation"),
+            at: record.ok().map(|it| it.created_at()).or(published_at),
+            record: Some(Stored {
+                table,
+                state,
+                published_at,
+                address,
+                attempts: entry.attempts,
+                last_error: entry.last_error,
+                timer: record.ok().and_then(|it| it.timer_name()).map(str::to_owned),
+            }),
+            id: Some(entry.id),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of_letter(letter: &Letter) -> Self {
+        Self {
+            id: letter.id.clone(),
+            message_type: Some(letter.message_type.clone()).filter(|it| !it.is_empty()),
+            correlation_id: letter.correlation_id.clone(),
+            causation_id: letter.causation_id.clone(),
+            at: letter.published_at.or(letter.failed_at),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn has_id(&self, id: &str) -> bool {
+        self.id.as_deref() == Some(id)
+    }
+
+    pub(super) fn is_published(&self) -> bool {
+        self.record.as_ref().is_some_and(|it| it.state == RecordState::Published)
+    }
+
+    /// When it was published, or else created.
+    pub(super) fn sent_at(&self) -> Option<SystemTime> {
+        self.record.as_ref().and_then(|it| it.published_at).or(self.at)
+    }
+
+    /// `None` if no consumer can have received it.
+    pub(super) fn as_cause(&self) -> Option<Cause> {
+        let handled = self.keys.values().filter_map(|key| key.recorded_at);
+        let id = self.id.clone().filter(|_| self.is_published() || !self.keys.is_empty())?;
+        Some((id, self.sent_at().into_iter().chain(handled).collect()))
+    }
+
+    pub(super) fn outbox_step(&self, sources: &Sources) -> Option<Step> {
+        let (id, record) = (self.id.as_deref()?, self.record.as_ref()?);
+        let Stored { table, state, attempts, .. } = *record;
+        let (place, database) = (sources.place(table), &sources.names[table.database]);
+        let failure = record
+            .last_error
+            .as_ref()
+            .map(|error| format!("{} failed: {error}", counted(attempts.into(), "attempt")));
+        let max_attempts = sources.max_attempts.map(|it| it.to_string());
+        let flags = Vec::from_iter(max_attempts.iter().flat_map(|it| ["--max-attempts", it]));
+        let command = |command, id| sources.on_table(table, command, &flags, id);
+        let is_late = self.at.and_then(|at| at.elapsed().ok()).is_some_and(|age| age > LATE);
+        let step = match state {
+            RecordState::Published => Step::new("published", Tone::Good, place),
+            RecordState::Exhausted => Step::new("stuck", Tone::Bad, place).fix(
+                format!("fix the cause, then retry {id} in {database}"),
+                command("outbox retry", Some(id)),
+            ),
+            _ if attempts > 0 => Step::new("failing", Tone::Bad, place).fix(
+                format!("fix the cause; the relay of {database} then retries {id}"),
+                command("outbox show", Some(id)),
+            ),
+            RecordState::Waiting if is_late => Step::new("waiting", Tone::Pending, place).fix(
+                format!("check that {database} has a relay, and no stuck record ahead of {id}"),
+                command("outbox status", None),
+            ),
+            RecordState::Claimed => Step::new("waiting", Tone::Pending, place)
+                .details(["a relay is publishing it".to_owned()]),
+            state => Step::new(state_name(state), Tone::Pending, place),
+        };
+        let address = match &record.address {
+            Ok(it) => format!("to {}", destination(&it.exchange, &it.routing_key)),
+            Err(why) => why.clone(),
+        };
+        let link = Link::Record { table: table.name.clone(), id: id.to_owned() };
+        let mut step = step
+            .at(self.sent_at())
+            .details([address])
+            .details(record.timer.as_ref().map(|name| format!("timer {name}")))
+            .details(failure.filter(|_| state != RecordState::Published));
+        step.link = Some(link).filter(|_| table.database == 0);
+        Some(step)
+    }
+}

@@ -1,0 +1,130 @@
+//! Reads the dead-letter and parking queues for the CLI.
+
+use std::collections::BTreeSet;
+
+use acemq::{Client, PeekHazard, QueuedMessage};
+use tokio::{runtime::Handle, task::block_in_place};
+
+use super::{letters::Letters, tracer::Tracer};
+use crate::{
+    avro::{self, Registry},
+    commands::dlq::{DEAD_LETTERS, PARKED, home_of},
+    failure::{Failure, Result},
+    guard::Guard,
+    management::HOW_TO_NAME,
+    output::counted,
+    search::{Fields, unreadable_note},
+};
+
+/// How many messages of each queue are read.
+const READ_LIMIT: u64 = 100_000;
+
+pub(super) struct Reader<'a> {
+    pub(super) mq: &'a Client,
+    pub(super) guard: &'a Guard<'a>,
+    pub(super) registry: &'a Registry,
+    pub(super) read_quorum: bool,
+}
+
+impl Reader<'_> {
+    /// Reads the dead letters of the `named` queues, or else of all. Returns whether it has skipped a
+    /// quorum queue.
+    pub(super) async fn read(
+        &self,
+        named: &[String],
+        tracer: &mut Tracer<'_>,
+        letters: &mut Letters,
+    ) -> bool {
+        let mut has_skipped = false;
+        for queue in queues(named, tracer) {
+            let gap = match self.read_queue(&queue, letters).await {
+                Ok(Read::Missing) => continue,
+                Ok(Read::Whole { unreadable }) => {
+                    if unreadable > 0 {
+                        let note = unreadable_note(&counted(unreadable, "message"));
+                        tracer.gap(format!("{queue}: {note}"));
+                    }
+                    letters.read.insert(queue);
+                    continue;
+                }
+                Ok(Read::Quorum { messages }) => {
+                    has_skipped = true;
+                    let messages = counted(messages, "message");
+                    format!("{queue} was not read: it is a quorum queue, with {messages}")
+                }
+                Err(failure) => format!("{queue}: {}", failure.text()),
+            };
+            tracer.gap(gap);
+            letters.unread.insert(queue);
+        }
+        for name in named {
+            if failure_queues(name)
+                .iter()
+                .all(|it| !letters.read.contains(it) && !letters.unread.contains(it))
+            {
+                tracer.gap(format!("{name} has no dead-letter or parking queue"));
+            }
+        }
+        has_skipped
+    }
+
+    async fn read_queue(&self, queue: &str, letters: &mut Letters) -> Result<Read> {
+        let Some(info) = self.mq.inspect_queue(queue).await? else { return Ok(Read::Missing) };
+        self.guard.check_no_other_reader(&info).await?;
+        let (messages, mut unreadable) = (info.messages, 0);
+        if messages == 0 {
+            return Ok(Read::Whole { unreadable });
+        }
+        if !self.read_quorum && self.guard.probe(queue).await? == Some(PeekHazard::Quorum) {
+            return Ok(Read::Quorum { messages });
+        }
+        let peek = self.guard.peek(queue).await?.require_complete().limit(READ_LIMIT);
+        let scan = peek.scan(|message| {
+            let avro = self.avro(&message);
+            let fields = Fields::of_message(&message).with_body(avro.as_deref());
+            unreadable += u64::from(!letters.offer(&message, &fields) && fields.is_unreadable);
+            true
+        });
+        if scan.await? > READ_LIMIT {
+            return Err(Failure::usage(format!("only its first {READ_LIMIT} messages were read")));
+        }
+        Ok(Read::Whole { unreadable })
+    }
+
+    fn avro(&self, message: &QueuedMessage) -> Option<String> {
+        let content_type = message.content_type();
+        if !avro::is_registered(content_type) {
+            return None;
+        }
+        // The callback is synchronous. Only the first message of each schema waits for the database.
+        block_in_place(|| {
+            Handle::current().block_on(self.registry.decode(content_type, message.body()))
+        })?
+        .ok()
+    }
+}
+
+enum Read {
+    Missing,
+    Whole { unreadable: u64 },
+    Quorum { messages: u64 },
+}
+
+fn failure_queues(name: &str) -> Vec<String> {
+    match home_of(name) {
+        Some(_) => vec![name.to_owned()],
+        None => [DEAD_LETTERS, PARKED].map(|suffix| format!("{name}{suffix}")).into(),
+    }
+}
+
+fn queues(named: &[String], tracer: &mut Tracer<'_>) -> BTreeSet<String> {
+    if !named.is_empty() {
+        return named.iter().flat_map(|name| failure_queues(name)).collect();
+    }
+    if let Some(why) = tracer.broker.blindness() {
+        tracer.gap(format!(
+            "the dead-letter queues are unknown: {why}; pass --queue, or {HOW_TO_NAME}"
+        ));
+    }
+    tracer.broker.listed().filter(|name| home_of(name).is_some()).cloned().collect()
+}

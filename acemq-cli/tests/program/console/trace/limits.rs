@@ -1,0 +1,115 @@
+//! What a trace says when it cannot see.
+
+use sqlx::{Connection as _, PgConnection};
+use testkit::PostgresDatabase;
+
+use super::Story;
+use crate::{
+    console::scene::{Scene, headers, letter},
+    database::{Database, Kind},
+    support::{Run as _, acemq},
+};
+
+async fn sqlite() -> Database {
+    let database = Database::sqlite();
+    database.with_trace_tables().await;
+    database
+}
+
+#[tokio::test]
+async fn missing_key_is_unknown_unless_the_queue_has_keys_by_id() {
+    let database = sqlite().await;
+    for queue in ["typed", "untyped", "custom", "bare"] {
+        database.published(&format!("to-{queue}"), queue, 2, "4711", "none").await;
+    }
+    database.published("earlier", "untyped", 3, "{}", "none").await;
+    database.key("typed/other", "CONFIRMED", "type:placed").await;
+    database.key("untyped/earlier", "CONFIRMED", "").await;
+    database.key("custom/order-17", "CONFIRMED", "").await;
+    database.key("to-bare", "CONFIRMED", "").await;
+    for (queue, state, fact) in [
+        ("typed", "not handled yet", "no queue was searched"),
+        ("untyped", "not handled yet", "no queue was searched"),
+        ("custom", "unknown", "custom idempotency key"),
+        ("bare", "unknown", "a consumer whose keys name no queue"),
+    ] {
+        let story = database.trace(&[&format!("to-{queue}")]);
+        assert_eq!(story.outline(), format!("placed: published, {queue} {state}"));
+        story.assert_says(fact);
+    }
+    let limited = database.trace(&["4711", "--limit", "3"]);
+    assert_eq!(limited.ids(), ["to-untyped", "to-custom", "to-bare"]);
+    limited.assert_says("more than 3 records match");
+}
+
+#[tokio::test]
+async fn unsearched_bodies_tables_and_databases_are_never_not_found() {
+    let database = sqlite().await;
+    // An encrypted or claim-checked body, and "4711" followed by a NUL byte.
+    database.published("opaque", "q", 2, "rAEBc3RvcmVk", "none").await;
+    database.published("binary", "q", 2, "NDcxMQA=", "none").await;
+    database.run("UPDATE acemq_outbox SET body_encoding = 'base64'").await;
+    let story = database.trace(&["4711"]);
+    assert_eq!(story.ids(), ["binary"]);
+    story.assert_says("cannot search the body of 1 record");
+    story.assert_says("any earlier ones were purged");
+
+    let empty = Database::sqlite();
+    empty.run("CREATE TABLE other (id INTEGER)").await;
+    for (arguments, gap) in [
+        (&["--outbox-table", "typo"][..], "no database has a table typo"),
+        (&["--database", &empty.url], "has no outbox, inbox or saga table"),
+        (&["--database", "sqlite:/nonexistent/shop.db"], "unable to open database file"),
+    ] {
+        let story = database.trace(&[&["4711"], arguments].concat());
+        assert!(story.entries.is_empty() && story.code == Some(1), "{gap}");
+        story.assert_says(gap);
+    }
+    for arguments in
+        [&[" "][..], &["a", "--outbox-table", "a;b"], &["a", "--since", "1h", "--until", "2h"]]
+    {
+        let mut command = acemq(["trace", "--no-management", "--database", &database.url]);
+        assert_eq!(command.args(arguments).ended().code, Some(2), "{arguments:?}");
+    }
+}
+
+#[tokio::test]
+async fn locked_table_is_a_gap_and_the_server_cancels_the_statement() {
+    let Some(postgres) = PostgresDatabase::create().await else { return };
+    let database = Database { url: postgres.url().to_owned(), kind: Kind::Postgres(postgres) };
+    database.with_trace_tables().await;
+    let mut locker = PgConnection::connect(&database.url).await.unwrap();
+    sqlx::raw_sql("BEGIN; LOCK TABLE acemq_outbox").execute(&mut locker).await.unwrap();
+    // On a busy machine, the client's own limit can end a run before its statement starts.
+    testkit::eventually("the server cancels it", crate::console::PATIENCE, async || {
+        let mut command =
+            acemq(["trace", "4711", "--json", "--no-management", "--timeout", "200ms"]);
+        let story = Story::of(&command.env("ACEMQ_DATABASE_URL", &database.url).ended());
+        assert_eq!(story.code, Some(1));
+        story.says("canceling statement due to statement timeout")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn purged_record_is_found_by_its_key_or_its_dead_letter() {
+    let Some(scene) = Scene::new("purged").await else { return };
+    let (database, queue) = (sqlite().await, &scene.queue);
+    database.key(&format!("{queue}/gone"), "CONFIRMED", "type:placed").await;
+    database.published("o-1", queue, 72, "{}", "none").await;
+    let follow_up = headers(&[("x-acemq-causation", "o-1")]).with_message_id("-x".into());
+    scene.fail([letter(1), (follow_up, Vec::new())]).await;
+    let trace = |text| database.trace(&[text, "--url", &scene.url, "--queue", queue]);
+
+    let story = trace("gone");
+    assert_eq!(story.outline(), format!("message: {queue} handled"));
+    story.assert_says("it was purged");
+    assert_eq!(story.code, Some(0), "{:#}", story.summary);
+    // The record is older than the window.
+    assert_eq!(trace("Customer-1").outline(), format!("placed: published, {queue} dead-lettered"));
+    let story = trace("o-1");
+    assert_eq!(story.ids(), ["o-1", "-x"]);
+    story.assert_says("--id=-x");
+    scene.holds(&scene.dlq, 2).await;
+    scene.close().await;
+}

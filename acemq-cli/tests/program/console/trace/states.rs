@@ -1,0 +1,198 @@
+//! "Where is my order?" for eight orders, with the CLI and in a browser.
+
+use std::process::Command;
+
+use acemq::{Exchange, Queue, Topology, management::Management};
+use tokio::{
+    task::block_in_place,
+    time::{Duration, Instant, sleep},
+};
+
+use super::{Story, shop::*};
+use crate::{
+    console::{
+        PATIENCE,
+        running::{Console, command},
+        webdriver::{Browser, ENTER},
+    },
+    support::{Ended, Run as _, acemq},
+};
+
+/// Each order, its story, and a fact in it.
+const STORIES: [(&str, &str, &str); 8] = [
+    (
+        HANDLED,
+        "order.placed: published, billing handled\n\
+         > invoice.sent: published, ledger handled, mailer unknown\n\
+         order.packed: published, shipping handled",
+        "has no inbox",
+    ),
+    (RETRYING, "order.placed: published, billing not handled yet", "1 waiting for a retry"),
+    (DEAD, "order.placed: published, billing dead-lettered", "blocked"),
+    (TIMER, "order.placed: scheduled", "timer reminder"),
+    (IN_SAGA, "saga: waiting\n> stock.wanted: published, warehouse unknown", "no consumer"),
+    (FAILING, "order.copied: failing", "printer"),
+    (HELD, "order.packed: published, shipping not handled yet", "1 held by its ordered consumer"),
+    (STUCK, "order.copied: stuck", "10 attempts failed"),
+];
+
+impl Shop {
+    fn reaching<'c>(&self, command: &'c mut Command) -> &'c mut Command {
+        command.env("ACEMQ_URL", self.broker.url());
+        command.env("ACEMQ_MANAGEMENT_URL", self.broker.management_url());
+        command.env("ACEMQ_DATABASE_URL", self.shop.database.url())
+    }
+
+    fn trace(&self, arguments: &[&str]) -> Ended {
+        let mut command = acemq(["trace"]);
+        for service in [&self.shop, &self.billing] {
+            command.args(["--database", service.database.url()]);
+        }
+        block_in_place(|| self.reaching(&mut command).args(arguments).ended())
+    }
+
+    async fn until(&self, arguments: &[&str], outline: &str, fact: &str) -> Story {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let story = Story::of(&self.trace(&[arguments, &["--json"]].concat()));
+            if story.outline() == outline && story.says(fact) || Instant::now() > deadline {
+                assert_eq!(story.outline(), outline, "{:#?} {:#}", story.entries, story.summary);
+                story.assert_says(fact);
+                return story;
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+
+    /// Runs the only suggested command.
+    fn fix(&self, story: &Story) {
+        let [fix] = &story.summary["fixes"].as_array().expect("fixes")[..] else {
+            return assert_eq!(story.summary["fixes"], "one fix");
+        };
+        let line =
+            fix["command"].as_str().expect("a command").replace('…', self.shop.database.url());
+        let (words, mut command) = (shlex::split(&line).expect("words"), acemq([]));
+        block_in_place(|| self.reaching(&mut command).args(&words[1..]).ended().done());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn eight_orders_on_two_services_have_the_right_states() {
+    let Some(shop) = Shop::open().await else { return };
+    for (order, outline, fact) in STORIES {
+        shop.until(&[order, "--read-quorum"], outline, fact).await;
+    }
+    assert_unread_sources_are_named(&shop).await;
+    assert_console_shows_the_same(&shop).await;
+    assert_suggested_commands_fix_it(&shop).await;
+    assert_routes_follow_every_kind_of_binding(&shop).await;
+}
+
+async fn assert_unread_sources_are_named(shop: &Shop) {
+    let unread = "order.placed: published, billing not handled yet";
+    let story = shop.until(&[DEAD], unread, "it may be in billing.dlq, which was not read").await;
+    assert_eq!(story.code, Some(1));
+    let text = shop.trace(&[DEAD]).text();
+    assert!(text.ends_with(" --read-quorum\n") && !text.contains("postgres:"), "{text}");
+
+    let mut alone = acemq(["trace", HANDLED, "--json"]);
+    let story = Story::of(&block_in_place(|| shop.reaching(&mut alone).ended()));
+    let outline =
+        "order.placed: published, billing unknown\norder.packed: published, shipping unknown";
+    assert_eq!(story.outline(), outline);
+    story.assert_says("its database was not given");
+
+    let id = story.ids()[0];
+    let (_, by_text, _) = STORIES[0];
+    let (by_id, _) = by_text.rsplit_once('\n').expect("lines");
+    shop.until(&[id], by_id, "the text is a record's id").await;
+    let absent = shop.until(&["no-such-order", "--read-quorum"], "", r#""complete":true"#).await;
+    assert_eq!(absent.code, Some(5));
+}
+
+async fn assert_console_shows_the_same(shop: &Shop) {
+    let Some(browser) = Browser::start().await else { return };
+    let (management, billing) = (shop.broker.management_url(), shop.billing.database.url());
+    let mut command = command(&["--management", &management, "--trace-database", billing]);
+    let console = Console::start(shop.reaching(&mut command)).await;
+    browser.open(&console.url(&format!("/?token={}", console.token))).await;
+    browser.click("Read quorum queues").await;
+    browser.sees("#dead-letters", "blocked").await;
+    for (order, outline, fact) in STORIES {
+        // The page does not update itself, and the broker's counts lag.
+        console.until(&format!("/search?search={order}"), fact).await;
+        browser.fill("search", &format!("{order}{ENTER}")).await;
+        browser.sees("mark", order).await;
+        let badges = "[...document.querySelectorAll('.timeline .badge')].map(it => it.innerText)";
+        let states = browser.evaluate(badges).await;
+        let steps = Vec::from_iter(outline.lines().flat_map(|line| line.split(", ")));
+        let states = states.as_array().expect("a list");
+        assert_eq!(states.len(), steps.len(), "{states:?}");
+        for (step, state) in steps.iter().zip(states) {
+            assert!(step.ends_with(state.as_str().expect("text")), "{state} for {step}");
+        }
+    }
+    for (order, row, heading) in
+        [(DEAD, 2, "#reason"), (STUCK, 1, "#status"), (IN_SAGA, 1, "#status")]
+    {
+        browser.open(&console.url(&format!("/search?search={order}"))).await;
+        browser.until("!document.querySelector('main b')").await;
+        browser
+            .evaluate(&format!("document.querySelector('.timeline li:nth-child({row}) a').click()"))
+            .await;
+        browser.until(&format!("document.querySelector('{heading}')")).await;
+        browser.click("Trace").await;
+        browser
+            .until("location.pathname == '/search' && document.querySelector('.timeline')")
+            .await;
+    }
+    browser.resize(360).await;
+    browser.open(&console.url(&format!("/search?search={HANDLED}"))).await;
+    browser.until("document.documentElement.scrollWidth <= innerWidth").await;
+    browser.close().await;
+}
+
+async fn assert_suggested_commands_fix_it(shop: &Shop) {
+    let [_, _, (_, dead, _), .., (_, stuck, _)] = STORIES;
+    shop.fix(&shop.until(&[DEAD, "--read-quorum"], dead, "dlq replay").await);
+    let billed = "order.placed: published, billing handled\n\
+                  > invoice.sent: published, ledger handled, mailer unknown";
+    shop.until(&[DEAD], billed, r#""complete":true"#).await;
+    shop.mq.declare_queue(&Queue::new("archive")).await.expect("a queue");
+    shop.fix(&shop.until(&[STUCK], stuck, "outbox retry").await);
+    shop.until(
+        &[STUCK],
+        "order.copied: published, archive unknown",
+        "1 message ready, no consumer",
+    )
+    .await;
+}
+
+async fn assert_routes_follow_every_kind_of_binding(shop: &Shop) {
+    let mut topology = Topology::new()
+        .exchange(Exchange::fanout("rest"))
+        .exchange(Exchange::topic("front").alternate("rest"))
+        .exchange(Exchange::direct("back"));
+    for queue in ["wide", "exact", "other", "leftover"] {
+        topology = topology.queue(Queue::new(queue).classic());
+    }
+    let topology = topology
+        .bind("wide", "front", "a.#")
+        .bind_exchange("back", "front", "a.*")
+        .bind_exchange("front", "back", "a.b")
+        .bind("exact", "back", "a.b")
+        .bind("other", "back", "a.c")
+        .bind("leftover", "rest", "");
+    shop.mq.declare(&topology).await.expect("declared");
+    let management = Management::at(shop.broker.management_url()).build().expect("a client");
+    for (exchange, key, queues) in [
+        ("front", "a.b", "exact wide"),
+        ("front", "a.b.c", "wide"),
+        ("front", "z", "leftover"),
+        ("none", "", ""),
+    ] {
+        let routes =
+            management.routes_of(exchange, key, &Default::default()).await.expect("routes");
+        assert_eq!(Vec::from_iter(routes).join(" "), queues, "{key}");
+    }
+}
