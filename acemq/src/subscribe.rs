@@ -16,7 +16,7 @@ use crate::{
         router::{InTransaction, Kind, Plain},
     },
     error::{Conflict, Error, ErrorKind, Result},
-    handler::{OnFailure, TransactionalStore},
+    handler::{BatchTransactionalStore, OnFailure, TransactionalStore},
     retry::RetryPolicy,
     topology::{Queue, Topology},
     util::BoxFuture,
@@ -207,6 +207,34 @@ impl<S, X: 'static, C: Send + Sync + 'static> Subscribe<S, InTransaction<X>, C> 
         inbox: impl TransactionalStore<Transaction = X>,
     ) -> impl Future<Output = Result<Consumer>> + Send + 'static {
         self.start(|consumer, router| consumer.route_in_transaction(inbox, router))
+    }
+
+    /// Like [`in_transaction`](Self::in_transaction), but up to 32 messages that are already waiting
+    /// share a transaction, which is faster under a backlog. Their handlers run in turn. If one does
+    /// not succeed, the transaction rolls back and each runs alone; only that run uses an attempt.
+    ///
+    /// Handlers can notice:
+    /// - An effect outside the transaction repeats when another message fails.
+    /// - `SET LOCAL`, `now()`, deferred constraints and locks span all the messages. With row-level
+    ///   security, every handler must set its own tenant.
+    /// - A handler must not run `COMMIT` or `ROLLBACK`. That can dead-letter the other messages.
+    ///
+    /// [`Faults::batches`](crate::testing::Faults::batches) lets a test find out.
+    ///
+    /// The default [prefetch](ConsumerBuilder::prefetch) becomes `32 × (concurrency + 1)`, unless the
+    /// subscription is [`ordered`](Self::ordered). Messages with the same ordering key never share.
+    ///
+    /// # Errors
+    /// See [`in_transaction`](Self::in_transaction). Also [`ErrorKind::Config`] with a
+    /// [`rate_limit`](ConsumerBuilder::rate_limit) or a prefetch of 1.
+    ///
+    /// # Cancellation
+    /// Dropping the future cancels the start. Objects already declared remain.
+    pub fn in_shared_transaction(
+        self,
+        inbox: impl BatchTransactionalStore<Transaction = X>,
+    ) -> impl Future<Output = Result<Consumer>> + Send + 'static {
+        self.start(|consumer, router| consumer.route_in_shared_transaction(inbox, router))
     }
 }
 

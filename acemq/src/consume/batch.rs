@@ -1,26 +1,34 @@
 //! Collecting deliveries into batches and running them. See [`crate::handler::BatchPipeline`].
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
-use tokio::{sync::Notify, time::timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
+};
 
 use super::{
+    batch_size::MAX_SIZE,
     dispatch::{BatchStep, SpawnWorker, Task},
     order::OrderKey,
-    settings::Batching,
+    settings::{Batching, Fill},
     settle::AckToken,
     shared::Shared,
     worker::yield_to_queue,
 };
 use crate::handler::{Job, Member, Received, Settle, Source, Verdict};
 
+/// How long a message waits for others if a test's faults ask for a batch.
+const INJECTED_WAIT: Duration = Duration::from_millis(20);
+
 impl Shared {
     /// Returns `true` when a task has to run alone, and `false` when the worker's slot is free.
     pub(super) async fn run_batches(self: &Arc<Self>, batching: &Batching) -> bool {
         loop {
+            let Some((size, wait)) = self.plan(batching.fill) else { return true };
             let size = match self.dispatcher.next_batch_step() {
-                BatchStep::Collect(changed) => self.collect(batching, &changed).await,
+                BatchStep::Collect(changed) => self.collect(size, wait, &changed).await,
                 BatchStep::RunAlone => return true,
                 BatchStep::Retire => return false,
             };
@@ -37,16 +45,28 @@ impl Shared {
         }
     }
 
+    /// The size of the next batch and its time to fill, or `None` if the next task runs alone.
+    fn plan(&self, fill: Fill) -> Option<(usize, Duration)> {
+        if let Fill::Fixed { size, wait } = fill {
+            return Some((size.into(), wait));
+        }
+        let (ready, broker) = (self.dispatcher.ready_len(), self.cx.client.memory_broker());
+        if ready > 0 && broker.is_some_and(|broker| broker.injects_batch(&self.cx.queue)) {
+            return Some((MAX_SIZE.into(), INJECTED_WAIT));
+        }
+        let size = self.batch_size.lock().next(ready, self.settings.concurrency);
+        (size > 1).then_some((size, Duration::ZERO))
+    }
+
     /// Waits for the batch to fill and for the rate limit. Returns how many tasks to take.
-    async fn collect(&self, batching: &Batching, changed: &Notify) -> usize {
-        let size = usize::from(batching.size);
+    async fn collect(&self, size: usize, wait: Duration, changed: &Notify) -> usize {
         let filled = async {
             while self.dispatcher.is_batch_filling(size) {
                 changed.notified().await;
             }
         };
-        if !batching.wait.is_zero() {
-            self.cx.lifecycle.abort.run_until_cancelled(timeout(batching.wait, filled)).await;
+        if !wait.is_zero() {
+            self.cx.lifecycle.abort.run_until_cancelled(timeout(wait, filled)).await;
         }
         let Some(limit) = &self.settings.rate_limit else { return size };
         let len = self.dispatcher.batch_len(size);
@@ -82,10 +102,14 @@ impl Shared {
                 members.push(Member { job, received: Arc::clone(received) });
             }
         }
-        if members.len() > 1
-            && AssertUnwindSafe(batching.processor.process(&members)).catch_unwind().await.is_err()
-        {
-            tracing::error!(queue = %self.cx.queue, "a batch's settlement panicked");
+        if members.len() > 1 {
+            let started = Instant::now();
+            match AssertUnwindSafe(batching.processor.process(&members)).catch_unwind().await {
+                Ok(has_succeeded) => {
+                    self.batch_size.lock().record(members.len(), has_succeeded, started.elapsed());
+                }
+                Err(_) => tracing::error!(queue = %self.cx.queue, "a batch's settlement panicked"),
+            }
         }
         let mut unsettled = Vec::new();
         for ((received, settler, key), source) in deliveries.iter().zip(&sources) {

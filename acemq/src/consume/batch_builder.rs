@@ -5,16 +5,17 @@ use std::{fmt, sync::Arc, time::Duration};
 use futures_util::TryFutureExt as _;
 
 use super::{
+    batch_size::MAX_SIZE,
     builder::{ConsumerBuilder, Parts},
-    settings::Batching,
+    settings::{Batching, Fill},
     start::StartConsumer,
 };
 use crate::{
     codec::{AnyFormat, Decode},
     error::HandlerError,
     handler::{
-        Ack, BatchPipeline, BatchStages, BatchTransactionalStore, Message, Pipeline, Processor,
-        UserHandler,
+        Ack, BatchPipeline, BatchStages, BatchTransactionalStore, InTurn, Message, Pipeline,
+        Processor, UserHandler,
     },
 };
 
@@ -47,6 +48,22 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// [`prefetch`](Self::prefetch) defaults to `size × (concurrency + 1)`, and at least 20.
     pub fn batch(self, size: u16, wait: Duration) -> BatchBuilder<T, C> {
         BatchBuilder { builder: self, size, wait }
+    }
+
+    /// Like [`start_in_transaction`](Self::start_in_transaction), but waiting messages share one.
+    pub(super) fn start_in_shared_transaction<S, F, Fut>(
+        self,
+        store: S,
+        handler: F,
+    ) -> StartConsumer
+    where
+        T: Send + 'static,
+        C: Decode<T>,
+        S: BatchTransactionalStore,
+        F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
+    {
+        start(self.into_transactional(store, handler), InTurn, Fill::Adaptive)
     }
 }
 
@@ -89,7 +106,7 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
         let one = UserHandler(Arc::new(move |message: Message<T>| shared(vec![message])));
         let many = move |batch: Message<Vec<Message<T>>>| handler(batch.into_payload());
         let parts = self.builder.into_plain(one);
-        start(parts, UserHandler(Arc::new(many)), self.size, self.wait)
+        start(parts, UserHandler(Arc::new(many)), Fill::Fixed { size: self.size, wait: self.wait })
     }
 
     /// Starts the consumer with an
@@ -114,15 +131,18 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
         let many = move |batch: Message<Vec<Message<T>>>, open: S::Transaction| {
             handler(batch.into_payload(), open)
         };
-        start(self.builder.into_transactional(store, one), many, self.size, self.wait)
+        start(
+            self.builder.into_transactional(store, one),
+            many,
+            Fill::Fixed { size: self.size, wait: self.wait },
+        )
     }
 }
 
 fn start<T, C, S, H>(
     (mut settings, pipeline): Parts<T, C, S>,
     handler: H,
-    size: u16,
-    wait: Duration,
+    fill: Fill,
 ) -> StartConsumer
 where
     T: Send + 'static,
@@ -131,14 +151,15 @@ where
     H: Send + Sync + 'static,
     Pipeline<T, C, S>: Processor,
 {
-    if !settings.is_prefetch_set {
-        // The next batch arrives while the others run.
-        let batches = u16::try_from(settings.concurrency).unwrap_or(u16::MAX).saturating_add(1);
-        settings.prefetch = settings.prefetch.max(size.saturating_mul(batches));
+    match fill {
+        Fill::Fixed { size, .. } => settings.prefetch_for_batches(size),
+        // A rolling deploy may add sharing, and the replicas must agree on the prefetch.
+        Fill::Adaptive if settings.is_ordered() => {}
+        Fill::Adaptive => settings.prefetch_for_batches(MAX_SIZE),
     }
     let pipeline = Arc::new(pipeline);
     let batches = BatchPipeline { pipeline: Arc::clone(&pipeline), handler: Arc::new(handler) };
-    settings.batching = Some(Batching { size, wait, processor: Arc::new(batches) });
+    settings.batching = Some(Batching { fill, processor: Arc::new(batches) });
     StartConsumer { settings, processor: pipeline }
 }
 

@@ -156,6 +156,10 @@ impl Dispatcher {
             && in_batch.map(|lane| lane.behind.len()).sum::<usize>() < state.ready.len()
     }
 
+    pub(super) fn ready_len(&self) -> usize {
+        self.0.lock().ready.len()
+    }
+
     /// How many tasks a batch of up to `size` would have now.
     pub(super) fn batch_len(&self, size: usize) -> usize {
         self.0.lock().batch_len(size)

@@ -30,6 +30,7 @@
 
 mod batch;
 mod batch_builder;
+mod batch_size;
 mod breaker;
 mod builder;
 mod component;

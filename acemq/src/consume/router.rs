@@ -11,7 +11,7 @@ use super::{builder::ConsumerBuilder, settings::Settings, start::StartConsumer};
 use crate::{
     codec::{AnyFormat, ByType, Decode, SharedCodec},
     event::{self, Event, EventCodecs},
-    handler::{Message, TransactionalStore},
+    handler::{BatchTransactionalStore, Message, TransactionalStore},
     itinerary::Itinerary,
     topology::{Exchange, Queue, Topology},
 };
@@ -239,6 +239,21 @@ impl ConsumerBuilder<()> {
         router: Router<S, InTransaction<D::Transaction>, C>,
     ) -> StartConsumer {
         router.attach(self).start_in_transaction(store, |message, transaction| {
+            let metadata = metadata(&message);
+            message.into_payload()(metadata, transaction)
+        })
+    }
+
+    pub(crate) fn route_in_shared_transaction<
+        D: BatchTransactionalStore,
+        S,
+        C: Send + Sync + 'static,
+    >(
+        self,
+        store: D,
+        router: Router<S, InTransaction<D::Transaction>, C>,
+    ) -> StartConsumer {
+        router.attach(self).start_in_shared_transaction(store, |message, transaction| {
             let metadata = metadata(&message);
             message.into_payload()(metadata, transaction)
         })

@@ -62,9 +62,17 @@ pub(crate) struct Settings {
 
 #[derive(Clone)]
 pub(super) struct Batching {
-    pub(super) size: u16,
-    pub(super) wait: Duration,
+    pub(super) fill: Fill,
     pub(super) processor: Arc<dyn BatchProcessor>,
+}
+
+/// How many messages a batch takes.
+#[derive(Clone, Copy)]
+pub(super) enum Fill {
+    /// For a batch handler: `size`, or as many as arrive within `wait`.
+    Fixed { size: u16, wait: Duration },
+    /// For a shared transaction: some of those that have arrived. See [`super::batch_size`].
+    Adaptive,
 }
 
 impl Settings {
@@ -148,6 +156,14 @@ impl Settings {
         }
     }
 
+    /// Raises the default prefetch, so that the next batch of `size` arrives while the others run.
+    pub(super) fn prefetch_for_batches(&mut self, size: u16) {
+        if !self.is_prefetch_set {
+            let batches = u16::try_from(self.concurrency).unwrap_or(u16::MAX).saturating_add(1);
+            self.prefetch = self.prefetch.max(size.saturating_mul(batches));
+        }
+    }
+
     /// The prefetch, lowered to what the rate limit can use.
     pub(super) fn capped(&self, prefetch: u16) -> u16 {
         self.rate_limit.as_ref().map_or(prefetch, |limit| prefetch.min(limit.max_prefetch()))
@@ -155,7 +171,10 @@ impl Settings {
 
     pub(crate) fn check(&self) -> Result<()> {
         let breaker = self.breaker.as_deref();
-        let batch = self.batching.as_ref().map(|batching| batching.size);
+        let (batch, is_sharing) = match self.batching.as_ref().map(|batching| batching.fill) {
+            Some(Fill::Fixed { size, .. }) => (Some(size), false),
+            fill => (None, fill.is_some()),
+        };
         let invalid_policy = self.on_failure.and_then(OnFailure::fault);
         let faults = [
             (self.queue.is_empty(), "the queue has no name"),
@@ -170,6 +189,16 @@ impl Settings {
                 batch.is_some() && !self.middleware.is_empty(),
                 "a batch consumer cannot have a `layer`, which wraps one message; move the \
                  middleware into the handler",
+            ),
+            (
+                is_sharing && self.prefetch == 1,
+                "with a prefetch of 1 no message could share a transaction; raise `prefetch`, or \
+                 use `in_transaction`",
+            ),
+            (
+                is_sharing && self.rate_limit.is_some(),
+                "`rate_limit` would wait inside a shared transaction; remove it, or use \
+                 `in_transaction`",
             ),
             (self.concurrency == 0, "the concurrency is 0; it must be at least 1"),
             (self.fault.is_some(), self.fault.unwrap_or_default()),

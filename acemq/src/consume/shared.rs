@@ -5,6 +5,7 @@ use std::sync::{Arc, atomic::AtomicBool};
 use tokio::sync::OnceCell;
 
 use super::{
+    batch_size::BatchSize,
     control::Control,
     crashes::Crashes,
     dispatch::Dispatcher,
@@ -13,7 +14,10 @@ use super::{
     settings::Settings,
     skip::SkipList,
 };
-use crate::handler::{HandlerContext, Processor};
+use crate::{
+    handler::{HandlerContext, Processor},
+    util::sync::Mutex,
+};
 
 /// The state of one consumer, shared by its workers, supervisor and handle.
 pub(super) struct Shared {
@@ -21,6 +25,8 @@ pub(super) struct Shared {
     pub(super) settings: Settings,
     pub(super) processor: Arc<dyn Processor>,
     pub(super) dispatcher: Dispatcher,
+    /// Sizes the batches that share a transaction.
+    pub(super) batch_size: Mutex<BatchSize>,
     pub(super) control: Control,
     pub(super) crashes: Crashes,
     pub(super) retry_waits: RetryWaits,

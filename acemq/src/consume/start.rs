@@ -26,7 +26,7 @@ use crate::{
     handler::{ConsumerState, Counters, HandlerContext, Processor},
     topology::{has_competing_consumers, is_ordered_queue, require_delay_queue},
     transport::Order,
-    util::BoxFuture,
+    util::{BoxFuture, sync::Mutex},
 };
 
 /// Starts a consumer when awaited. Created by
@@ -181,6 +181,7 @@ impl StartConsumer {
             settings: settings.clone(),
             processor: Arc::clone(&self.processor),
             dispatcher: Dispatcher::new(settings.concurrency),
+            batch_size: Mutex::default(),
             control,
             crashes: Crashes::new(settings.crash_limit, self.processor.lease()),
             retry_waits: RetryWaits::default(),

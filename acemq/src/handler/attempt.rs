@@ -1,6 +1,6 @@
 //! One attempt: its span, metrics and interceptors.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use tracing::{Instrument as _, Span};
@@ -34,15 +34,20 @@ impl<'a> Attempt<'a> {
         Self { job, received, started: Instant::now(), span, intercepted: None }
     }
 
-    /// Begins the attempt of a batch's member. It counts only if it is acknowledged.
+    /// Begins the attempt of a batch's member. It counts only if it is concluded.
     pub(super) fn in_batch(job: &'a Job<'a>, received: Arc<Received>, batch: &MessageSpan) -> Self {
         let span = begin_span(job, &received, None);
         batch.span().follows_from(span.span());
         Self { job, received, started: Instant::now(), span, intercepted: None }
     }
 
-    /// Settles a batch's member as accepted or as a duplicate.
-    pub(super) async fn acknowledge(mut self, verdict: &Verdict) {
+    /// Leaves the time of other messages' handlers out of this attempt's duration.
+    pub(super) fn exclude(&mut self, time: Duration) {
+        self.started += time;
+    }
+
+    /// Settles a batch's member for good.
+    pub(super) async fn conclude(mut self, verdict: &Verdict) {
         self.job.cx.meter.attempted(self.received.envelope.attempt);
         let span = self.span();
         self.settle(verdict).instrument(span).await;

@@ -7,7 +7,7 @@
 use std::{collections::HashSet, pin::pin, sync::Arc};
 
 use futures_util::FutureExt as _;
-use tracing::Instrument as _;
+use tracing::{Instrument as _, Span};
 
 use super::{
     attempt::Attempt,
@@ -28,6 +28,9 @@ use crate::{
     util::BoxFuture,
 };
 
+/// Ends a member's span in place of the reason, which may describe another message.
+const ROLLED_BACK: &str = "its shared transaction was rolled back; it runs again by itself";
+
 /// One delivery of a batch.
 pub(crate) struct Member<'a> {
     pub(crate) job: Job<'a>,
@@ -37,6 +40,9 @@ pub(crate) struct Member<'a> {
 /// The stages that differ between plain and transactional batches. `H` is the batch handler.
 pub(crate) trait BatchStages<T, H>: Send + Sync {
     type Claim: Send;
+
+    /// Whether one call handles all members. Otherwise each has a call in its own span.
+    const HAS_BATCH_HANDLER: bool = true;
 
     /// `None` if the consumer does not deduplicate. Every key is then empty.
     fn key(&self) -> Option<&MessageKey<T>>;
@@ -49,13 +55,15 @@ pub(crate) trait BatchStages<T, H>: Send + Sync {
     ) -> impl Future<Output = Result<(Self::Claim, Vec<KeyClaim>)>> + Send;
 
     /// Runs the handler, then confirms or commits all of the claim, or releases it. The message
-    /// holds the batch, and has the metadata of its first member.
+    /// holds the batch, and has the metadata of its first member. The verdict applies to the
+    /// `attempts` that this leaves, one per message.
     fn run_batch(
         &self,
         job: &Job<'_>,
         claim: Self::Claim,
         handler: &Arc<H>,
         batch: Message<Vec<Message<T>>>,
+        attempts: &mut Vec<Attempt<'_>>,
     ) -> impl Future<Output = Verdict> + Send;
 
     /// Releases or rolls back a claim.
@@ -69,44 +77,47 @@ pub(crate) struct BatchPipeline<T, C, S, H> {
 
 /// A [`BatchPipeline`] with its types erased.
 pub(crate) trait BatchProcessor: Send + Sync {
-    /// Handles the members in one call. Those that it leaves unsettled have used no attempt.
-    fn process<'a>(&'a self, members: &'a [Member<'a>]) -> BoxFuture<'a, ()>;
+    /// Handles the members together, and returns whether that succeeded. Those that it leaves
+    /// unsettled have used no attempt.
+    fn process<'a>(&'a self, members: &'a [Member<'a>]) -> BoxFuture<'a, bool>;
 }
 
 impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchProcessor
     for BatchPipeline<T, C, S, H>
 {
-    fn process<'a>(&'a self, members: &'a [Member<'a>]) -> BoxFuture<'a, ()> {
+    fn process<'a>(&'a self, members: &'a [Member<'a>]) -> BoxFuture<'a, bool> {
         Box::pin(self.run(members))
     }
 }
 
 impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<T, C, S, H> {
-    async fn run<'a>(&self, members: &'a [Member<'a>]) {
-        let Some(Member { job, .. }) = members.first() else { return };
+    async fn run<'a>(&self, members: &'a [Member<'a>]) -> bool {
+        let Some(Member { job, .. }) = members.first() else { return true };
         let cx = job.cx;
         let _in_flight: Vec<_> = members.iter().map(|_| InFlight::new(cx)).collect();
         let mut span = MessageSpan::batch(&cx.queue, cx.client.server(), members.len());
         let mut attempts = Vec::with_capacity(members.len());
         let verdict = {
             let stages = self.stages(job, members, &span, &mut attempts);
-            guard(job, pin!(stages.instrument(span.span().clone()).map(Ok))).await
+            let parent = if S::HAS_BATCH_HANDLER { span.span().clone() } else { Span::none() };
+            guard(job, pin!(stages.instrument(parent).map(Ok))).await
         };
         if matches!(verdict, Verdict::Accepted) {
             for attempt in attempts {
-                attempt.acknowledge(&verdict).await;
+                attempt.conclude(&verdict).await;
             }
             cx.meter.batch_ended(ConsumeOutcome::Acked);
             span.end(ConsumeOutcome::Acked, None);
-            return;
+            return true;
         }
         let reason = verdict.reason().unwrap_or("the batch was interrupted");
         tracing::info!(queue = %cx.queue, reason, "a batch failed; handling its messages one by one");
         for attempt in attempts {
-            attempt.abandon(reason);
+            attempt.abandon(if S::HAS_BATCH_HANDLER { reason } else { ROLLED_BACK });
         }
         cx.meter.batch_ended(ConsumeOutcome::Failed);
         span.end(ConsumeOutcome::Failed, Some(Cause::Reason(reason)));
+        false
     }
 
     /// Acknowledges the duplicates. The verdict applies to the `attempts` that this adds.
@@ -138,7 +149,7 @@ impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<
             }
             let mut attempt = Attempt::in_batch(&member.job, Arc::clone(&member.received), span);
             if found == KeyClaim::AlreadyConfirmed {
-                attempt.acknowledge(&Verdict::Duplicate).await;
+                attempt.conclude(&Verdict::Duplicate).await;
                 continue;
             }
             let allowed = attempt.span().in_scope(|| attempt.before_handle());
@@ -154,7 +165,7 @@ impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<
             stages.release_batch(claim).await;
             return Verdict::Accepted;
         };
-        stages.run_batch(job, claim, &self.handler, Message::new(messages, first)).await
+        stages.run_batch(job, claim, &self.handler, Message::new(messages, first), attempts).await
     }
 
     /// Returns the keys and payloads. Leaves out a member that has none, or repeats a key.

@@ -27,6 +27,7 @@ mod on_failure;
 mod pacing;
 mod plain;
 pub(crate) mod priority;
+mod sharing;
 mod stages;
 mod state;
 mod store_outage;
@@ -63,6 +64,7 @@ pub(crate) use self::{
     on_failure::AfterFailure,
     pacing::COMMIT,
     plain::{Invoke, Plain, UserHandler},
+    sharing::InTurn,
     stages::{KeyError, MakeOrderKey, Pipeline, Processor, handle},
     store_outage::{HAND_OVER_AFTER, Outage},
     transactional::Transactional,

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 
 use super::{
     ack::{AckKind, IntoAck},
+    attempt::Attempt,
     batch::BatchStages,
     forward::forward,
     idempotency::Idempotency,
@@ -198,6 +199,7 @@ impl<T: Send, H: Invoke<T>, B: Invoke<Vec<Message<T>>>> BatchStages<T, B> for Pl
         leases: Vec<Lease>,
         handler: &Arc<B>,
         batch: Message<Vec<Message<T>>>,
+        _: &mut Vec<Attempt<'_>>,
     ) -> Verdict {
         let Some(idempotency) = &self.idempotency else { return handler.invoke(job, batch).await };
         let renewing = async {

@@ -125,7 +125,8 @@ pub enum CommitError {
 }
 
 /// A [`TransactionalStore`] that can record several keys in one transaction, for
-/// [`BatchBuilder::start_in_transaction`](crate::consume::BatchBuilder::start_in_transaction).
+/// [`BatchBuilder::start_in_transaction`](crate::consume::BatchBuilder::start_in_transaction) and
+/// [`Subscribe::in_shared_transaction`](crate::Subscribe::in_shared_transaction).
 pub trait BatchTransactionalStore: TransactionalStore {
     /// Begins a transaction and records the free keys as confirmed in it. The keys are distinct.
     /// Lock them in sorted order to avoid deadlocks, and wait up to about `wait` for each.
@@ -150,6 +151,29 @@ pub trait BatchTransactionalStore: TransactionalStore {
         wait: Duration,
     ) -> impl Future<Output = Result<BatchClaim<Self::Transaction, Self::Hold>>> + Send {
         async move { self.begin_batch(&Vec::from_iter(keys.iter().map(TypedKey::key)), wait).await }
+    }
+
+    /// Like `begin_batch_typed`, for handlers that use the transaction in turn. It should give up
+    /// contended locks quickly. It should also refuse a handler's own commit, which would confirm
+    /// the keys of messages that have not been handled.
+    #[doc(hidden)]
+    fn begin_shared(
+        &self,
+        keys: &[TypedKey],
+        wait: Duration,
+    ) -> impl Future<Output = Result<BatchClaim<Self::Transaction, Self::Hold>>> + Send {
+        self.begin_batch_typed(keys, wait)
+    }
+
+    /// Prepares a shared transaction for `commit`, after its last handler. Returns `false` if a
+    /// handler has ended it, so that later writes may have committed by themselves. After an error
+    /// it is rolled back.
+    #[doc(hidden)]
+    fn check_shared(
+        &self,
+        _transaction: &mut Self::Transaction,
+    ) -> impl Future<Output = Result<bool>> + Send {
+        async { Ok(true) }
     }
 }
 

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 use super::{
+    attempt::Attempt,
     batch::BatchStages,
     invoke::invoke,
     job::Job,
@@ -43,7 +44,7 @@ pub(crate) struct Transactional<T, S, F> {
 pub(crate) struct Open<S: TransactionalStore> {
     hold: S::Hold,
     /// `None` while the handler has it, and if the handler did not return it.
-    transaction: Option<S::Transaction>,
+    pub(super) transaction: Option<S::Transaction>,
     /// Set if the handler returned an error, or a test injected one.
     cause: Option<Cause>,
 }
@@ -77,7 +78,7 @@ impl Cause {
 }
 
 /// How long a claim waits for a competing transaction.
-fn lock_wait(job: &Job<'_>) -> Duration {
+pub(super) fn lock_wait(job: &Job<'_>) -> Duration {
     let limit = if job.cx.deferrals.is_deferring() { WAIT_WHILE_DEFERRING } else { MAX_LOCK_WAIT };
     job.cx.in_progress_wait.min(limit)
 }
@@ -154,9 +155,7 @@ where
         keys: &[TypedKey],
     ) -> Result<(Open<S>, Vec<KeyClaim>)> {
         let wait = lock_wait(job);
-        let BatchClaim { transaction, hold, keys } =
-            bounded(|| self.store.begin_batch_typed(keys, wait)).await?;
-        Ok((Open { hold, transaction: Some(transaction), cause: None }, keys))
+        bounded(|| self.store.begin_batch_typed(keys, wait)).await.map(Open::of_batch)
     }
 
     async fn run_batch(
@@ -165,20 +164,24 @@ where
         mut open: Open<S>,
         handler: &Arc<H>,
         batch: Message<Vec<Message<T>>>,
+        _: &mut Vec<Attempt<'_>>,
     ) -> Verdict {
         let verdict = open.invoke(job, &self.store, handler, batch).await;
-        let finished = open.finish(job, &self.store, verdict).await;
-        finished.unwrap_or_else(|conflict| Verdict::failed(conflict.reason))
+        open.finish_batch(job, &self.store, verdict).await
     }
 
     async fn release_batch(&self, open: Open<S>) {
-        drop(open.transaction);
-        let _ = timeout(ROLLBACK_TIMEOUT, self.store.roll_back(open.hold)).await;
+        open.roll_back(&self.store).await;
     }
 }
 
 impl<S: TransactionalStore> Open<S> {
-    async fn invoke<T, F, Fut>(
+    pub(super) fn of_batch(claim: BatchClaim<S::Transaction, S::Hold>) -> (Self, Vec<KeyClaim>) {
+        let BatchClaim { transaction, hold, keys } = claim;
+        (Self { hold, transaction: Some(transaction), cause: None }, keys)
+    }
+
+    pub(super) async fn invoke<T, F, Fut>(
         &mut self,
         job: &Job<'_>,
         store: &S,
@@ -224,6 +227,18 @@ impl<S: TransactionalStore> Open<S> {
             Verdict::Failed(reason, delay) => cause.verdict(reason, delay),
             verdict => Ok(verdict),
         }
+    }
+
+    /// Like [`finish`](Self::finish), but a conflict is a failure, because a batch is not rerun.
+    pub(super) async fn finish_batch(self, job: &Job<'_>, store: &S, verdict: Verdict) -> Verdict {
+        let finished = self.finish(job, store, verdict).await;
+        finished.unwrap_or_else(|conflict| Verdict::failed(conflict.reason))
+    }
+
+    /// Rolls back a transaction that no handler has.
+    pub(super) async fn roll_back(self, store: &S) {
+        drop(self.transaction);
+        let _ = timeout(ROLLBACK_TIMEOUT, store.roll_back(self.hold)).await;
     }
 }
 

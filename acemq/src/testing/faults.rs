@@ -108,6 +108,17 @@ impl Faults {
         self
     }
 
+    /// Sets the probability that a subscription with
+    /// [shared transactions](crate::Subscribe::in_shared_transaction) waits 20 ms for more messages
+    /// and handles them all in one, as under a backlog. Default 0, also in [`all`](Self::all).
+    ///
+    /// This exposes handlers that depend on a transaction of their own. With
+    /// [`reruns`](Self::reruns), such batches also fail, so that the earlier handlers run again.
+    pub fn batches(mut self, probability: f64) -> Self {
+        self.rates.batch = probability;
+        self
+    }
+
     /// Sets the seeds to run. Default `0..20`. The environment variable `ACEMQ_SEED` replaces them
     /// with a single seed.
     pub fn seeds(mut self, seeds: Range<u64>) -> Self {
@@ -147,8 +158,8 @@ impl Faults {
 
     /// Validates the settings, and returns the seeds to run.
     fn checked_seeds(&self) -> Result<impl Iterator<Item = u64>, String> {
-        let FaultRates { duplicate, reorder, lost_confirm, crash, rerun } = self.rates;
-        let rates = [duplicate, reorder, lost_confirm, crash, rerun];
+        let FaultRates { duplicate, reorder, lost_confirm, crash, rerun, batch } = self.rates;
+        let rates = [duplicate, reorder, lost_confirm, crash, rerun, batch];
         if let Some(rate) = rates.iter().find(|rate| !(0.0..=1.0).contains(*rate)) {
             return Err(format!("a probability is {rate}; use a number from 0 to 1"));
         }

@@ -23,6 +23,7 @@ pub(crate) struct FaultRates {
     pub(crate) lost_confirm: f64,
     pub(crate) crash: f64,
     pub(crate) rerun: f64,
+    pub(crate) batch: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -32,6 +33,7 @@ pub(super) enum Fault {
     LostConfirm,
     Crash,
     Rerun,
+    Batch,
 }
 
 #[derive(Default)]
@@ -68,6 +70,13 @@ impl Injector {
         self.decide(Fault::Rerun, &function.into(), id, || format!("{function} for {id:?}"))
     }
 
+    /// Decides whether the consumer of a queue waits for messages to share a transaction.
+    pub(super) fn batches(&mut self, queue: &str) -> bool {
+        // It causes no copies, so it may strike any number of times.
+        let occasion = self.log.len().to_string();
+        self.decide(Fault::Batch, &queue.into(), &occasion, || format!("queue {queue:?}"))
+    }
+
     fn decide(
         &mut self,
         fault: Fault,
@@ -81,6 +90,7 @@ impl Injector {
             Fault::LostConfirm => (self.rates.lost_confirm, "lost the confirm of"),
             Fault::Crash => (self.rates.crash, "crashed before the ack of"),
             Fault::Rerun => (self.rates.rerun, "reran"),
+            Fault::Batch => (self.rates.batch, "waited for a batch of"),
         };
         let strikes = rate > 0.0
             && self.generator(fault, queue).f64() < rate

@@ -69,6 +69,11 @@ impl MemoryBroker {
         self.broker.act(|state| state.faults.reruns(function, id))
     }
 
+    /// Decides whether the next message of `queue` waits for others to share its transaction.
+    pub(crate) fn injects_batch(&self, queue: &str) -> bool {
+        self.broker.act(|state| state.faults.batches(queue))
+    }
+
     pub(crate) fn publish_count(&self) -> u64 {
         self.broker.act(|state| state.publishes)
     }

@@ -7,6 +7,7 @@ mod marked_errors;
 mod outages;
 mod partitions;
 mod scaling;
+mod sharing;
 
 use std::{
     future::pending,
