@@ -14,6 +14,7 @@ mod republish_memory;
 mod round_trip;
 mod scheduled_claim;
 mod scheduler_memory;
+mod sharing_memory;
 mod snapshot;
 mod stuck_key;
 mod topology;
@@ -78,6 +79,9 @@ pub(crate) fn all() -> Vec<Row> {
         .rounds(3)
         .messages(200),
         row("process/batch", batch_memory::ABOUT, batch_memory::FIGURES, batch_memory::run)
+            .rounds(1)
+            .messages(100_000),
+        row("process/shared", sharing_memory::ABOUT, sharing_memory::FIGURES, sharing_memory::run)
             .rounds(1)
             .messages(100_000),
         row(
@@ -198,6 +202,7 @@ pub(crate) fn measured_process(options: &Options) -> Option<LocalBoxFuture<'_, R
         }
         Options { hold: Some(queue), .. } => Box::pin(consumer_memory::consume(options, queue)),
         Options { batches: Some(queue), .. } => Box::pin(batch_memory::consume(options, queue)),
+        Options { share: Some(queue), .. } => Box::pin(sharing_memory::consume(options, queue)),
         Options { idle: true, .. } => Box::pin(idle::idle(options)),
         _ => return None,
     })

@@ -8,6 +8,7 @@ mod distance;
 mod events;
 mod figures;
 mod finding;
+mod ledger;
 mod options;
 mod orders;
 mod outbox;

@@ -62,6 +62,9 @@ pub(crate) struct Options {
     /// memory.
     #[arg(long, value_name = "QUEUE", hide = true)]
     pub(crate) batches: Option<String>,
+    /// The child process of `process/shared`: subscribes to a queue and prints its peak memory.
+    #[arg(long, value_name = "QUEUE", hide = true)]
+    pub(crate) share: Option<String>,
     /// The child process of `process/idle`: connects, idles and prints the cost.
     #[arg(long, hide = true)]
     pub(crate) idle: bool,

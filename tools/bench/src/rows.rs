@@ -21,6 +21,7 @@ mod relay;
 mod request;
 mod retry;
 mod scheduler;
+mod sharing;
 mod timer;
 mod transactional;
 
@@ -52,6 +53,7 @@ pub(crate) fn all() -> Vec<Row> {
         coalesced::rows(),
         transactional::rows(),
         batch::rows(),
+        sharing::rows(),
         ordering_key::rows(),
         ordered_latency::rows(),
         growth::rows(),

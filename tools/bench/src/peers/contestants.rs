@@ -190,8 +190,9 @@ const CONCURRENT_ACEMQ: Contestant = Contestant {
     program: Program::BuiltIn(BuiltIn::AcemqConcurrent),
     packages: &["acemq", "acemq-sql"],
     capabilities: &[
-        supports(ExactlyOnce).remark("8 handlers, one transaction per event"),
-        supports(Latency).remark("8 handlers; the writer calls `wake()` after its commit"),
+        supports(ExactlyOnce).remark("8 handlers, shared transactions"),
+        supports(Latency)
+            .remark("8 handlers, shared transactions; the writer calls `wake()` after its commit"),
     ],
 };
 
@@ -223,8 +224,8 @@ pub(super) const EXACTLY_ONCE: &[Contestant] = &[
         program: Program::BuiltIn(BuiltIn::AcemqDefaults),
         packages: &["acemq", "acemq-sql"],
         capabilities: &[
-            supports(ExactlyOnce).remark("one handler"),
-            supports(Latency).remark("one handler"),
+            supports(ExactlyOnce).remark("one handler, shared transactions"),
+            supports(Latency).remark("one handler, shared transactions"),
         ],
     },
     TUNED_RIVER,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use acemq::{HandlerError, Message, OutboxRelay};
+use acemq::{HandlerError, Message, OutboxRelay, RetryPolicy, consume::Router};
 use acemq_sql::{HandlerTransaction, PostgresIdempotency};
 use anyhow::Result;
 use contest::{APPLY_EFFECT, CONNECTIONS, HANDLERS, Job, Kind, PLACE_ORDER_RETURNING_ID, measured};
@@ -11,6 +11,7 @@ use sqlx::{Postgres, postgres::PgPoolOptions};
 
 use super::tables::outbox;
 
+const TYPE: &str = "order.placed";
 const BATCH_HANDLERS: usize = 2;
 const BATCH: u16 = 100;
 const BATCH_WAIT: Duration = Duration::from_millis(10);
@@ -41,19 +42,24 @@ async fn work(job: Job, settings: Settings) -> Result<()> {
     let pool = pool.connect(&job.postgres).await?;
     let (outbox, inbox) = (outbox(&pool)?, PostgresIdempotency::new(pool.clone()));
     inbox.create_table_if_absent().await?;
-    let consumer = mq.consumer::<OrderPlaced>(&job.queue).declare(false);
+    let subscribe = |handlers| {
+        let subscribe = mq.subscribe(&job.queue, Router::new().on(TYPE, apply));
+        // The fixture declares the queue, and no delay queue.
+        let subscribe = subscribe.retry(RetryPolicy::none()).consumer(|it| it.declare(false));
+        subscribe.concurrency(handlers).in_shared_transaction(inbox.clone())
+    };
     let consumer = match settings {
-        Settings::Defaults => consumer.start_in_transaction(inbox, apply).await?,
-        Settings::Concurrent => {
-            consumer.concurrency(HANDLERS).start_in_transaction(inbox, apply).await?
-        }
+        Settings::Defaults => subscribe(1).await?,
+        Settings::Concurrent => subscribe(HANDLERS).await?,
         Settings::Batches => {
+            let consumer = mq.consumer::<OrderPlaced>(&job.queue).declare(false);
             let batches = consumer.concurrency(BATCH_HANDLERS).batch(BATCH, BATCH_WAIT);
             batches.start_in_transaction(inbox, apply_all).await?
         }
     };
     let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
-    let (publisher, text) = (mq.publisher::<OrderPlaced>("", &job.queue), job.text()?);
+    let (publisher, text) =
+        (mq.publisher::<OrderPlaced>("", &job.queue).message_type(TYPE), job.text()?);
     let wakes = job.kind == Kind::Latency && settings != Settings::Defaults;
     measured(job.for_each_order(|| async {
         let mut transaction = pool.begin().await?;
@@ -73,12 +79,9 @@ async fn work(job: Job, settings: Settings) -> Result<()> {
     Ok(mq.close().await?)
 }
 
-async fn apply(
-    message: Message<OrderPlaced>,
-    mut transaction: Transaction,
-) -> Result<Transaction, HandlerError> {
-    sqlx::query(APPLY_EFFECT).bind(message.payload().order_id).execute(&mut *transaction).await?;
-    Ok(transaction)
+async fn apply(message: Message<OrderPlaced>, transaction: &mut Transaction) -> sqlx::Result<()> {
+    sqlx::query(APPLY_EFFECT).bind(message.payload().order_id).execute(&mut **transaction).await?;
+    Ok(())
 }
 
 async fn apply_all(
