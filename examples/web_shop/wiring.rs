@@ -67,9 +67,11 @@ async fn start(shop: Shop, report_every: Duration) -> acemq::Result<impl Send> {
     let orders = orders.on_event(shop::cancel).on_event(shop::report);
 
     let subscribe = |queue, router| mq.subscribe(queue, router).concurrency(4);
+    // These handlers only write to the database, so a backlog can share transactions.
+    let orders = subscribe("shop.orders", orders).in_shared_transaction(inbox.clone()).await?;
+    // Packing and mail stand for outside effects, which would repeat when another message fails.
     let packing = subscribe("shop.packing", packing).in_transaction(inbox.clone()).await?;
     let mail = subscribe("shop.mail", mail).in_transaction(inbox.clone()).await?;
-    let orders = subscribe("shop.orders", orders).in_transaction(inbox.clone()).await?;
 
     // The relay starts once every queue is bound, or one could miss an event. Its lease is how long
     // a killed replica delays the records that it had claimed.

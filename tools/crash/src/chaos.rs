@@ -133,6 +133,7 @@ async fn run_on(
         lease,
         transactional: false,
         batch: false,
+        shared: false,
         ordered: None,
         partitions: None,
         default_relay: false,

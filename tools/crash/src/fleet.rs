@@ -41,6 +41,7 @@ pub(crate) struct WorkerSettings {
     pub(crate) lease: Duration,
     pub(crate) transactional: bool,
     pub(crate) batch: bool,
+    pub(crate) shared: bool,
     pub(crate) ordered: Option<OrderedRelay>,
     pub(crate) default_relay: bool,
     pub(crate) partitions: Option<u32>,
@@ -146,6 +147,9 @@ impl<'a> Fleet<'a> {
             .arg(self.run_log.ledger_of(&process));
         if self.common.batch {
             command.arg("--batch");
+        }
+        if self.common.shared {
+            command.arg("--shared");
         }
         if self.common.transactional {
             command.arg("--transactional");

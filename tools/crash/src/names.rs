@@ -1,5 +1,10 @@
 //! Broker object names.
 
+use acemq::Queue;
+
+/// High enough that no run reaches it.
+pub(crate) const DELIVERY_LIMIT: i64 = 1_000_000;
+
 /// The names of a run's exchange and queues.
 #[derive(Clone, Debug)]
 pub(crate) struct Names {
@@ -25,6 +30,17 @@ impl Names {
             full: format!("crash.{run}.full"),
             partitions: None,
         }
+    }
+
+    /// The declaration of the consumers' queue, if they have no partitions.
+    pub(crate) fn work_queue(&self, is_ordered: bool) -> Queue {
+        let work = Queue::new(&self.work);
+        if is_ordered {
+            return work.ordered();
+        }
+        // RabbitMQ 4's default delivery limit is 20, and consumers are killed far more often while
+        // they hold the same messages.
+        work.dead_letters().argument("x-delivery-limit", DELIVERY_LIMIT)
     }
 
     /// The consumers' queues, each with the routing key that it is bound with.

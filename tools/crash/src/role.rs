@@ -162,6 +162,9 @@ pub(crate) struct Task {
     /// Whether a consumer handles batches.
     #[arg(long)]
     pub(crate) batch: bool,
+    /// Whether a consumer's orders share transactions.
+    #[arg(long)]
+    pub(crate) shared: bool,
     /// The relays' mode, if orders belong to entities.
     #[arg(long)]
     pub(crate) ordered: Option<OrderedRelay>,
@@ -195,6 +198,7 @@ struct Worker {
     lease: Duration,
     transactional: bool,
     batch: bool,
+    shared: bool,
     is_ordered: bool,
     default_relay: bool,
     /// The run's folder.
@@ -232,6 +236,7 @@ pub(crate) async fn work(task: Task) -> Result<()> {
         lease,
         transactional: task.transactional,
         batch: task.batch,
+        shared: task.shared,
         is_ordered: task.ordered.is_some(),
         default_relay: task.default_relay,
         folder: task.ledger.with_file_name(""),

@@ -25,9 +25,6 @@ use crate::{
     tables::{self, Tables},
 };
 
-/// High enough that no run reaches it.
-pub(crate) const DELIVERY_LIMIT: i64 = 1_000_000;
-
 /// The settings of a scenario run.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Settings {
@@ -56,6 +53,9 @@ pub(crate) struct Settings {
     /// Consumers handle their orders in batches.
     #[arg(long)]
     batch: bool,
+    /// Consumers are subscriptions whose orders share transactions.
+    #[arg(long, requires = "transactional", conflicts_with_all = ["batch", "partitions"])]
+    shared: bool,
     /// Orders are events of a few entities, and must take effect in each entity's commit order.
     /// Writers vary their transactions, and the broker rejects some publishes. The value is the
     /// relays' mode.
@@ -149,6 +149,7 @@ async fn run_on(
         lease,
         transactional: settings.transactional,
         batch: settings.batch,
+        shared: settings.shared,
         ordered: settings.ordered,
         default_relay: settings.default_relay,
         partitions: settings.partitions,
@@ -222,15 +223,10 @@ async fn prepare(
 ) -> Result<()> {
     tables.create().await.context("make the run's tables")?;
     let mq = acemq::connect(servers.broker_url()).client_name("crash").await?;
-    let work = Queue::new(&names.work);
     if let Some(count) = names.partitions {
         mq.partitions(&*names.work, count).without_delivery_limit().await?;
-    } else if is_ordered {
-        mq.declare_queue(&work.ordered()).await?;
     } else {
-        // RabbitMQ 4's default delivery limit is 20, and consumers are killed far more often while
-        // they hold the same messages.
-        mq.declare_queue(&work.dead_letters().argument("x-delivery-limit", DELIVERY_LIMIT)).await?;
+        mq.declare_queue(&names.work_queue(is_ordered)).await?;
     }
     let full = Queue::new(&names.full).classic().max_length(0).overflow(Overflow::RejectPublish);
     let mut topology = Topology::new()

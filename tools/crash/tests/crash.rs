@@ -129,6 +129,21 @@ fn killed_transactional_batches_apply_once() {
     });
 }
 
+/// Kills subscriptions whose orders share transactions.
+fn sharing(scenario: &str, broker: &str, database: &str, more: &[&str]) -> Option<Numbers> {
+    let more = [&["--seconds", "2", "--transactional", "--shared"], more].concat();
+    let numbers = crash(scenario, broker, database, &more)?;
+    assert!(numbers.of("orders handled in batches") > 0);
+    assert_eq!((numbers.of("effects"), numbers.of("effects doubled")), (numbers.of("orders"), 0));
+    Some(numbers)
+}
+
+// promise: BX-13
+#[test]
+fn killed_shared_transactions_apply_once() {
+    on_postgres(|broker, database| drop(sharing("consumers", broker, database, &[])));
+}
+
 // promise: ID-18
 #[test]
 fn killed_idempotent_batches_lose_no_message() {
@@ -301,6 +316,32 @@ mod soak {
     async fn generated_workloads_keep_order_on_mysql() {
         let Some(database) = MySqlDatabase::create().await else { return };
         generated(5..10, database.url());
+    }
+
+    fn sharing_keeps_order(database: &str) {
+        let Some(broker) = testkit::amqp4_url() else { return };
+        let more = ["--ordered", "--every", "700", "--calm", "150"];
+        let Some(numbers) = sharing("failovers", &broker, database, &more) else { return };
+        assert_eq!(numbers.of("events in sequence"), numbers.of("events committed"));
+    }
+
+    #[tokio::test]
+    async fn killed_shared_transactions_keep_order_on_postgres() {
+        let Some(database) = PostgresDatabase::create().await else { return };
+        sharing_keeps_order(database.url());
+    }
+
+    #[tokio::test]
+    async fn killed_shared_transactions_keep_order_on_mysql() {
+        let Some(database) = MySqlDatabase::create().await else { return };
+        sharing_keeps_order(database.url());
+    }
+
+    #[tokio::test]
+    async fn killed_shared_transactions_apply_once_on_mysql() {
+        let Some(database) = MySqlDatabase::create().await else { return };
+        let Some(broker) = testkit::amqp_url() else { return };
+        sharing("consumers", &broker, database.url(), &[]);
     }
 
     /// Runs a script on one queue, then on partitions.

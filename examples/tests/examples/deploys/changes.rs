@@ -75,6 +75,10 @@ pub(super) enum Release {
     Changed(Change),
     /// The original, with partitions for its subscription.
     Partitioned,
+    /// Has a new event type, and shares transactions in its subscription.
+    Sharing {
+        partitions: Option<u32>,
+    },
     /// Reads what either release wrote, and runs the steps of both.
     Repair(Change),
 }
@@ -88,6 +92,11 @@ impl Release {
             Self::Partitioned => {
                 let servers = Servers { partitions: Some(8), ..servers.clone() };
                 Replica::start::<Original>(&servers, ORIGINAL_TYPES, &[ORIGINAL_STEPS]).await
+            }
+            Self::Sharing { partitions } => {
+                let servers = Servers { partitions, shares: true, ..servers.clone() };
+                Replica::start::<Original>(&servers, Change::NewType.types(), &[ORIGINAL_STEPS])
+                    .await
             }
             Self::Changed(change) => {
                 let (types, steps) = (change.types(), &[change.steps()]);

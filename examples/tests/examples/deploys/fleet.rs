@@ -8,10 +8,11 @@ use std::{
 use acemq::HealthStatus;
 use fastrand::Rng;
 use futures_util::future::join_all;
-use sqlx::PgPool;
+use sqlx::{AssertSqlSafe, Pool};
 use testkit::eventually;
 
 use super::{
+    Db, TRANSACTION,
     changes::Release,
     service::{self, HELD_EVENTS, HELD_RUNS, HOLDING, Replica, SUBSCRIPTION, Servers},
 };
@@ -38,7 +39,7 @@ pub(super) enum Outcome {
 
 pub(super) struct Fleet {
     servers: Servers,
-    pool: PgPool,
+    pool: Pool<Db>,
     replicas: Vec<Replica>,
     rng: Rng,
 }
@@ -84,6 +85,17 @@ impl Fleet {
         tokio::join!(old.stop(), load(&self.replicas, &mut self.rng));
     }
 
+    pub(super) async fn write_some(&mut self) {
+        load(&self.replicas, &mut self.rng).await;
+    }
+
+    /// How many transactions the subscription has saved by sharing them.
+    pub(super) async fn shared(&self) -> i64 {
+        let saved =
+            format!("SELECT count(*) - count(DISTINCT {TRANSACTION}) FROM acemq_idempotency");
+        sqlx::query_scalar(AssertSqlSafe(saved)).fetch_one(&self.pool).await.expect("keys")
+    }
+
     /// Replaces all replicas at once, without load.
     pub(super) async fn restart(&mut self, release: Release) {
         join_all(self.replicas.drain(..).map(Replica::stop)).await;
@@ -121,9 +133,10 @@ impl Fleet {
     /// Counts the entries that have not taken effect in `part`, apart from held ones. Panics if an
     /// effect is repeated, wrong or, in the subscription, out of order.
     pub(super) async fn waiting(&self, part: &str) -> usize {
-        let effects =
-            "SELECT account, number, cents FROM effects WHERE part = $1 ORDER BY position";
-        let effects = sqlx::query_as(effects).bind(part).fetch_all(&self.pool).await;
+        let effects = format!(
+            "SELECT account, number, cents FROM effects WHERE part = '{part}' ORDER BY position"
+        );
+        let effects = sqlx::query_as(AssertSqlSafe(effects)).fetch_all(&self.pool).await;
         let effects: Vec<(i32, i32, i32)> = effects.expect("effects");
         let entries = sqlx::query_as("SELECT * FROM entries ORDER BY number").fetch_all(&self.pool);
         let mut waiting: Vec<(i32, i32, i32)> = entries.await.expect("entries");

@@ -1,4 +1,4 @@
-//! Two releases of a service go through a rolling deploy and a rollback, on RabbitMQ and PostgreSQL.
+//! Two releases of a service go through a rolling deploy and a rollback, on real servers.
 //!
 //! At each stage, every part of the service either finishes its work exactly or is reported by
 //! health. A release that understands both then finishes everything, so nothing was lost. Run with
@@ -6,87 +6,26 @@
 
 mod changes;
 mod fleet;
+mod mysql;
+mod scenarios;
 mod service;
 
-use std::{sync::Arc, time::Duration};
-
-use futures_util::future::join_all;
-use testkit::{BrokerVersion, PostgresDatabase, VirtualHost, eventually};
+use sqlx::Postgres as Db;
+use testkit::PostgresDatabase as Database;
 
 use self::{
     changes::{Change, Release},
-    fleet::{Fleet, Outcome, SKIPPING},
-    service::{PIPELINE, SAGA, SUBSCRIPTION, Servers},
+    scenarios::{finishes, start},
 };
 
-const PARTS: [&str; 3] = [SUBSCRIPTION, SAGA, PIPELINE];
-
-/// Longer than a saga postpones an instance that it cannot read.
-const REPAIRED_WITHIN: Duration = Duration::from_secs(90);
-
-/// Whether `change` may leave work of `part` waiting.
-fn may_strand(change: Change, part: &str) -> bool {
-    match change {
-        Change::OptionalField => false,
-        Change::NewType | Change::RemovedType | Change::RenamedType => part == SUBSCRIPTION,
-        Change::NewStep | Change::RemovedStep | Change::RenamedStep => part != SUBSCRIPTION,
-        _ => true,
-    }
-}
-
-async fn check(fleet: &Fleet, change: Change, stage: &str) {
-    join_all(PARTS.map(async |part| {
-        let outcome = fleet.outcome(part).await;
-        println!("{change:?}, {stage}, {part}: {outcome:?}");
-        assert!(outcome == Outcome::Exact || may_strand(change, part));
-    }))
-    .await;
-}
-
-/// Starts the original release. The servers last as long as the second value.
-async fn start(seed: usize) -> Option<(Fleet, impl Sized)> {
-    let (host, database) =
-        (VirtualHost::create(BrokerVersion::V4).await?, PostgresDatabase::create().await?);
-    let servers = Servers {
-        broker: host.url(),
-        database: database.url().to_owned(),
-        partitions: None,
-        holds: Arc::default(),
-    };
-    Some((Fleet::start(servers, seed as u64).await, (host, database)))
-}
-
-/// The seed selects the change, the load and the order in which replicas are replaced.
-async fn deploy_and_roll_back(seed: usize) {
-    let change = Change::ALL[seed % Change::ALL.len()];
-    let Some((mut fleet, _servers)) = start(seed).await else { return };
-    for (stage, release) in [("deploy", Release::Changed(change)), ("rollback", Release::Original)]
-    {
-        fleet.begin_deploy(release).await;
-        check(&fleet, change, &format!("during the {stage}")).await;
-        fleet.finish_deploy(release).await;
-        check(&fleet, change, &format!("after the {stage}")).await;
-        // The held run has kept its route, so it is complete without the step that is new to it.
-        if matches!(
-            (change, stage),
-            (Change::NewStep, "deploy") | (Change::RemovedStep, "rollback")
-        ) {
-            let reports = fleet.reports(PIPELINE).await;
-            assert!(reports.iter().any(|report| report.contains(SKIPPING)), "{reports:?}");
-        }
-    }
-
-    fleet.restart(Release::Repair(change)).await;
-    finishes(fleet).await;
-}
-
-async fn finishes(fleet: Fleet) {
-    for part in PARTS {
-        let is_done = async || fleet.waiting(part).await == 0;
-        eventually(&format!("{part} has lost nothing"), REPAIRED_WITHIN, is_done).await;
-    }
-    fleet.stop().await;
-}
+/// Only the pipeline, which has no transaction, deduplicates here. Any other repeat would show.
+const EFFECTS: &str = "
+    CREATE TABLE effects (position SERIAL, part TEXT, account INT, number INT, cents INT);
+    CREATE UNIQUE INDEX ON effects (account, number) WHERE part = 'archive'";
+const UNLESS_APPLIED: &str = "ON CONFLICT DO NOTHING";
+const ON_KNOWN_ACCOUNT: &str = "ON CONFLICT (account) DO UPDATE SET";
+/// What the idempotency keys of one transaction have in common.
+const TRANSACTION: &str = "xmin::text";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_event_type_keeps_order_through_a_deploy() {
@@ -98,7 +37,12 @@ async fn new_event_type_keeps_order_through_a_deploy() {
 }
 
 mod soak {
-    use super::{Release, finishes, start};
+    use super::{Release, finishes, scenarios, start};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn move_to_shared_transactions_is_exact() {
+        scenarios::deploy_sharing().await;
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn move_to_partitions_is_exact() {
@@ -114,7 +58,7 @@ mod soak {
         ($($name:ident: $seed:literal,)*) => {$(
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
-                super::deploy_and_roll_back($seed).await;
+                scenarios::deploy_and_roll_back($seed).await;
             }
         )*};
     }

@@ -16,12 +16,15 @@ use acemq::{
     pipeline::Pipeline,
     saga::{DurableSaga, StepContext},
 };
-use acemq_sql::{HandlerTransaction, PostgresSagaStore, SqlIdempotency, SqlOutbox, SqlSagaStore};
+use acemq_sql::{HandlerTransaction, SqlIdempotency, SqlOutbox, SqlSagaStore};
 use futures_util::{FutureExt as _, future::BoxFuture};
 use serde::{Deserialize, Serialize};
-use sqlx::{PgExecutor, PgPool, Postgres, postgres::PgPoolOptions};
+use sqlx::{AssertSqlSafe, Executor, Pool, pool::PoolOptions};
 
-use super::changes::{Fields, Steps, Type};
+use super::{
+    Db, EFFECTS, ON_KNOWN_ACCOUNT, UNLESS_APPLIED,
+    changes::{Fields, Steps, Type},
+};
 
 pub(super) const SUBSCRIPTION: &str = "ledger";
 pub(super) const SAGA: &str = "checkout";
@@ -34,26 +37,24 @@ pub(super) const HELD_EVENTS: i32 = -1;
 /// The error with which they fail meanwhile.
 pub(super) const HOLDING: &str = "held by the test";
 
-/// Only the pipeline, which has no transaction, deduplicates here. Any other repeat would show.
 const TABLES: &str = "
     CREATE TABLE accounts (account INT PRIMARY KEY, entries INT NOT NULL);
-    CREATE TABLE entries (account INT, number INT, cents INT);
-    CREATE TABLE effects (position SERIAL, part TEXT, account INT, number INT, cents INT);
-    CREATE UNIQUE INDEX ON effects (account, number) WHERE part = 'archive'";
+    CREATE TABLE entries (account INT, number INT, cents INT)";
 
-type Tx = HandlerTransaction<Postgres>;
+type Tx = HandlerTransaction<Db>;
 
 #[derive(Clone)]
 pub(super) struct Servers {
     pub(super) broker: String,
     pub(super) database: String,
     pub(super) partitions: Option<u32>,
+    pub(super) shares: bool,
     pub(super) holds: Arc<AtomicBool>,
 }
 
 impl Servers {
-    pub(super) async fn pool(&self) -> PgPool {
-        PgPoolOptions::new().max_connections(6).connect(&self.database).await.expect("connect")
+    pub(super) async fn pool(&self) -> Pool<Db> {
+        PoolOptions::new().max_connections(6).connect(&self.database).await.expect("connect")
     }
 
     fn pass(&self, account: i32, held: i32) -> Result<(), HandlerError> {
@@ -62,8 +63,9 @@ impl Servers {
     }
 }
 
-pub(super) async fn create_tables(pool: &PgPool) {
+pub(super) async fn create_tables(pool: &Pool<Db>) {
     sqlx::raw_sql(TABLES).execute(pool).await.expect("tables");
+    sqlx::raw_sql(EFFECTS).execute(pool).await.expect("effects");
     SqlOutbox::new(pool.clone()).create_table_if_absent().await.expect("outbox");
     SqlIdempotency::new(pool.clone()).create_table_if_absent().await.expect("inbox");
     SqlSagaStore::new(pool.clone()).create_table_if_absent().await.expect("sagas");
@@ -79,11 +81,17 @@ struct Entry<F> {
 }
 
 impl<F> Entry<F> {
-    async fn apply(&self, part: &str, to: impl PgExecutor<'_>) -> Result<(), HandlerError> {
-        let insert = "INSERT INTO effects (part, account, number, cents) VALUES ($1, $2, $3, $4)
-                      ON CONFLICT DO NOTHING";
-        let insert = sqlx::query(insert).bind(part).bind(self.account).bind(self.number);
-        insert.bind(self.cents).execute(to).await?;
+    async fn apply(
+        &self,
+        part: &str,
+        to: impl Executor<'_, Database = Db>,
+    ) -> Result<(), HandlerError> {
+        let Self { account, number, cents, .. } = self;
+        let insert = format!(
+            "INSERT INTO effects (part, account, number, cents) \
+             VALUES ('{part}', {account}, {number}, {cents}) {UNLESS_APPLIED}"
+        );
+        to.execute(AssertSqlSafe(insert)).await?;
         Ok(())
     }
 }
@@ -117,10 +125,10 @@ fn retry() -> RetryPolicy {
     RetryPolicy::fixed(10_000, Duration::from_millis(250))
 }
 
-type Checkout<F> = DurableSaga<Entry<F>, (), PostgresSagaStore>;
+type Checkout<F> = DurableSaga<Entry<F>, (), SqlSagaStore<Db>>;
 
 /// Has no compensation that could hide a failure: a failed instance never books its entry.
-fn saga<F: Fields>(servers: &Servers, pool: &PgPool, steps: Steps) -> Checkout<F> {
+fn saga<F: Fields>(servers: &Servers, pool: &Pool<Db>, steps: Steps) -> Checkout<F> {
     let servers = servers.clone();
     let admit = move |entry: Entry<F>, _| {
         std::future::ready(servers.pass(entry.account, HELD_RUNS).map(|()| entry))
@@ -140,7 +148,7 @@ fn saga<F: Fields>(servers: &Servers, pool: &PgPool, steps: Steps) -> Checkout<F
 async fn pipeline<F: Fields>(
     mq: &Client,
     servers: &Servers,
-    pool: &PgPool,
+    pool: &Pool<Db>,
     steps: Steps,
 ) -> Pipeline<Entry<F>> {
     let forward = async |entry: Message<Entry<F>>| anyhow::Ok(Some(entry.into_payload()));
@@ -166,17 +174,20 @@ async fn pipeline<F: Fields>(
 /// Commits an entry with its event, its saga and its pipeline run.
 async fn write<F: Fields>(
     mq: Client,
-    pool: PgPool,
+    pool: Pool<Db>,
     saga: Checkout<F>,
     (account, cents, event): (i32, i32, Type),
 ) -> anyhow::Result<()> {
     let mut tx = pool.begin().await?;
     // The row lock puts an account's records in commit order.
-    let next = "INSERT INTO accounts VALUES ($1, 1) ON CONFLICT (account)
-                DO UPDATE SET entries = accounts.entries + 1 RETURNING entries";
-    let number = sqlx::query_scalar(next).bind(account).fetch_one(&mut *tx).await?;
-    let insert = sqlx::query("INSERT INTO entries VALUES ($1, $2, $3)");
-    insert.bind(account).bind(number).bind(cents).execute(&mut *tx).await?;
+    let next = format!(
+        "INSERT INTO accounts VALUES ({account}, 1) {ON_KNOWN_ACCOUNT} entries = accounts.entries + 1"
+    );
+    tx.execute(AssertSqlSafe(next)).await?;
+    let number = AssertSqlSafe(format!("SELECT entries FROM accounts WHERE account = {account}"));
+    let number: i32 = sqlx::query_scalar(number).fetch_one(&mut *tx).await?;
+    tx.execute(AssertSqlSafe(format!("INSERT INTO entries VALUES ({account}, {number}, {cents})")))
+        .await?;
 
     let entry = Entry { account, number, cents, fields: F::default() };
     let event = match event {
@@ -197,7 +208,7 @@ type Write = dyn Fn((i32, i32, Type)) -> BoxFuture<'static, anyhow::Result<()>>;
 pub(super) struct Replica {
     pub(super) mq: Client,
     pub(super) types: &'static [Type],
-    pool: PgPool,
+    pool: Pool<Db>,
     write: Box<Write>,
     _running: Box<dyn Any>,
 }
@@ -217,13 +228,21 @@ impl Replica {
                 Type::Corrected => router.on_event(post::<F, 1>),
                 Type::Reversed => router.on_event(post::<F, 2>),
             });
-        let subscribe = mq.subscribe(SUBSCRIPTION, router).ordered().concurrency(4);
+        // With one handler, even a light load leaves messages waiting.
+        let handlers = if servers.shares { 1 } else { 4 };
+        let subscribe = mq.subscribe(SUBSCRIPTION, router).ordered().concurrency(handlers);
         let inbox = SqlIdempotency::new(pool.clone());
-        let subscription: Box<dyn Any> = match servers.partitions {
-            Some(count) => Box::new(
+        let subscription: Box<dyn Any> = match (servers.partitions, servers.shares) {
+            (Some(count), false) => Box::new(
                 subscribe.partitions(count).in_transaction(inbox).await.expect("subscribe"),
             ),
-            None => Box::new(subscribe.in_transaction(inbox).await.expect("subscribe")),
+            (Some(count), true) => Box::new(
+                subscribe.partitions(count).in_shared_transaction(inbox).await.expect("subscribe"),
+            ),
+            (None, false) => Box::new(subscribe.in_transaction(inbox).await.expect("subscribe")),
+            (None, true) => {
+                Box::new(subscribe.in_shared_transaction(inbox).await.expect("subscribe"))
+            }
         };
 
         let sagas = Vec::from_iter(versions.iter().map(|steps| saga::<F>(servers, &pool, steps)));

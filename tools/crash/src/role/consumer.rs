@@ -10,7 +10,7 @@ use std::{
 use acemq::{
     Claim, Client, ConsumerBuilder, HandlerError, IdempotencyStore, Lease, Message, OnFailure,
     PartitionedConsumerBuilder, RetryPolicy, SharedIdempotencyStore,
-    consume::BatchTransactionalStore,
+    consume::{BatchTransactionalStore, Router},
 };
 use anyhow::Result;
 
@@ -18,12 +18,15 @@ use super::{CrashPoint, Fuse, Order, Worker};
 use crate::{
     entities,
     ledger::{Event, Ledger, Moment},
+    names::Names,
     switch::Switch,
     tables::Tables,
 };
 
 const PREFETCH: u16 = 20;
 const CONCURRENCY: usize = 8;
+/// Low, so that orders wait for a handler.
+const SHARING_CONCURRENCY: usize = 2;
 const BATCH: u16 = 8;
 const BATCH_WAIT: Duration = Duration::from_millis(20);
 /// The maximum simulated work per handler call, in milliseconds.
@@ -66,6 +69,10 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
         .await
 }
 
+fn retry_policy() -> RetryPolicy {
+    RetryPolicy::exponential(ATTEMPTS, MIN_RETRY_DELAY, MAX_RETRY_DELAY)
+}
+
 /// A consumer of any kind, which stops when it is dropped.
 pub(crate) type Running = Box<dyn Send>;
 
@@ -73,10 +80,23 @@ pub(crate) type Running = Box<dyn Send>;
 pub(crate) enum Source {
     Queue(Box<ConsumerBuilder<Order>>),
     Partitions(Box<PartitionedConsumerBuilder<Order>>),
+    /// A subscription whose orders share transactions.
+    Shared {
+        mq: Client,
+        names: Box<Names>,
+        is_ordered: bool,
+    },
 }
 
 impl Source {
-    async fn of(mq: &Client, Worker { names, is_ordered, .. }: &Worker) -> acemq::Result<Self> {
+    async fn of(
+        mq: &Client,
+        Worker { names, is_ordered, shared, .. }: &Worker,
+    ) -> acemq::Result<Self> {
+        if *shared {
+            let names = Box::new(names.clone());
+            return Ok(Self::Shared { mq: mq.clone(), names, is_ordered: *is_ordered });
+        }
         let in_place = OnFailure::retry_forever(MAX_ORDERED_DELAY);
         if let Some(count) = names.partitions {
             let partitions = mq.partitions(&*names.work, count).without_delivery_limit().await?;
@@ -86,7 +106,7 @@ impl Source {
         Ok(Self::Queue(Box::new(if *is_ordered {
             consumer.ordered_by_key().on_failure(in_place)
         } else {
-            consumer.retry(RetryPolicy::exponential(ATTEMPTS, MIN_RETRY_DELAY, MAX_RETRY_DELAY))
+            consumer.retry(retry_policy())
         })))
     }
 
@@ -102,6 +122,13 @@ impl Source {
         let on_all = act.clone();
         let on_one = move |one, open| act(vec![one], open);
         Ok(match (self, is_batched) {
+            (Self::Shared { mq, names, is_ordered }, _) => {
+                let router = Router::new().on(Names::ROUTING_KEY, on_one);
+                let queue = names.work_queue(is_ordered);
+                let it = mq.subscribe(&*names.work, router).queue(|_| queue);
+                let it = if is_ordered { it.ordered() } else { it.retry(retry_policy()) };
+                Box::new(it.concurrency(SHARING_CONCURRENCY).in_shared_transaction(store).await?)
+            }
             (Self::Queue(it), false) => {
                 Box::new(it.start_in_transaction(store, on_one).await?) as Running
             }

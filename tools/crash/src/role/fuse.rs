@@ -51,7 +51,7 @@ impl CrashPoint {
 /// Aborts the process on its n-th visit to a crash point.
 pub(crate) struct Fuse {
     at: Option<(CrashPoint, AtomicU32)>,
-    ledger: Arc<Ledger>,
+    pub(super) ledger: Arc<Ledger>,
     random: Mutex<fastrand::Rng>,
 }
 

@@ -5,9 +5,11 @@ use std::{iter, sync::Arc, time::Duration};
 use acemq::{
     CommitError, TransactionClaim, TransactionalStore,
     consume::{BatchClaim, BatchTransactionalStore},
+    idempotency::TypedKey,
 };
 
 use super::{CrashPoint, Fuse};
+use crate::ledger::Event;
 
 /// A store wrapper that contains the consumer's crash points.
 pub(crate) struct Fused<S> {
@@ -63,5 +65,20 @@ impl<S: BatchTransactionalStore> BatchTransactionalStore for Fused<S> {
         let begun = self.inner.begin_batch(keys, wait).await?;
         self.fuse.reached(CrashPoint::AfterClaim, keys.iter().copied());
         Ok(begun)
+    }
+
+    async fn begin_shared(
+        &self,
+        keys: &[TypedKey],
+        wait: Duration,
+    ) -> acemq::Result<BatchClaim<S::Transaction, S::Hold>> {
+        let begun = self.inner.begin_shared(keys, wait).await?;
+        self.fuse.ledger.record(Event::Batched, keys.iter().map(TypedKey::key));
+        self.fuse.reached(CrashPoint::AfterClaim, keys.iter().map(TypedKey::key));
+        Ok(begun)
+    }
+
+    async fn check_shared(&self, transaction: &mut S::Transaction) -> acemq::Result<bool> {
+        self.inner.check_shared(transaction).await
     }
 }

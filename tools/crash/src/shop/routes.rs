@@ -2,7 +2,7 @@
 
 use acemq::{Client, Exchange, Partitions, Queue, Topology};
 
-use crate::{names::Names, run::DELIVERY_LIMIT};
+use crate::names::{DELIVERY_LIMIT, Names};
 
 /// The queue that the proxy reads, and the exchange that it writes to.
 pub(crate) const PROXY: &str = "proxy";
