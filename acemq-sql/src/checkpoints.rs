@@ -11,13 +11,15 @@ use acemq::{Error, ErrorKind, Result, StreamCheckpointStore};
 use sqlx::Pool;
 
 use self::sql::{CheckpointsSql, CheckpointsSyntax};
+#[cfg(feature = "_postgres")]
+use crate::driver::{self, Driver, Source};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
     session::Session,
     store_table::{StoreSql, StoreTable, table_methods},
     table::{self, Layout, Shape, Table},
-    transaction::WriteLock,
+    transaction::{Sqlx, TransactionSource, WriteLock},
 };
 
 /// The width of the name columns, in bytes.
@@ -73,7 +75,8 @@ const MAX_NAME: usize = 255;
 /// }
 /// # }
 /// ```
-pub struct SqlStreamCheckpoints<DB: SqlDatabase> {
+pub struct SqlStreamCheckpoints<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
+    source: D,
     table: StoreTable<DB, CheckpointsSql>,
     write_lock: WriteLock,
     handler_timeout: Option<Duration>,
@@ -84,12 +87,26 @@ impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
+            source: Sqlx,
             table: StoreTable::new(pool),
             write_lock: WriteLock::of::<DB>(),
             handler_timeout: None,
         }
     }
+}
 
+#[cfg(feature = "_postgres")]
+impl SqlStreamCheckpoints<sqlx::Postgres> {
+    /// Gives handlers a [`Tx`](driver::Tx) from your own client's `pool`. The store's pool still does
+    /// everything outside those transactions, and must reach the same tables.
+    #[must_use]
+    pub fn driver<D: Driver>(self, pool: D) -> driver::StreamCheckpoints<D> {
+        let Self { source: Sqlx, table, write_lock, handler_timeout } = self;
+        SqlStreamCheckpoints { source: Source::new(pool), table, write_lock, handler_timeout }
+    }
+}
+
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlStreamCheckpoints<DB, D> {
     table_methods!("acemq_stream_checkpoint", "the table");
 
     async fn load_next(
@@ -108,7 +125,9 @@ impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
     }
 }
 
-impl<DB: SqlDatabase> StreamCheckpointStore for SqlStreamCheckpoints<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> StreamCheckpointStore
+    for SqlStreamCheckpoints<DB, D>
+{
     async fn load(&self, stream: &str, reader: &str) -> Result<Option<u64>> {
         check_names(stream, reader)?;
         let (mut session, sql) = self.table.prepared("look up a reader").await?;
@@ -169,9 +188,10 @@ impl<DB: SqlDatabase> StoreSql<DB> for CheckpointsSql {
     }
 }
 
-impl<DB: SqlDatabase> Clone for SqlStreamCheckpoints<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> Clone for SqlStreamCheckpoints<DB, D> {
     fn clone(&self) -> Self {
         Self {
+            source: self.source.clone(),
             table: self.table.clone(),
             write_lock: self.write_lock.clone(),
             handler_timeout: self.handler_timeout,
@@ -179,7 +199,7 @@ impl<DB: SqlDatabase> Clone for SqlStreamCheckpoints<DB> {
     }
 }
 
-impl<DB: SqlDatabase> fmt::Debug for SqlStreamCheckpoints<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> fmt::Debug for SqlStreamCheckpoints<DB, D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.table.debug("SqlStreamCheckpoints", f).finish_non_exhaustive()
     }

@@ -3,6 +3,9 @@
 use acemq::{Error, ErrorKind};
 use sqlx::error::DatabaseError;
 
+#[cfg(feature = "_postgres")]
+use crate::driver::bridge::{NoTransaction, Refusal};
+
 /// The file or the connection is read-only.
 const SQLITE_READONLY: &str = "8";
 /// The file is not a database.
@@ -66,6 +69,11 @@ fn explained(error: &sqlx::Error) -> Option<(ErrorKind, &'static str)> {
             ErrorKind::Config,
             "the pooler allows no transactions; set its pool_mode to transaction or session",
         ),
+        #[cfg(feature = "_postgres")]
+        sqlx::Error::Configuration(cause) if cause.is::<NoTransaction>() => (
+            ErrorKind::Unsupported,
+            "a write outside a PostgreSQL transaction would commit by itself; begin one first",
+        ),
         _ => return None,
     })
 }
@@ -88,7 +96,9 @@ fn kind(error: &dyn DatabaseError) -> ErrorKind {
         };
     }
     #[cfg(feature = "_postgres")]
-    if error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>().is_some() {
+    if error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>().is_some()
+        || error.try_downcast_ref::<Refusal>().is_some()
+    {
         // https://www.postgresql.org/docs/current/errcodes-appendix.html
         return match error.code().as_deref() {
             // invalid_authorization_specification, invalid_password

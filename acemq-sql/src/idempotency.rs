@@ -22,16 +22,19 @@ use self::{
     sql::{IdempotencySql, IdempotencySyntax},
     tags::with_tags,
 };
+#[cfg(feature = "_postgres")]
+use crate::driver::{self, Driver, Source};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
+    link::Row,
     name::HolderName,
     session::Session,
     statement::Statement,
     store_table::{StoreSql, StoreTable, table_methods},
     table::{self, Layout, Shape, Table},
     time::micros,
-    transaction::WriteLock,
+    transaction::{Sqlx, TransactionSource, WriteLock},
 };
 
 const DEFAULT_LEASE: Duration = Duration::from_secs(5 * 60);
@@ -70,7 +73,8 @@ const CONFIRMED: &str = "CONFIRMED";
 /// # Ok(()) }
 /// # #[cfg(not(feature = "sqlite"))] fn main() {}
 /// ```
-pub struct SqlIdempotency<DB: SqlDatabase> {
+pub struct SqlIdempotency<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
+    source: D,
     table: StoreTable<DB, IdempotencySql>,
     lease: Duration,
     retention: Duration,
@@ -84,6 +88,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
+            source: Sqlx,
             table: StoreTable::new(pool),
             lease: DEFAULT_LEASE,
             retention: DEFAULT_RETENTION,
@@ -92,7 +97,29 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
             handler_timeout: None,
         }
     }
+}
 
+#[cfg(feature = "_postgres")]
+impl SqlIdempotency<sqlx::Postgres> {
+    /// Gives handlers a [`Tx`](driver::Tx) from your own client's `pool`. The store's pool still does
+    /// everything outside those transactions, and must reach the same tables.
+    #[must_use]
+    pub fn driver<D: Driver>(self, pool: D) -> driver::Idempotency<D> {
+        let Self { source: Sqlx, table, lease, retention, name, write_lock, handler_timeout } =
+            self;
+        SqlIdempotency {
+            source: Source::new(pool),
+            table,
+            lease,
+            retention,
+            name,
+            write_lock,
+            handler_timeout,
+        }
+    }
+}
+
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     table_methods!("acemq_idempotency", "the table and its index");
 
     /// Sets how long a claim lasts before another consumer may take it over. Default 5 minutes; at
@@ -144,7 +171,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
             .fetch(self.table.statement(&sql.select).text(key))
             .await
             .map_err(failed(|| self.table.context(&format!("look up key {key:?}"))))?;
-        Ok(rows.first().map(KeyRow::read::<DB>))
+        Ok(rows.first().map(|row| KeyRow::read(Row::<DB>::Sqlx(row))))
     }
 }
 
@@ -155,16 +182,16 @@ struct KeyRow {
 }
 
 impl KeyRow {
-    fn read<DB: SqlDatabase>(row: &DB::Row) -> Self {
+    fn read<DB: SqlDatabase>(row: Row<'_, DB>) -> Self {
         Self {
-            confirmed: DialectOf::<DB>::text(row, 0).as_deref() == Some(CONFIRMED),
-            expired: DialectOf::<DB>::integer(row, 1) == Some(1),
-            tag: DialectOf::<DB>::text(row, 2),
+            confirmed: row.text(0).as_deref() == Some(CONFIRMED),
+            expired: row.integer(1) == Some(1),
+            tag: row.text(2),
         }
     }
 }
 
-impl<DB: SqlDatabase> IdempotencyStore for SqlIdempotency<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> IdempotencyStore for SqlIdempotency<DB, D> {
     async fn claim(&self, key: &str) -> Result<bool> {
         Ok(matches!(self.try_claim(key).await?, Claim::Owned(_)))
     }
@@ -337,9 +364,10 @@ impl<DB: SqlDatabase> StoreSql<DB> for IdempotencySql {
     }
 }
 
-impl<DB: SqlDatabase> Clone for SqlIdempotency<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> Clone for SqlIdempotency<DB, D> {
     fn clone(&self) -> Self {
         Self {
+            source: self.source.clone(),
             table: self.table.clone(),
             lease: self.lease,
             retention: self.retention,
@@ -350,7 +378,7 @@ impl<DB: SqlDatabase> Clone for SqlIdempotency<DB> {
     }
 }
 
-impl<DB: SqlDatabase> fmt::Debug for SqlIdempotency<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> fmt::Debug for SqlIdempotency<DB, D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.table
             .debug("SqlIdempotency", f)

@@ -16,6 +16,9 @@
 //! | SQLite | `sqlite` | `SqliteTx`, `SqliteOutbox`, `SqliteIdempotency`, `SqliteSchemaRegistry`, `SqliteStreamCheckpoints`, `SqliteSagaStore` |
 //! | MySQL, MariaDB | `mysql` | `MySqlTx`, `MySqlOutbox`, `MySqlIdempotency`, `MySqlSchemaRegistry`, `MySqlStreamCheckpoints`, `MySqlSagaStore` |
 //!
+//! Applications on Diesel, SeaORM, tokio-postgres or sqlx 0.8 use the PostgreSQL stores through the
+//! `driver` module.
+//!
 //! Enable at least one feature, or the crate is empty. The oldest supported servers are PostgreSQL
 //! 12, MySQL 8.0.23 and MariaDB 10.6.
 //!
@@ -28,11 +31,14 @@
 mod body;
 mod checkpoints;
 mod database;
+#[cfg(feature = "_postgres")]
+pub mod driver;
 mod failure;
 mod idempotency;
 mod insert;
 #[cfg(any(feature = "_mysql", feature = "_postgres"))]
 mod leader_lock;
+mod link;
 #[cfg(any(feature = "_mysql", feature = "_postgres"))]
 mod logging;
 #[cfg(feature = "_mysql")]
@@ -68,7 +74,7 @@ pub use crate::{
     },
     saga::SqlSagaStore,
     schemas::SqlSchemaRegistry,
-    transaction::{HandlerTransaction, OpenTransaction, TransactionHold},
+    transaction::{HandlerTransaction, OpenTransaction, Sqlx, TransactionHold, TransactionSource},
 };
 
 /// The transaction of a handler or saga step on PostgreSQL.

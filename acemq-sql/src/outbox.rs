@@ -43,6 +43,7 @@ use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
     insert::Insert,
+    link::Link,
     name::HolderName,
     outbox::sql::OutboxOptions,
     store_table::{StoreSql, StoreTable},
@@ -177,8 +178,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self
     }
 
-    /// Adds a record in a sqlx transaction or a [`HandlerTransaction`](crate::HandlerTransaction).
-    /// It is published only if the transaction commits.
+    /// Adds a record in your [transaction](OpenTransaction). It is published only if that commits.
     ///
     /// Records are ordered by the time of this call, by the database's clock. Call it after the
     /// write that the record reports, so that writers of one row are ordered by its lock.
@@ -215,6 +215,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     ///   with a different one.
     /// - [`ErrorKind::Unsupported`] for a delayed record, if `locked_until` has fewer than six
     ///   fractional digits.
+    ///   Also for a Diesel connection outside a transaction.
     /// - [`ErrorKind::Encode`] if the id column holds UUIDs and the id is not one.
     /// - [`ErrorKind::TooLarge`] if the record exceeds a column or database limit. The transaction
     ///   is unchanged.
@@ -226,7 +227,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         transaction: &mut impl OpenTransaction<DB>,
         record: &OutboxRecord,
     ) -> Result<()> {
-        self.insert(transaction.connection(), std::slice::from_ref(record)).await
+        self.insert(&mut transaction.connection(), std::slice::from_ref(record)).await
     }
 
     /// Like [`add`](Self::add) for several records, using multi-row inserts.
@@ -239,7 +240,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         transaction: &mut impl OpenTransaction<DB>,
         records: &[OutboxRecord],
     ) -> Result<()> {
-        self.insert(transaction.connection(), records).await
+        self.insert(&mut transaction.connection(), records).await
     }
 
     /// Adds a record in a transaction that was opened manually, for example with `BEGIN`. Queries
@@ -267,10 +268,10 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                 ),
             ));
         }
-        self.insert(connection, std::slice::from_ref(record)).await
+        self.insert(&mut Link::Sqlx(connection), std::slice::from_ref(record)).await
     }
 
-    /// Returns a record's `INSERT` for Diesel or another client to run in your transaction, and
+    /// Returns a record's `INSERT` for a client without a driver to run in your transaction, and
     /// tells the relay to expect the record.
     ///
     /// Call this before opening the transaction. The first call validates the table on a pooled
@@ -317,13 +318,13 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
 
     pub(crate) async fn insert(
         &self,
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         records: &[OutboxRecord],
     ) -> Result<()> {
-        let sql = self.adding.sql_to_write_first(&mut *connection).await?;
-        let inserted = self.insert_with(&sql, &mut *connection, records).await;
+        let sql = self.adding.sql_to_write_first(connection).await?;
+        let inserted = self.insert_with(&sql, connection, records).await;
         // An incompatible table explains a failed insert, so that error takes precedence.
-        self.adding.sql(connection).await?;
+        self.adding.sql_on(connection).await?;
         inserted?;
         for record in records {
             self.announce(record);

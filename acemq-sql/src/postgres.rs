@@ -17,7 +17,7 @@ mod saga;
 mod schemas;
 mod syntax;
 mod text;
-mod transaction;
+pub(crate) mod transaction;
 
 use std::{
     sync::Arc,
@@ -32,6 +32,7 @@ use tokio::sync::Mutex;
 
 use crate::{
     database::{Dialect, SqlDatabase, StoreSyntax, Visit, bound, visit_rows},
+    link::Link,
     logging::without_logging,
     statement::{Parameters, Planned, Statement},
     table::{Layout, Table, Times},
@@ -71,7 +72,7 @@ impl Dialect<Postgres> for PostgresDialect {
     }
 
     async fn in_transaction(connection: &mut PgConnection) -> sqlx::Result<bool> {
-        run_if_in_transaction(connection, "").await
+        run_if_in_transaction(&mut Link::Sqlx(connection), "").await
     }
 
     // IF NOT EXISTS does not see what a concurrent session is creating. The statement waits for
@@ -139,12 +140,15 @@ impl Dialect<Postgres> for PostgresDialect {
 }
 
 /// Runs `sql` only in an open transaction, and returns whether there was one.
-async fn run_if_in_transaction(connection: &mut PgConnection, sql: &str) -> sqlx::Result<bool> {
+pub(crate) async fn run_if_in_transaction(
+    connection: &mut Link<'_, Postgres>,
+    sql: &str,
+) -> sqlx::Result<bool> {
     // A savepoint fails outside a transaction and is harmless inside one. The statements are sent
     // together, so that cancellation cannot separate them, and the first error skips the rest.
     let sql = format!("SAVEPOINT acemq_in_transaction; RELEASE acemq_in_transaction; {sql}");
-    match connection.execute(sqlx::raw_sql(AssertSqlSafe(sql))).await {
-        Ok(_) => Ok(true),
+    match connection.script(&sql).await {
+        Ok(()) => Ok(true),
         Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("25P01") => Ok(false),
         Err(error) => Err(error),
     }

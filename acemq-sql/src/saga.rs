@@ -13,6 +13,8 @@ use acemq::{ClaimedSaga, Error, ErrorKind, Result, SagaClaim, SagaNext, SagaStat
 use sqlx::Pool;
 
 use self::sql::{SagaSql, SagaSyntax};
+#[cfg(feature = "_postgres")]
+use crate::driver::{self, Driver, Source};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     name::HolderName,
@@ -21,11 +23,13 @@ use crate::{
     store_table::{StoreSql, StoreTable, table_methods},
     table::{self, Layout, Shape, Table},
     time::micros,
-    transaction::WriteLock,
+    transaction::{Sqlx, TransactionSource, WriteLock},
 };
 
 /// An upper bound on the size of a statement without the state.
 const STATEMENT_OVERHEAD: u64 = 4_096;
+/// The column of a returned instance that has its holder's token.
+const HOLDER: usize = 13;
 
 /// Stores durable saga instances in the application's database. Cheap to clone.
 ///
@@ -69,7 +73,8 @@ const STATEMENT_OVERHEAD: u64 = 4_096;
 /// saga.begin(&mut pool, "trip-1", &7).await.unwrap();
 /// # }
 /// ```
-pub struct SqlSagaStore<DB: SqlDatabase> {
+pub struct SqlSagaStore<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
+    source: D,
     table: StoreTable<DB, Prepared>,
     outbox: Option<SqlOutbox<DB>>,
     name: HolderName,
@@ -89,13 +94,27 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
+            source: Sqlx,
             table: StoreTable::new(pool),
             outbox: None,
             name: HolderName::new(),
             write_lock: WriteLock::of::<DB>(),
         }
     }
+}
 
+#[cfg(feature = "_postgres")]
+impl SqlSagaStore<sqlx::Postgres> {
+    /// Gives steps a [`Tx`](driver::Tx) from your own client's `pool`. The store's pool still does
+    /// everything outside those transactions, and must reach the same tables.
+    #[must_use]
+    pub fn driver<D: Driver>(self, pool: D) -> driver::SagaStore<D> {
+        let Self { source: Sqlx, table, outbox, name, write_lock } = self;
+        SqlSagaStore { source: Source::new(pool), table, outbox, name, write_lock }
+    }
+}
+
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
     table_methods!("acemq_saga", "the table and its indexes");
 
     /// Sets the outbox, which steps that send messages require. It must be in the same database and
@@ -228,7 +247,7 @@ fn read<DB: SqlDatabase>(row: &DB::Row) -> Result<(StoredSaga, Option<String>)> 
         read_at: time(12, "database's time")?,
         key,
     };
-    Ok((stored, DialectOf::<DB>::text(row, 13)))
+    Ok((stored, DialectOf::<DB>::text(row, HOLDER)))
 }
 
 fn claimed<DB: SqlDatabase>(row: &DB::Row, token: &str) -> Result<ClaimedSaga> {
@@ -236,9 +255,10 @@ fn claimed<DB: SqlDatabase>(row: &DB::Row, token: &str) -> Result<ClaimedSaga> {
     Ok(ClaimedSaga { claim: SagaClaim::new(stored.key.as_str(), token), stored })
 }
 
-impl<DB: SqlDatabase> Clone for SqlSagaStore<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> Clone for SqlSagaStore<DB, D> {
     fn clone(&self) -> Self {
         Self {
+            source: self.source.clone(),
             table: self.table.clone(),
             outbox: self.outbox.clone(),
             name: self.name.clone(),
@@ -247,7 +267,7 @@ impl<DB: SqlDatabase> Clone for SqlSagaStore<DB> {
     }
 }
 
-impl<DB: SqlDatabase> fmt::Debug for SqlSagaStore<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> fmt::Debug for SqlSagaStore<DB, D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.table.debug("SqlSagaStore", f).field("outbox", &self.outbox).finish_non_exhaustive()
     }

@@ -18,7 +18,7 @@ use crate::{
     statement::Statement,
     store_table::{StoreSql, StoreTable, table_methods},
     table::{self, Layout, Shape, Table},
-    transaction::{Guarded, dialect::Fault},
+    transaction::{Guarded, OwnedTransaction as _, dialect::Fault},
 };
 
 /// Bounds the retries of a registration that races with others.

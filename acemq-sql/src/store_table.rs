@@ -14,6 +14,7 @@ use sqlx::Pool;
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
+    link::Link,
     session::Session,
     statement::{Planned, Statement},
     table::{Layout, Shape, Table},
@@ -211,19 +212,29 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         Ok(Arc::clone(&inspected.sql))
     }
 
+    /// Like [`sql`](Self::sql), in a transaction. The catalog is read through sqlx, so for a driver
+    /// the first use takes a connection from the store's pool.
+    pub(crate) async fn sql_on(&self, link: &mut Link<'_, DB>) -> Result<Arc<S>> {
+        match link {
+            Link::Sqlx(connection) => self.sql(connection).await,
+            #[cfg(feature = "_postgres")]
+            Link::Driver(_) => match self.cached_sql() {
+                Some(sql) => Ok(sql),
+                None => Box::pin(self.inspected("inspect the table")).await,
+            },
+        }
+    }
+
     /// The statements for a write in the caller's transaction. If the database needs the write to
     /// come first, they assume the standard layout, and the caller must call [`sql`](Self::sql)
     /// afterwards to validate it.
-    pub(crate) async fn sql_to_write_first(
-        &self,
-        connection: &mut DB::Connection,
-    ) -> Result<Arc<S>> {
+    pub(crate) async fn sql_to_write_first(&self, connection: &mut Link<'_, DB>) -> Result<Arc<S>> {
         match self.cached_sql() {
             Some(sql) => Ok(sql),
             None if DialectOf::<DB>::WRITES_BEFORE_READING => {
                 Ok(Arc::new(S::new(&self.table, &Layout::default(), &self.options)))
             }
-            None => self.sql(connection).await,
+            None => self.sql_on(connection).await,
         }
     }
 

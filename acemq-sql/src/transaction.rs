@@ -5,10 +5,12 @@
 //! back. The connection never returns to the pool while the transaction is open.
 
 pub(crate) mod dialect;
-mod fault;
+pub(crate) mod fault;
 pub(crate) mod finish;
-mod guarded;
+pub(crate) mod guarded;
 pub(crate) mod limits;
+pub(crate) mod slot;
+pub(crate) mod source;
 mod write_lock;
 
 use std::{
@@ -17,14 +19,16 @@ use std::{
     sync::Arc,
 };
 
-use parking_lot::Mutex;
 use sqlx::Transaction;
 use tokio::sync::OwnedSemaphorePermit;
 
-pub(crate) use self::{guarded::Guarded, write_lock::WriteLock};
-use crate::database::SqlDatabase;
+use self::slot::Slot;
+pub use self::source::{Sqlx, TransactionSource};
+pub(crate) use self::{guarded::Guarded, source::OwnedTransaction, write_lock::WriteLock};
+use crate::{database::SqlDatabase, link::Link};
 
-/// An open transaction: a sqlx [`Transaction`] or a [`HandlerTransaction`].
+/// An open transaction: a sqlx [`Transaction`], a [`HandlerTransaction`], or the transaction of
+/// another PostgreSQL client that implements `driver::Execute`.
 ///
 /// This trait is sealed.
 #[diagnostic::on_unimplemented(
@@ -36,26 +40,26 @@ use crate::database::SqlDatabase;
 )]
 pub trait OpenTransaction<DB: SqlDatabase>: sealed::Sealed {
     #[doc(hidden)]
-    fn connection(&mut self) -> &mut DB::Connection;
+    fn connection(&mut self) -> Link<'_, DB>;
 }
 
-mod sealed {
+pub(crate) mod sealed {
     pub trait Sealed {}
 }
 
 impl<DB: SqlDatabase> sealed::Sealed for Transaction<'_, DB> {}
 
 impl<DB: SqlDatabase> OpenTransaction<DB> for Transaction<'_, DB> {
-    fn connection(&mut self) -> &mut DB::Connection {
-        self
+    fn connection(&mut self) -> Link<'_, DB> {
+        Link::Sqlx(&mut **self)
     }
 }
 
 impl<DB: SqlDatabase> sealed::Sealed for HandlerTransaction<DB> {}
 
 impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
-    fn connection(&mut self) -> &mut DB::Connection {
-        self
+    fn connection(&mut self) -> Link<'_, DB> {
+        Link::Sqlx(&mut **self)
     }
 }
 
@@ -111,7 +115,7 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
 pub struct HandlerTransaction<DB: SqlDatabase> {
     /// `None` only after the transaction is consumed.
     connection: Option<Guarded<DB>>,
-    slot: Arc<Slot<DB>>,
+    slot: Arc<Slot<Guarded<DB>>>,
 }
 
 impl<DB: SqlDatabase> HandlerTransaction<DB> {
@@ -134,13 +138,17 @@ impl<DB: SqlDatabase> HandlerTransaction<DB> {
         connection: Guarded<DB>,
         write_permit: Option<OwnedSemaphorePermit>,
     ) -> (Self, TransactionHold<DB>) {
-        let slot = Arc::new(Mutex::new(State::Lent));
+        let slot = Arc::new(Slot::new());
         let transaction = Self { connection: Some(connection), slot: Arc::clone(&slot) };
         (transaction, TransactionHold { slot, _write_permit: write_permit })
     }
+
+    fn guarded(&mut self) -> &mut Guarded<DB> {
+        self.connection.as_mut().unwrap_or_else(|| unreachable!("{TAKEN}"))
+    }
 }
 
-const TAKEN: &str = "a transaction is not used once it was given back or dropped";
+pub(crate) const TAKEN: &str = "a transaction is not used once it was given back or dropped";
 
 impl<DB: SqlDatabase> Deref for HandlerTransaction<DB> {
     type Target = DB::Connection;
@@ -155,21 +163,15 @@ impl<DB: SqlDatabase> Deref for HandlerTransaction<DB> {
 
 impl<DB: SqlDatabase> DerefMut for HandlerTransaction<DB> {
     fn deref_mut(&mut self) -> &mut DB::Connection {
-        match &mut self.connection {
-            Some(connection) => connection,
-            None => unreachable!("{TAKEN}"),
-        }
+        self.guarded()
     }
 }
 
 impl<DB: SqlDatabase> Drop for HandlerTransaction<DB> {
     fn drop(&mut self) {
-        let Some(connection) = self.connection.take() else { return };
-        let mut state = self.slot.lock();
-        if matches!(*state, State::Lent) {
-            *state = State::Dropped(connection);
+        if let Some(connection) = self.connection.take() {
+            self.slot.put(connection);
         }
-        // Otherwise the consumer no longer waits for it, and the connection closes here.
     }
 }
 
@@ -179,50 +181,18 @@ impl<DB: SqlDatabase> fmt::Debug for HandlerTransaction<DB> {
     }
 }
 
-/// Passes the connection of a dropped transaction back to the consumer.
-type Slot<DB> = Mutex<State<DB>>;
-
-enum State<DB: SqlDatabase> {
-    /// The handler owns the transaction.
-    Lent,
-    Dropped(Guarded<DB>),
-    /// The consumer no longer waits for the connection.
-    Closed,
-}
-
 /// The consumer's handle to a transaction that a handler is using. Dropping it rolls back, at the
 /// latest when the handler drops the transaction.
 pub struct TransactionHold<DB: SqlDatabase> {
-    slot: Arc<Slot<DB>>,
+    slot: Arc<Slot<Guarded<DB>>>,
     /// The [`WriteLock`], on a single-writer database.
     _write_permit: Option<OwnedSemaphorePermit>,
-}
-
-impl<DB: SqlDatabase> TransactionHold<DB> {
-    /// Takes the connection of a returned transaction, unless it belongs to another hold.
-    pub(crate) fn take_returned(
-        &self,
-        mut transaction: HandlerTransaction<DB>,
-    ) -> Option<Guarded<DB>> {
-        if !Arc::ptr_eq(&self.slot, &transaction.slot) {
-            return None;
-        }
-        transaction.connection.take()
-    }
-
-    /// Takes the connection of a dropped transaction. Returns `None` if it is still in use.
-    pub(crate) fn take_dropped(&self) -> Option<Guarded<DB>> {
-        match std::mem::replace(&mut *self.slot.lock(), State::Closed) {
-            State::Dropped(connection) => Some(connection),
-            State::Lent | State::Closed => None,
-        }
-    }
 }
 
 impl<DB: SqlDatabase> Drop for TransactionHold<DB> {
     fn drop(&mut self) {
         // Closing the connection rolls its transaction back.
-        drop(self.take_dropped());
+        drop(self.slot.close());
     }
 }
 

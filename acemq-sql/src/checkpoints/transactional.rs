@@ -10,7 +10,7 @@ use crate::{
     failure::failed,
     statement::{Planned, Statement},
     transaction::{
-        Guarded, HandlerTransaction, TransactionHold,
+        OwnedTransaction as _, TransactionSource,
         dialect::{Fault, TransactionDialect},
         finish,
     },
@@ -19,9 +19,11 @@ use crate::{
 /// Bounds the retries after a deadlock, a serialization failure or a failover.
 const MAX_ATTEMPTS: usize = 3;
 
-impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> {
-    type Transaction = HandlerTransaction<DB>;
-    type Hold = TransactionHold<DB>;
+impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalCheckpointStore
+    for SqlStreamCheckpoints<DB, D>
+{
+    type Transaction = D::Transaction;
+    type Hold = D::Hold;
 
     async fn begin(
         &self,
@@ -29,7 +31,7 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
         reader: &str,
         offset: u64,
         wait: Duration,
-    ) -> Result<TransactionClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
+    ) -> Result<TransactionClaim<D::Transaction, D::Hold>> {
         check_names(stream, reader)?;
         let offset = signed_offset(offset)?;
         let context = || {
@@ -40,12 +42,13 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
         let write_permit = self.write_lock.acquire().await;
         let mut tries = 1..=MAX_ATTEMPTS;
         loop {
-            let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
+            let connection = self.source.acquire(self.table.pool(), self.handler_timeout).await;
             let mut connection = connection.map_err(failed(context))?;
-            let sql = self.table.sql(&mut connection).await?;
+            let sql = self.table.sql_on(&mut connection.link()).await?;
             match self.advance(&mut connection, &sql, (stream, reader), offset, wait).await {
                 Ok(true) => {
-                    let (transaction, hold) = HandlerTransaction::new(connection, write_permit);
+                    connection.before_handler().await.map_err(failed(context))?;
+                    let (transaction, hold) = D::lend(connection, write_permit);
                     return Ok(TransactionClaim::Owned { transaction, hold });
                 }
                 Ok(false) => {
@@ -62,25 +65,21 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
         }
     }
 
-    async fn commit(
-        &self,
-        hold: TransactionHold<DB>,
-        transaction: HandlerTransaction<DB>,
-    ) -> Result<(), CommitError> {
+    async fn commit(&self, hold: D::Hold, transaction: D::Transaction) -> Result<(), CommitError> {
         let context = || self.table.context("commit the handler's writes and the checkpoint");
-        finish::commit(hold, transaction, context).await
+        finish::commit::<DB, D>(hold, transaction, context).await
     }
 
-    async fn roll_back(&self, hold: TransactionHold<DB>) {
-        finish::roll_back(hold, self.table.table()).await;
+    async fn roll_back(&self, hold: D::Hold) {
+        finish::roll_back::<DB, D>(hold, self.table.table()).await;
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_conflict::<DB>(error)
+        finish::is_conflict::<DB, D>(error)
     }
 
     fn is_contention(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_contention(error, self.table.pool())
+        finish::is_contention(error, &self.source, self.table.pool())
     }
 
     fn set_handler_timeout(&mut self, timeout: Duration) {
@@ -88,12 +87,12 @@ impl<DB: SqlDatabase> TransactionalCheckpointStore for SqlStreamCheckpoints<DB> 
     }
 }
 
-impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlStreamCheckpoints<DB, D> {
     /// Begins a transaction and advances the checkpoint in it. Returns `false` if the checkpoint
     /// has already reached `offset`.
     async fn advance(
         &self,
-        connection: &mut Guarded<DB>,
+        connection: &mut D::Owned,
         sql: &CheckpointsSql,
         reader: (&str, &str),
         offset: i64,
@@ -102,6 +101,7 @@ impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
         let planned = |it: Statement| self.table.plan(it, Planned::Inlined);
         let advance = || planned(DialectOf::<DB>::advance_row(sql, reader, offset, wait));
         connection.begin().await?;
+        let connection = &mut connection.link();
         if DialectOf::<DB>::changes_one(connection, advance()).await? {
             return Ok(true);
         }

@@ -16,12 +16,13 @@ use acemq::{
 
 use super::{CONFIRMED, SqlIdempotency, check_key, sql::IdempotencySql, tags::with_tags, untyped};
 use crate::{
-    database::{Dialect, DialectOf, SqlDatabase},
+    database::{DialectOf, SqlDatabase},
     failure::failed,
+    link::Rows,
     statement::{Planned, Statement},
     time::micros,
     transaction::{
-        Guarded, HandlerTransaction, TransactionHold,
+        OwnedTransaction as _, TransactionSource,
         dialect::{BatchClaimSql, NewRows, TransactionDialect},
     },
 };
@@ -29,7 +30,7 @@ use crate::{
 /// How long a key in another consumer's transaction may delay the other leases of a batch.
 const LEASE_LOCK_WAIT: Duration = Duration::from_secs(1);
 
-impl<DB: SqlDatabase> SqlIdempotency<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     pub(super) async fn claim_leases(&self, keys: &[TypedKey]) -> Result<Vec<Option<Claim>>> {
         keys.iter().map(TypedKey::key).try_for_each(check_key)?;
         if keys.is_empty() {
@@ -42,12 +43,12 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         let insert = self.insert(&sql.claim_batch, rows, LEASE_LOCK_WAIT);
         let inserted = session.fetch(with_tags(insert, &sql.is_listed, [])).await;
         let context = || self.table.context(&format!("claim {} keys", keys.len()));
-        let mut found = Found::inserted::<DB>(&inserted.map_err(failed(context))?);
+        let mut found = Found::inserted(&Rows::<DB>::Sqlx(inserted.map_err(failed(context))?));
         // An error would abandon the new leases. The single claim of the other keys reports it.
         if let Some(lookup) = found.lookup(&sql.claim_batch, keys)
             && let Ok(rows) = session.fetch(lookup).await
         {
-            found.confirmed = tags_of::<DB>(&rows);
+            found.confirmed = tags_of(&Rows::<DB>::Sqlx(rows));
         }
         let claims = keys.iter().map(|key| match found.take(key) {
             KeyClaim::Owned => Some(Claim::Owned(Lease::typed(key.clone(), token.as_str()))),
@@ -60,7 +61,7 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     /// Begins a transaction and confirms the absent keys in it.
     async fn claim_batch_in(
         &self,
-        connection: &mut Guarded<DB>,
+        connection: &mut D::Owned,
         sql: &IdempotencySql,
         keys: &[TypedKey],
         wait: Duration,
@@ -73,10 +74,10 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         let rows = NewRows { keys: sorted(keys), state: CONFIRMED, token: &token, span };
         let batch = &sql.in_transaction.batch;
         let insert = with_tags(self.insert(batch, rows, wait), &sql.is_listed, keys);
-        let inserted = DialectOf::<DB>::fetch(connection, insert).await?;
+        let inserted = connection.link().fetch(insert).await?;
         let mut found = Found::inserted::<DB>(&inserted);
         if let Some(lookup) = found.lookup(batch, keys) {
-            found.confirmed = tags_of::<DB>(&DialectOf::<DB>::fetch(connection, lookup).await?);
+            found.confirmed = tags_of::<DB>(&connection.link().fetch(lookup).await?);
         }
         Ok(keys.iter().map(|key| found.take(key)).collect())
     }
@@ -86,12 +87,12 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     }
 }
 
-impl<DB: SqlDatabase> BatchTransactionalStore for SqlIdempotency<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> BatchTransactionalStore for SqlIdempotency<DB, D> {
     async fn begin_batch(
         &self,
         keys: &[&str],
         wait: Duration,
-    ) -> Result<BatchClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
+    ) -> Result<BatchClaim<D::Transaction, D::Hold>> {
         self.begin_batch_typed(&untyped(keys), wait).await
     }
 
@@ -99,16 +100,17 @@ impl<DB: SqlDatabase> BatchTransactionalStore for SqlIdempotency<DB> {
         &self,
         keys: &[TypedKey],
         wait: Duration,
-    ) -> Result<BatchClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
+    ) -> Result<BatchClaim<D::Transaction, D::Hold>> {
         keys.iter().map(TypedKey::key).try_for_each(check_key)?;
         let context = || self.table.context(&format!("claim {} keys in a transaction", keys.len()));
         let write_permit = self.write_lock.acquire().await;
-        let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
+        let connection = self.source.acquire(self.table.pool(), self.handler_timeout).await;
         let mut connection = connection.map_err(failed(context))?;
-        let sql = self.table.sql(&mut connection).await?;
+        let sql = self.table.sql_on(&mut connection.link()).await?;
         match self.claim_batch_in(&mut connection, &sql, keys, wait).await {
             Ok(keys) => {
-                let (transaction, hold) = HandlerTransaction::new(connection, write_permit);
+                connection.before_handler().await.map_err(failed(context))?;
+                let (transaction, hold) = D::lend(connection, write_permit);
                 Ok(BatchClaim { transaction, hold, keys })
             }
             Err(error) => {
@@ -126,8 +128,8 @@ struct Found {
 }
 
 impl Found {
-    fn inserted<DB: SqlDatabase>(rows: &[DB::Row]) -> Self {
-        let owned = rows.iter().filter_map(|row| DialectOf::<DB>::text(row, 0)).collect();
+    fn inserted<DB: SqlDatabase>(rows: &Rows<DB>) -> Self {
+        let owned = rows.iter().filter_map(|row| row.text(0)).collect();
         Self { owned, confirmed: HashMap::new() }
     }
 
@@ -158,7 +160,6 @@ fn sorted(keys: &[TypedKey]) -> Vec<String> {
     keys
 }
 
-fn tags_of<DB: SqlDatabase>(rows: &[DB::Row]) -> HashMap<String, Option<String>> {
-    let text = DialectOf::<DB>::text;
-    rows.iter().filter_map(|row| Some((text(row, 0)?, text(row, 1)))).collect()
+fn tags_of<DB: SqlDatabase>(rows: &Rows<DB>) -> HashMap<String, Option<String>> {
+    rows.iter().filter_map(|row| Some((row.text(0)?, row.text(1)))).collect()
 }

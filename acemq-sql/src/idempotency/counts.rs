@@ -12,6 +12,7 @@ use crate::{
     syntax::Syntax,
     table::{Access, Expected, Kind, Layout, Shape, Table, any_time, integer, text},
     time::micros,
+    transaction::TransactionSource,
 };
 
 /// The number of keys in each state, from [`SqlIdempotency::counts`].
@@ -30,7 +31,7 @@ pub struct IdempotencyCounts {
     pub language: Option<&'static str>,
 }
 
-impl<DB: SqlDatabase> SqlIdempotency<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     /// Counts the keys in each state, by the database's clock. Scans the whole table.
     ///
     /// This also reads the tables of AceMQ for Go, Python and .NET. Those of Go and .NET store no

@@ -9,13 +9,12 @@ use acemq::{
 
 use super::{KeyRow, SqlIdempotency, check_key, sql::IdempotencySql};
 use crate::{
-    database::{Dialect, DialectOf, SqlDatabase},
+    database::{DialectOf, SqlDatabase},
     failure::failed,
-    session::pool_state,
     statement::{Planned, Statement},
     time::micros,
     transaction::{
-        Guarded, HandlerTransaction, TransactionHold,
+        OwnedTransaction as _, TransactionSource,
         dialect::{Fault, TransactionDialect},
         finish,
     },
@@ -32,15 +31,15 @@ enum Found {
     Claimed,
 }
 
-impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
-    type Transaction = HandlerTransaction<DB>;
-    type Hold = TransactionHold<DB>;
+impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempotency<DB, D> {
+    type Transaction = D::Transaction;
+    type Hold = D::Hold;
 
     async fn begin(
         &self,
         key: &str,
         wait: Duration,
-    ) -> Result<TransactionClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
+    ) -> Result<TransactionClaim<D::Transaction, D::Hold>> {
         let claim = self.begin_typed(&TypedKey::untyped(key), wait).await?;
         Ok(claim.unwrap_or(TransactionClaim::AlreadyConfirmed))
     }
@@ -49,16 +48,16 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
         &self,
         typed: &TypedKey,
         wait: Duration,
-    ) -> TypedClaim<TransactionClaim<HandlerTransaction<DB>, TransactionHold<DB>>> {
+    ) -> TypedClaim<TransactionClaim<D::Transaction, D::Hold>> {
         let key = typed.key();
         check_key(key)?;
         let context = || self.table.context(&format!("claim key {key:?} in a transaction"));
         let write_permit = self.write_lock.acquire().await;
         let mut tries = 1..=MAX_ATTEMPTS;
         loop {
-            let connection = Guarded::for_handler(self.table.pool(), self.handler_timeout).await;
+            let connection = self.source.acquire(self.table.pool(), self.handler_timeout).await;
             let mut connection = connection.map_err(failed(context))?;
-            let sql = self.table.sql(&mut connection).await?;
+            let sql = self.table.sql_on(&mut connection.link()).await?;
             let found = match self.claim_in(&mut connection, &sql, typed, wait).await {
                 Ok(found) => found,
                 Err(error) => {
@@ -77,7 +76,8 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
             };
             return Ok(match found {
                 Found::Nothing => {
-                    let (transaction, hold) = HandlerTransaction::new(connection, write_permit);
+                    connection.before_handler().await.map_err(failed(context))?;
+                    let (transaction, hold) = D::lend(connection, write_permit);
                     Ok(TransactionClaim::Owned { transaction, hold })
                 }
                 Found::Confirmed(tag) => {
@@ -94,25 +94,21 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
         }
     }
 
-    async fn commit(
-        &self,
-        hold: TransactionHold<DB>,
-        transaction: HandlerTransaction<DB>,
-    ) -> Result<(), CommitError> {
+    async fn commit(&self, hold: D::Hold, transaction: D::Transaction) -> Result<(), CommitError> {
         let context = || self.table.context("commit the handler's writes and the key");
-        finish::commit(hold, transaction, context).await
+        finish::commit::<DB, D>(hold, transaction, context).await
     }
 
-    async fn roll_back(&self, hold: TransactionHold<DB>) {
-        finish::roll_back(hold, self.table.table()).await;
+    async fn roll_back(&self, hold: D::Hold) {
+        finish::roll_back::<DB, D>(hold, self.table.table()).await;
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_conflict::<DB>(error)
+        finish::is_conflict::<DB, D>(error)
     }
 
     fn is_contention(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_contention(error, self.table.pool())
+        finish::is_contention(error, &self.source, self.table.pool())
     }
 
     fn set_handler_timeout(&mut self, timeout: Duration) {
@@ -120,7 +116,7 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
     }
 
     fn pool_size(&self) -> Option<usize> {
-        pool_state::size(self.table.pool())
+        self.source.pool_size(self.table.pool())
     }
 
     async fn check(&self) -> Result<()> {
@@ -132,11 +128,11 @@ impl<DB: SqlDatabase> TransactionalStore for SqlIdempotency<DB> {
     }
 }
 
-impl<DB: SqlDatabase> SqlIdempotency<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     /// Begins a transaction and confirms the key in it, unless the key is claimed or confirmed.
     async fn claim_in(
         &self,
-        connection: &mut Guarded<DB>,
+        connection: &mut D::Owned,
         sql: &IdempotencySql,
         key: &TypedKey,
         wait: Duration,
@@ -146,22 +142,20 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
         let planned = |it: Statement| self.table.plan(it, Planned::Inlined);
         connection.begin().await?;
         let insert = DialectOf::<DB>::claim_row(sql, key, self.name.token(), retention, wait);
-        let inserted = DialectOf::<DB>::fetch(connection, planned(insert.text(tag))).await?;
-        if inserted.first().and_then(|row| DialectOf::<DB>::integer(row, 0)) == Some(1) {
+        if connection.link().fetch(planned(insert.text(tag))).await?.is_one() {
             return Ok(Found::Nothing);
         }
         let select = DialectOf::<DB>::lock_row(sql, key, wait);
-        let rows = DialectOf::<DB>::fetch(connection, planned(select)).await?;
-        let Some(row) = rows.first() else {
+        let rows = connection.link().fetch(planned(select)).await?;
+        let Some(row) = rows.first().map(KeyRow::read) else {
             // The row was just purged or released. The next attempt can claim the key.
             return Ok(Found::Claimed);
         };
-        let row = KeyRow::read::<DB>(row);
         if !row.expired {
             return Ok(if row.confirmed { Found::Confirmed(row.tag) } else { Found::Claimed });
         }
         let confirm = self.table.statement(&sql.confirm).text(key).integer(retention).text(tag);
-        DialectOf::<DB>::run(connection, confirm).await?;
+        connection.link().run(confirm).await?;
         if !row.confirmed {
             self.warn_about_takeover(key);
         }

@@ -4,13 +4,13 @@ mod limits;
 
 use std::time::Duration;
 
-use sqlx::{MySql, MySqlConnection, error::DatabaseError, mysql::MySqlDatabaseError};
+use sqlx::{MySql, error::DatabaseError, mysql::MySqlDatabaseError};
 
 use super::{MySqlDialect, NOW, READ_COMMITTED, cast};
 use crate::{
     checkpoints::sql::CheckpointsSql,
-    database::Dialect as _,
     idempotency::tags::TAG,
+    link::Link,
     statement::Statement,
     table::{Layout, Table},
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
@@ -73,10 +73,10 @@ impl TransactionDialect<MySql> for MySqlDialect {
     }
 
     async fn changes_one(
-        connection: &mut MySqlConnection,
+        connection: &mut Link<'_, MySql>,
         statement: Statement,
     ) -> sqlx::Result<bool> {
-        Ok(Self::run(connection, statement).await? == 1)
+        Ok(connection.run(statement).await? == 1)
     }
 
     fn refusal(error: &dyn DatabaseError) -> Fault {

@@ -8,9 +8,10 @@ use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::timer::warn_already_
 
 use super::SqlOutbox;
 use crate::{
-    database::{Dialect, DialectOf, SqlDatabase},
+    database::SqlDatabase,
     failure::{failed, failed_needing},
     insert::Insert,
+    link::{Link, Row},
     statement::{Planned, Statement},
     table::BINARY_COLLATION,
 };
@@ -42,7 +43,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     pub(super) async fn insert_with(
         &self,
         insert: &Insert,
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         records: &[OutboxRecord],
     ) -> Result<()> {
         let new: Vec<OutboxRecord>;
@@ -95,7 +96,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     async fn warn_if_fired(
         &self,
         insert: &Insert,
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         records: &[OutboxRecord],
     ) -> Result<()> {
         let delayed: Vec<_> = records.iter().filter(|it| it.due().is_some()).cloned().collect();
@@ -117,12 +118,12 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     async fn run_insert(
         &self,
         insert: &Insert,
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         records: &[OutboxRecord],
         statement: Statement,
     ) -> Result<Option<u64>> {
         let statement = self.adding.plan(statement, Planned::Uncached);
-        match DialectOf::<DB>::run(connection, statement).await {
+        match connection.run(statement).await {
             Err(error) if insert.is_duplicate(&error) => Ok(None),
             added => added.map(Some).map_err(failed_needing(PRIVILEGES, || self.adding(records))),
         }
@@ -131,39 +132,37 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// The inner error is a missing privilege, after which the transaction is still usable.
     async fn known_if_readable(
         &self,
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         sql: &Arc<str>,
         records: &[OutboxRecord],
     ) -> Result<Result<HashMap<String, Known>>> {
-        let savepoint = async |connection: &mut DB::Connection, command: &str| {
-            let sql = Statement::new(&format!("{command} acemq_known").into()).inlined();
-            DialectOf::<DB>::run(connection, sql).await.map_err(failed(|| self.adding(records)))
-        };
+        let context = || self.adding(records);
         // On PostgreSQL, a refused read aborts the transaction.
-        savepoint(connection, "SAVEPOINT").await?;
+        connection.script("SAVEPOINT acemq_known").await.map_err(failed(context))?;
         let known = match self.known(connection, sql, records).await {
             Err(error) if error.kind() == ErrorKind::Refused => {
-                savepoint(connection, "ROLLBACK TO SAVEPOINT").await?;
+                let undone = connection.script("ROLLBACK TO SAVEPOINT acemq_known").await;
+                undone.map_err(failed(context))?;
                 Err(error)
             }
             known => Ok(known?),
         };
-        savepoint(connection, "RELEASE SAVEPOINT").await?;
+        connection.script("RELEASE SAVEPOINT acemq_known").await.map_err(failed(context))?;
         Ok(known)
     }
 
     async fn known(
         &self,
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         sql: &Arc<str>,
         records: &[OutboxRecord],
     ) -> Result<HashMap<String, Known>> {
         let ids = records.iter().map(|record| record.id().to_owned()).collect();
         let statement = Statement::new(sql).inlined().list(ids);
-        let rows = DialectOf::<DB>::fetch(connection, statement).await;
+        let rows = connection.fetch(statement).await;
         let rows = rows.map_err(failed_needing(PRIVILEGES, || self.adding(records)))?;
-        let read = |row: &DB::Row| {
-            let text = |column| DialectOf::<DB>::text(row, column).unwrap_or_default();
+        let read = |row: Row<'_, DB>| {
+            let text = |column| row.text(column).unwrap_or_default();
             (text(0), Known { exchange: text(1), routing_key: text(2), headers: text(3) })
         };
         Ok(rows.iter().map(read).collect())

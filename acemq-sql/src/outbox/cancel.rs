@@ -4,8 +4,9 @@ use acemq::Result;
 
 use super::SqlOutbox;
 use crate::{
-    database::{Dialect, DialectOf, SqlDatabase},
+    database::SqlDatabase,
     failure::failed_needing,
+    link::Link,
     statement::{Planned, Statement},
     transaction::OpenTransaction,
 };
@@ -46,22 +47,18 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         transaction: &mut impl OpenTransaction<DB>,
         id: &str,
     ) -> Result<bool> {
-        self.cancel_on(transaction.connection(), id).await
+        self.cancel_on(&mut transaction.connection(), id).await
     }
 
-    pub(super) async fn cancel_on(
-        &self,
-        connection: &mut DB::Connection,
-        id: &str,
-    ) -> Result<bool> {
-        let sql = self.adding.sql_to_write_first(&mut *connection).await?;
+    pub(super) async fn cancel_on(&self, connection: &mut Link<'_, DB>, id: &str) -> Result<bool> {
+        let sql = self.adding.sql_to_write_first(connection).await?;
         if !sql.may_hold(id) {
             return Ok(false);
         }
         let cancel = self.adding.plan(Statement::new(&sql.cancel).text(id), Planned::Uncached);
-        let deleted = DialectOf::<DB>::run(&mut *connection, cancel).await;
+        let deleted = connection.run(cancel).await;
         // An incompatible table explains a failed statement, so that error takes precedence.
-        self.adding.sql(connection).await?;
+        self.adding.sql_on(connection).await?;
         let context = || self.table.context(&format!("cancel record {id}"));
         Ok(deleted.map_err(failed_needing("SELECT and DELETE", context))? > 0)
     }

@@ -20,6 +20,7 @@ use super::{SqlOutbox, row::in_order, sql::OutboxSql, variant::Lease};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed_needing,
+    link::Row,
     session::Session,
     statement::{Claim, Statement},
     time::micros,
@@ -124,7 +125,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                         .text(token)
                         .integer(micros(request.lease))
                         .integer(i64::try_from(request.bytes).unwrap_or(i64::MAX));
-                    return Ok(in_order::<DB>(sql, &session.fetch(claim).await?, token));
+                    let rows = session.fetch(claim).await?;
+                    return Ok(in_order::<DB>(sql, rows.iter().map(Row::Sqlx), token));
                 }
             };
             if chosen.is_empty() {
@@ -152,7 +154,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let ids = chosen.iter().map(|row| row.id.clone()).collect();
         let take = Statement::new(&sql.take).inlined().list(ids).text(token);
         let rows = session.fetch(take.integer(micros(request.lease))).await?;
-        let mut taken = in_order::<DB>(sql, &rows, token);
+        let mut taken = in_order::<DB>(sql, rows.iter().map(Row::Sqlx), token);
         if sql.variant.lease == Lease::None {
             self.local_leases.take(&mut taken, request.lease);
         }

@@ -6,6 +6,7 @@ use super::{SqlOutbox, row};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed_needing,
+    link::Row,
     statement::Statement,
 };
 
@@ -50,11 +51,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let rows = rows.map_err(failed_needing("SELECT", || self.table.context("read records")))?;
         let entry = |row: &DB::Row| {
             let id = DialectOf::<DB>::text(row, 0).unwrap_or_default();
-            let created_at = row::created_at::<DB>(&sql, row, 7);
+            let created_at = row::created_at::<DB>(&sql, Row::Sqlx(row), 7);
             OutboxEntry {
-                attempts: row::attempts::<DB>(row, 8),
+                attempts: row::attempts::<DB>(Row::Sqlx(row), 8),
                 last_error: DialectOf::<DB>::text(row, sqlx::Row::len(row) - 1),
-                record: row::content::<DB>(&sql, row, id.clone(), created_at),
+                record: row::content::<DB>(&sql, Row::Sqlx(row), id.clone(), created_at),
                 id,
             }
         };

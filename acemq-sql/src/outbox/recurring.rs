@@ -9,7 +9,7 @@ use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
     statement::Statement,
-    transaction::Guarded,
+    transaction::{Guarded, OwnedTransaction as _},
 };
 
 const OPERATION: &str = "store a recurring message";
@@ -50,9 +50,9 @@ impl<DB: SqlDatabase> RecurringStore for SqlOutbox<DB> {
         connection.begin().await.map_err(failed(context))?;
         let replaced = async {
             for id in ids {
-                self.cancel_on(&mut connection, id).await?;
+                self.cancel_on(&mut connection.link(), id).await?;
             }
-            self.insert(&mut connection, record.cloned().as_slice()).await
+            self.insert(&mut connection.link(), record.cloned().as_slice()).await
         };
         match replaced.await {
             Ok(()) => connection.commit().await.map_err(failed(context)),

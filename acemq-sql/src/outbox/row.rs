@@ -6,25 +6,22 @@ use acemq::{ClaimedRecord, Error, ErrorKind, OutboxRecord, RecordClaim, Result, 
 use serde_json::{Map, Value};
 
 use super::sql::OutboxSql;
-use crate::{
-    body,
-    database::{Dialect, DialectOf, SqlDatabase},
-};
+use crate::{body, database::SqlDatabase, link::Row};
 
 /// Reads claimed rows, oldest first. An unreadable row does not fail the others.
-pub(super) fn in_order<DB: SqlDatabase>(
+pub(super) fn in_order<'r, DB: SqlDatabase>(
     sql: &OutboxSql,
-    rows: &[DB::Row],
+    rows: impl Iterator<Item = Row<'r, DB>>,
     token: &str,
 ) -> Vec<ClaimedRecord> {
-    let read = |row: &DB::Row| {
-        let id = DialectOf::<DB>::text(row, 0).unwrap_or_default();
+    let read = |row: Row<'_, DB>| {
+        let id = row.text(0).unwrap_or_default();
         let created_at = created_at::<DB>(sql, row, 7);
         let claim = RecordClaim::new(id.as_str(), token);
         let content = content::<DB>(sql, row, id, created_at);
         (created_at, ClaimedRecord::new(claim, attempts::<DB>(row, 8), content))
     };
-    let mut claimed: Vec<_> = rows.iter().map(read).collect();
+    let mut claimed: Vec<_> = rows.map(read).collect();
     claimed
         .sort_by(|(a, first), (b, second)| (a, first.claim().id()).cmp(&(b, second.claim().id())));
     claimed.into_iter().map(|(_, record)| record).collect()
@@ -32,22 +29,21 @@ pub(super) fn in_order<DB: SqlDatabase>(
 
 pub(super) fn content<DB: SqlDatabase>(
     sql: &OutboxSql,
-    row: &DB::Row,
+    row: Row<'_, DB>,
     id: String,
     created_at: Option<SystemTime>,
 ) -> Result<OutboxRecord> {
     let unreadable = |what: String| {
         Error::new(ErrorKind::Decode, format!("cannot read outbox record {id}: {what}"))
     };
-    let optional = |column: usize| DialectOf::<DB>::text(row, column);
+    let optional = |column: usize| row.text(column);
     let text = |column: usize, name: &str| {
         optional(column).ok_or_else(|| unreadable(format!("its {name} is null or not text")))
     };
-    let bytes =
-        DialectOf::<DB>::bytes(row, 3).ok_or_else(|| unreadable("its body is null".to_owned()))?;
+    let bytes = row.bytes(3).ok_or_else(|| unreadable("its body is null".to_owned()))?;
     let created_at =
         created_at.ok_or_else(|| unreadable("its created_at is null or not a time".to_owned()))?;
-    let mut headers = match (sql.variant.language, DialectOf::<DB>::bytes(row, 6).as_deref()) {
+    let mut headers = match (sql.variant.language, row.bytes(6).as_deref()) {
         (Some(_), None | Some(b"" | b"null")) => "{}".to_owned(),
         _ => text(6, "headers")?,
     };
@@ -86,17 +82,17 @@ pub(super) fn content<DB: SqlDatabase>(
 
 pub(super) fn created_at<DB: SqlDatabase>(
     sql: &OutboxSql,
-    row: &DB::Row,
+    row: Row<'_, DB>,
     column: usize,
 ) -> Option<SystemTime> {
     if !sql.has_millis {
-        return DialectOf::<DB>::read_time(row, column);
+        return row.time(column);
     }
-    let millis = DialectOf::<DB>::integer(row, column)?.try_into().ok()?;
+    let millis = row.integer(column)?.try_into().ok()?;
     SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis))
 }
 
-pub(super) fn attempts<DB: SqlDatabase>(row: &DB::Row, column: usize) -> u32 {
-    let attempts = DialectOf::<DB>::integer(row, column).unwrap_or_default().max(0);
+pub(super) fn attempts<DB: SqlDatabase>(row: Row<'_, DB>, column: usize) -> u32 {
+    let attempts = row.integer(column).unwrap_or_default().max(0);
     u32::try_from(attempts).unwrap_or(u32::MAX)
 }

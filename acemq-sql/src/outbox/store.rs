@@ -19,6 +19,7 @@ use super::{
 use crate::{
     database::{Dialect, DialectOf, Failure, SqlDatabase},
     failure::{failed, failed_needing},
+    link::Row,
     name::HolderName,
     statement::Statement,
     time::{MAX_DURATION, micros},
@@ -190,10 +191,10 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
                     text(row, 0),
                     text(row, 1),
                     text(row, 2),
-                    attempts::<DB>(row, 3),
+                    attempts::<DB>(Row::Sqlx(row), 3),
                 );
                 stuck.last_error = DialectOf::<DB>::text(row, 4);
-                stuck.created_at = created_at::<DB>(&sql, row, 5);
+                stuck.created_at = created_at::<DB>(&sql, Row::Sqlx(row), 5);
                 stuck
             })
             .collect())

@@ -29,13 +29,12 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         &self,
         transaction: &mut impl OpenTransaction<DB>,
     ) -> Result<Vec<OutboxRecord>> {
-        let connection = transaction.connection();
-        let sql = self.table.sql(&mut *connection).await?;
-        let rows =
-            DialectOf::<DB>::fetch(connection, Statement::new(&sql.timers.records).inlined());
+        let connection = &mut transaction.connection();
+        let sql = self.table.sql_on(connection).await?;
+        let rows = connection.fetch(Statement::new(&sql.timers.records).inlined());
         let context = || self.table.context("read the records");
         let rows = rows.await.map_err(failed_needing("SELECT", context))?;
-        let records = row::in_order::<DB>(&sql, &rows, "");
+        let records = row::in_order::<DB>(&sql, rows.iter(), "");
         let unreadable = |error: &Error| Error::new(error.kind(), error.to_string());
         records.iter().map(|record| record.content().cloned().map_err(unreadable)).collect()
     }

@@ -10,6 +10,7 @@ use super::{SqlOutbox, sql::OutboxSql};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::{failed, failed_needing},
+    link::Link,
     statement::Statement,
     transaction::OpenTransaction,
 };
@@ -65,7 +66,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         record: &OutboxRecord,
     ) -> Result<String> {
         let timer = TimerName::new(name)?;
-        let connection = transaction.connection();
+        let connection = &mut transaction.connection();
         self.begin_writing(connection, &timer).await?;
         let stored = self.settings(connection, &timer, &format!("set timer {name:?}")).await?;
         let setting = timer.setting(stored.last_number, record)?;
@@ -93,7 +94,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         name: &str,
     ) -> Result<bool> {
         let timer = TimerName::new(name)?;
-        let connection = transaction.connection();
+        let connection = &mut transaction.connection();
         self.begin_writing(connection, &timer).await?;
         let stored = self.settings(connection, &timer, &format!("cancel timer {name:?}")).await?;
         self.cancel_each(connection, &stored.waiting).await
@@ -116,7 +117,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         }
         if let Some(timer) = timer {
             let connection = session.connection().await.map_err(failed(context))?;
-            let settings = self.settings(connection, &timer, operation).await?;
+            let settings = self.settings(&mut Link::Sqlx(connection), &timer, operation).await?;
             return Ok(settings.waiting.into_iter().take(limit).collect());
         }
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
@@ -129,7 +130,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// start at 1.
     async fn begin_writing(
         &self,
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         timer: &TimerName<'_>,
     ) -> Result<()> {
         if DialectOf::<DB>::WRITES_BEFORE_READING {
@@ -141,12 +142,12 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
 
     async fn settings(
         &self,
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         timer: &TimerName<'_>,
         operation: &str,
     ) -> Result<Settings> {
         let context = || self.table.context(operation);
-        let sql = self.adding.sql(&mut *connection).await?;
+        let sql = self.adding.sql_on(connection).await?;
         let [first, last] = timer.id_range();
         if !sql.may_hold(&first) {
             let text = format!(
@@ -157,20 +158,20 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             return Err(Error::new(ErrorKind::Config, text));
         }
         let newest = Statement::new(&sql.settings).inlined().text(first).text(last);
-        let rows = DialectOf::<DB>::fetch(connection, newest.integer(NEWEST_SETTINGS)).await;
+        let rows = connection.fetch(newest.integer(NEWEST_SETTINGS)).await;
         let mut settings = Settings::default();
-        for row in rows.map_err(failed_needing("SELECT", context))? {
-            let id = DialectOf::<DB>::text(&row, 0).unwrap_or_default();
+        for row in rows.map_err(failed_needing("SELECT", context))?.iter() {
+            let id = row.text(0).unwrap_or_default();
             let Some(number) = timer.number_of(&id) else { continue };
             settings.last_number = settings.last_number.max(number);
-            if DialectOf::<DB>::integer(&row, 1) == Some(1) {
+            if row.integer(1) == Some(1) {
                 settings.waiting.push(id);
             }
         }
         Ok(settings)
     }
 
-    async fn cancel_each(&self, connection: &mut DB::Connection, ids: &[String]) -> Result<bool> {
+    async fn cancel_each(&self, connection: &mut Link<'_, DB>, ids: &[String]) -> Result<bool> {
         let mut is_any_deleted = false;
         for id in ids {
             is_any_deleted |= self.cancel_on(connection, id).await?;

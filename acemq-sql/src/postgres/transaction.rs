@@ -1,16 +1,16 @@
 //! Transactional claims on PostgreSQL.
 
-mod limits;
+pub(crate) mod limits;
 
 use std::time::Duration;
 
-use sqlx::{PgConnection, Postgres, error::DatabaseError};
+use sqlx::{Postgres, error::DatabaseError};
 
 use super::{PostgresDialect, compared, written};
 use crate::{
     checkpoints::sql::CheckpointsSql,
-    database::Dialect as _,
     idempotency::tags::TAG,
+    link::Link,
     statement::Statement,
     table::{Layout, Table},
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
@@ -58,29 +58,32 @@ impl TransactionDialect<Postgres> for PostgresDialect {
     }
 
     async fn changes_one(
-        connection: &mut PgConnection,
+        connection: &mut Link<'_, Postgres>,
         statement: Statement,
     ) -> sqlx::Result<bool> {
-        let rows = Self::fetch(connection, statement).await?;
-        Ok(rows.first().and_then(|row| Self::integer(row, 0)) == Some(1))
+        Ok(connection.fetch(statement).await?.is_one())
     }
 
     fn refusal(error: &dyn DatabaseError) -> Fault {
-        // https://www.postgresql.org/docs/current/errcodes-appendix.html
-        let code = error.code().unwrap_or_default();
-        match &*code {
-            "40000" | "40001" | "40P01" => Fault::Conflict,
-            "55P03" => Fault::LockTimeout,
-            // The server ended the session, or the statement's outcome is unknown.
-            "40003" | "57P01" | "57P02" | "57P04" | "57P05" | "25P03" | "25P04" => Fault::Lost,
-            // Out of memory; snapshot too old.
-            "53200" | "72000" => Fault::Lost,
-            // Out of resources, disk space or connections; starting up; a system or I/O error.
-            "53000" | "53100" | "53300" | "57P03" | "58000" | "58030" => Fault::Unavailable,
-            "25006" => Fault::ReadOnly,
-            code if code.starts_with("08") => Fault::Lost,
-            _ => Fault::Other,
-        }
+        fault_of(&error.code().unwrap_or_default())
+    }
+}
+
+/// The effect of an error with this SQLSTATE.
+pub(crate) fn fault_of(code: &str) -> Fault {
+    // https://www.postgresql.org/docs/current/errcodes-appendix.html
+    match code {
+        "40000" | "40001" | "40P01" => Fault::Conflict,
+        "55P03" => Fault::LockTimeout,
+        // The server ended the session, or the statement's outcome is unknown.
+        "40003" | "57P01" | "57P02" | "57P04" | "57P05" | "25P03" | "25P04" => Fault::Lost,
+        // Out of memory; snapshot too old.
+        "53200" | "72000" => Fault::Lost,
+        // Out of resources, disk space or connections; starting up; a system or I/O error.
+        "53000" | "53100" | "53300" | "57P03" | "58000" | "58030" => Fault::Unavailable,
+        "25006" => Fault::ReadOnly,
+        code if code.starts_with("08") => Fault::Lost,
+        _ => Fault::Other,
     }
 }
 

@@ -10,16 +10,17 @@ use acemq::{
     SagaStatus, SagaStore, SagaWrite, StoredSaga,
 };
 
-use super::{Prepared, SqlSagaStore, claimed, next, read};
+use super::{HOLDER, Prepared, SqlSagaStore, claimed, next, read};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
+    link::Link,
     statement::{Claim, Planned, Statement, Value},
     time::micros,
-    transaction::{Guarded, OpenTransaction},
+    transaction::{Guarded, OpenTransaction, OwnedTransaction as _, TransactionSource},
 };
 
-impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D> {
     async fn insert(&self, new: &NewSaga, lease: Duration) -> Result<Option<ClaimedSaga>> {
         let (mut session, prepared) = self.table.prepared("begin a saga").await?;
         prepared.check::<DB>(&new.key, &new.state)?;
@@ -189,21 +190,23 @@ impl<DB: SqlDatabase> SagaStore for SqlSagaStore<DB> {
     }
 }
 
-impl<DB: SqlDatabase, T: OpenTransaction<DB> + Send> JoinsTransaction<T> for SqlSagaStore<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>, T: OpenTransaction<DB> + Send> JoinsTransaction<T>
+    for SqlSagaStore<DB, D>
+{
     async fn insert_in(&self, transaction: &mut T, new: &NewSaga) -> Result<bool> {
-        let connection = transaction.connection();
-        let prepared = self.table.sql_to_write_first(&mut *connection).await?;
-        let inserted = self.insert_on(&mut *connection, &prepared, new).await;
+        let connection = &mut transaction.connection();
+        let prepared = self.table.sql_to_write_first(connection).await?;
+        let inserted = self.insert_on(connection, &prepared, new).await;
         // An incompatible table explains a failed insert, so that error takes precedence.
-        self.table.sql(connection).await?;
+        self.table.sql_on(connection).await?;
         inserted
     }
 }
 
-impl<DB: SqlDatabase> SqlSagaStore<DB> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
     async fn insert_on(
         &self,
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         prepared: &Prepared,
         new: &NewSaga,
     ) -> Result<bool> {
@@ -212,10 +215,11 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
         // A lease of zero lets a worker claim the instance once it commits.
         let insert = self.insert_statement(&prepared.sql.insert_in, new, &token, Duration::ZERO);
         let insert = self.table.plan(insert, Planned::Uncached);
-        let rows = DialectOf::<DB>::fetch(connection, insert)
+        let rows = connection
+            .fetch(insert)
             .await
             .map_err(failed(|| self.table.context(&format!("begin saga {}", new.key))))?;
-        Ok(inserted::<DB>(&rows, &token)?.is_some())
+        Ok(rows.first().and_then(|row| row.text(HOLDER)) == Some(token))
     }
 
     fn insert_statement(
@@ -251,7 +255,7 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
             let written =
                 DialectOf::<DB>::run(&mut connection, statement).await.map_err(failed(context))?;
             if written == 1 {
-                outbox.insert(&mut connection, &write.records).await?;
+                outbox.insert(&mut connection.link(), &write.records).await?;
             }
             Ok::<_, Error>(written == 1)
         };

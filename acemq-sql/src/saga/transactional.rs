@@ -6,31 +6,28 @@ use acemq::{CommitError, Error, ErrorKind, Result, SagaClaim, SagaWrite, Transac
 
 use super::{SqlSagaStore, store::write_statement};
 use crate::{
-    database::{Dialect, DialectOf, SqlDatabase},
+    database::SqlDatabase,
     failure::failed,
     statement::Planned,
-    transaction::{Guarded, HandlerTransaction, TransactionHold, finish},
+    transaction::{OwnedTransaction as _, TransactionSource, finish},
 };
 
-impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
-    type Transaction = HandlerTransaction<DB>;
-    type Hold = TransactionHold<DB>;
+impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSagaStore<DB, D> {
+    type Transaction = D::Transaction;
+    type Hold = D::Hold;
 
-    async fn open(&self) -> Result<(HandlerTransaction<DB>, TransactionHold<DB>)> {
+    async fn open(&self) -> Result<(D::Transaction, D::Hold)> {
         self.open_for_step(None).await
     }
 
-    async fn open_with_timeout(
-        &self,
-        timeout: Duration,
-    ) -> Result<(HandlerTransaction<DB>, TransactionHold<DB>)> {
+    async fn open_with_timeout(&self, timeout: Duration) -> Result<(D::Transaction, D::Hold)> {
         self.open_for_step(Some(timeout)).await
     }
 
     async fn commit(
         &self,
-        hold: TransactionHold<DB>,
-        transaction: HandlerTransaction<DB>,
+        hold: D::Hold,
+        transaction: D::Transaction,
         claim: &SagaClaim,
         write: &SagaWrite,
     ) -> Result<bool, CommitError> {
@@ -38,7 +35,7 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
         let rolled_back = CommitError::RolledBack;
         let misused =
             |how: &str| rolled_back(Error::new(ErrorKind::Config, format!("{}: {how}", context())));
-        let Some(mut connection) = hold.take_returned(transaction) else {
+        let Some(mut connection) = D::take_returned(&hold, transaction) else {
             return Err(misused("the step returned another step's transaction"));
         };
         if connection.depth() > 1 {
@@ -59,11 +56,11 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
             }
             Err(cause) => return Err(rolled_back(failed(context)(cause))),
         }
-        let prepared = self.table.sql(&mut connection).await.map_err(rolled_back)?;
+        let prepared = self.table.sql_on(&mut connection.link()).await.map_err(rolled_back)?;
         prepared.check::<DB>(claim.key(), &write.state).map_err(rolled_back)?;
         let statement = write_statement(&prepared, claim, write);
         let statement = self.table.plan(statement, Planned::Uncached);
-        let written = DialectOf::<DB>::run(&mut connection, statement).await;
+        let written = connection.link().run(statement).await;
         if written.map_err(|cause| rolled_back(failed(context)(cause)))? != 1 {
             connection.roll_back().await;
             return Ok(false);
@@ -72,8 +69,8 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
         Ok(true)
     }
 
-    async fn roll_back(&self, hold: TransactionHold<DB>) {
-        match hold.take_dropped() {
+    async fn roll_back(&self, hold: D::Hold) {
+        match D::take_dropped(&hold) {
             Some(connection) => connection.recover().await,
             None => tracing::error!(
                 table = %self.table.table(),
@@ -83,25 +80,23 @@ impl<DB: SqlDatabase> TransactionalSagaStore for SqlSagaStore<DB> {
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_conflict::<DB>(error)
+        finish::is_conflict::<DB, D>(error)
     }
 
     fn is_contention(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_contention(error, self.table.pool())
+        finish::is_contention(error, &self.source, self.table.pool())
     }
 }
 
-impl<DB: SqlDatabase> SqlSagaStore<DB> {
-    async fn open_for_step(
-        &self,
-        timeout: Option<Duration>,
-    ) -> Result<(HandlerTransaction<DB>, TransactionHold<DB>)> {
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
+    async fn open_for_step(&self, timeout: Option<Duration>) -> Result<(D::Transaction, D::Hold)> {
         let context = || self.table.context("begin a step's transaction");
         let write_permit = self.write_lock.acquire().await;
-        let connection = Guarded::for_handler(self.table.pool(), timeout).await;
+        let connection = self.source.acquire(self.table.pool(), timeout).await;
         let mut connection = connection.map_err(failed(context))?;
-        self.table.sql(&mut connection).await?;
+        self.table.sql_on(&mut connection.link()).await?;
         connection.begin().await.map_err(failed(context))?;
-        Ok(HandlerTransaction::new(connection, write_permit))
+        connection.before_handler().await.map_err(failed(context))?;
+        Ok(D::lend(connection, write_permit))
     }
 }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Shorter than the timeout of a store call, so that the error names the pool.
-const MAX_PERMIT_WAIT: Duration = Duration::from_secs(25);
+pub(crate) const MAX_PERMIT_WAIT: Duration = Duration::from_secs(25);
 
 /// Bounds the wait for the extra connection and the work on it.
 #[cfg(any(feature = "_mysql", feature = "_postgres"))]
@@ -54,8 +54,15 @@ impl PoolState {
         if let Some((_, state)) = pools.iter().find(|(known, _)| known.ptr_eq(&key)) {
             return Arc::clone(state);
         }
-        let handlers = pool.options().get_max_connections().saturating_sub(1).max(1) as usize;
-        let state = Arc::new(Self {
+        let state = Arc::new(Self::new(pool.options().get_max_connections() as usize));
+        pools.retain(|(known, _)| known.strong_count() > 0);
+        pools.push((key, Arc::clone(&state)));
+        state
+    }
+
+    pub(crate) fn new(pool_size: usize) -> Self {
+        let handlers = pool_size.saturating_sub(1).max(1);
+        Self {
             handlers: Arc::new(Semaphore::new(handlers.min(Semaphore::MAX_PERMITS))),
             demand: Arc::default(),
             too_small: Once::new(),
@@ -63,40 +70,38 @@ impl PoolState {
             extra_connection: Semaphore::new(1),
             #[cfg(feature = "_postgres")]
             settings: tokio::sync::OnceCell::new(),
-        });
-        pools.retain(|(known, _)| known.strong_count() > 0);
-        pools.push((key, Arc::clone(&state)));
-        state
+        }
+    }
+
+    /// Waits until the pool has room for another transaction of a handler or saga step.
+    pub(crate) async fn handler_permit(
+        &self,
+        pool_size: Option<usize>,
+        wait: Duration,
+    ) -> sqlx::Result<HandlerPermit> {
+        let demand = Arc::clone(&self.demand);
+        let handlers = Arc::strong_count(&demand) - 1;
+        if let Some(pool_size) = pool_size.filter(|size| handlers >= (*size).max(2)) {
+            self.too_small.call_once(|| {
+                tracing::warn!(
+                    pool_size,
+                    "handlers are waiting for database connections; make the pool larger than the \
+                     concurrency of all its consumers and saga workers together"
+                );
+            });
+        }
+        let permit = Arc::clone(&self.handlers).acquire_owned();
+        match timeout(wait.min(MAX_PERMIT_WAIT), permit).await {
+            Ok(Ok(permit)) => Ok(HandlerPermit { permit, _demand: demand }),
+            Ok(Err(_)) => Err(sqlx::Error::PoolClosed),
+            Err(_) => Err(sqlx::Error::PoolTimedOut),
+        }
     }
 }
 
 pub(crate) struct HandlerPermit {
     pub(crate) permit: OwnedSemaphorePermit,
     _demand: Arc<()>,
-}
-
-/// Waits until the pool has room for another transaction of a handler or saga step.
-pub(crate) async fn handler_permit<DB: SqlDatabase>(
-    pool: &Pool<DB>,
-) -> sqlx::Result<HandlerPermit> {
-    let state = PoolState::of(pool);
-    let demand = Arc::clone(&state.demand);
-    let handlers = Arc::strong_count(&demand) - 1;
-    if let Some(pool_size) = size(pool).filter(|size| handlers >= (*size).max(2)) {
-        state.too_small.call_once(|| {
-            tracing::warn!(
-                pool_size,
-                "handlers are waiting for database connections; make the pool larger than the \
-                 concurrency of all its consumers and saga workers together"
-            );
-        });
-    }
-    let permit = Arc::clone(&state.handlers).acquire_owned();
-    match timeout(pool.options().get_acquire_timeout().min(MAX_PERMIT_WAIT), permit).await {
-        Ok(Ok(permit)) => Ok(HandlerPermit { permit, _demand: demand }),
-        Ok(Err(_)) => Err(sqlx::Error::PoolClosed),
-        Err(_) => Err(sqlx::Error::PoolTimedOut),
-    }
 }
 
 /// The number of connections that limits concurrent handlers. An embedded database runs one

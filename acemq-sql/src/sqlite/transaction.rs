@@ -4,13 +4,13 @@ mod limits;
 
 use std::time::Duration;
 
-use sqlx::{Sqlite, SqliteConnection, error::DatabaseError};
+use sqlx::{Sqlite, error::DatabaseError};
 
 use super::{NOW, SqliteDialect, later};
 use crate::{
     checkpoints::sql::CheckpointsSql,
-    database::Dialect as _,
     idempotency::tags::TAG,
+    link::Link,
     statement::Statement,
     table::Table,
     transaction::dialect::{BatchClaimSql, ClaimSql, Fault, NewRows, TransactionDialect},
@@ -56,10 +56,10 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
     }
 
     async fn changes_one(
-        connection: &mut SqliteConnection,
+        connection: &mut Link<'_, Sqlite>,
         statement: Statement,
     ) -> sqlx::Result<bool> {
-        Ok(Self::run(connection, statement).await? == 1)
+        Ok(connection.run(statement).await? == 1)
     }
 
     fn refusal(error: &dyn DatabaseError) -> Fault {

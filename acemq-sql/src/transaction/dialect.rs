@@ -5,7 +5,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 use sqlx::error::DatabaseError;
 
 use super::limits::TransactionLimits;
-use crate::{checkpoints::sql::CheckpointsSql, statement::Statement};
+use crate::{checkpoints::sql::CheckpointsSql, link::Link, statement::Statement};
 
 /// The transaction behaviour that differs between databases.
 pub trait TransactionDialect<DB: sqlx::Database>: TransactionLimits<DB> {
@@ -44,7 +44,7 @@ pub trait TransactionDialect<DB: sqlx::Database>: TransactionLimits<DB> {
 
     /// Runs `advance_row` or `create_row`, and returns whether it affected a row.
     fn changes_one(
-        connection: &mut DB::Connection,
+        connection: &mut Link<'_, DB>,
         statement: Statement,
     ) -> impl Future<Output = sqlx::Result<bool>> + Send;
 

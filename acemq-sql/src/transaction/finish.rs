@@ -5,19 +5,19 @@ use std::error::Error as StdError;
 use acemq::{CommitError, Error, ErrorKind};
 use sqlx::Pool;
 
-use super::{HandlerTransaction, TransactionHold, dialect::Fault, fault::causes};
+use super::{OwnedTransaction as _, TransactionSource, dialect::Fault};
 use crate::{database::SqlDatabase, failure::failed, table::Table};
 
 /// Commits the transaction that a handler returned.
-pub(crate) async fn commit<DB: SqlDatabase>(
-    hold: TransactionHold<DB>,
-    transaction: HandlerTransaction<DB>,
+pub(crate) async fn commit<DB: SqlDatabase, D: TransactionSource<DB>>(
+    hold: D::Hold,
+    transaction: D::Transaction,
     context: impl Fn() -> String,
 ) -> Result<(), CommitError> {
     let misused = |how: &str| {
         CommitError::RolledBack(Error::new(ErrorKind::Config, format!("{}: {how}", context())))
     };
-    let Some(connection) = hold.take_returned(transaction) else {
+    let Some(mut connection) = D::take_returned(&hold, transaction) else {
         return Err(misused("the handler returned the transaction of another message"));
     };
     if connection.depth() > 1 {
@@ -52,8 +52,11 @@ pub(crate) fn commit_error<DB: SqlDatabase>(
 }
 
 /// Rolls back the transaction that a handler dropped.
-pub(crate) async fn roll_back<DB: SqlDatabase>(hold: TransactionHold<DB>, table: &Table) {
-    match hold.take_dropped() {
+pub(crate) async fn roll_back<DB: SqlDatabase, D: TransactionSource<DB>>(
+    hold: D::Hold,
+    table: &Table,
+) {
+    match D::take_dropped(&hold) {
         Some(connection) => connection.recover().await,
         None => tracing::error!(
             %table,
@@ -64,21 +67,19 @@ pub(crate) async fn roll_back<DB: SqlDatabase>(hold: TransactionHold<DB>, table:
 }
 
 /// Whether the transaction failed for a transient reason, unrelated to its statements.
-pub(crate) fn is_conflict<DB: SqlDatabase>(error: &(dyn StdError + 'static)) -> bool {
-    Fault::behind::<DB>(error) != Fault::Other
+pub(crate) fn is_conflict<DB: SqlDatabase, D: TransactionSource<DB>>(
+    error: &(dyn StdError + 'static),
+) -> bool {
+    D::fault(error) != Fault::Other
 }
 
 /// Whether a handler failed only because others held the rows or the connections that it needed,
 /// or because the server is unavailable.
-pub(crate) fn is_contention<DB: SqlDatabase>(
+pub(crate) fn is_contention<DB: SqlDatabase, D: TransactionSource<DB>>(
     error: &(dyn StdError + 'static),
+    source: &D,
     pool: &Pool<DB>,
 ) -> bool {
-    // sqlx reports an unreachable database in the same way, and that may be another pool's.
-    let is_exhausted = pool.size() >= pool.options().get_max_connections();
-    let timed_out =
-        causes(error).any(|it| matches!(it.downcast_ref(), Some(sqlx::Error::PoolTimedOut)));
-    matches!(Fault::behind::<DB>(error), Fault::Conflict | Fault::LockTimeout)
-        || Fault::behind::<DB>(error) == Fault::Unavailable
-        || (timed_out && is_exhausted)
+    matches!(D::fault(error), Fault::Conflict | Fault::LockTimeout | Fault::Unavailable)
+        || source.is_exhausted(pool, error)
 }

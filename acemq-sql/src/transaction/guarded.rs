@@ -10,14 +10,16 @@ use sqlx_core::transaction::TransactionManager;
 use tokio::{runtime::Handle, time::timeout};
 
 use super::{
+    OwnedTransaction,
     dialect::{Fault, TransactionDialect},
     limits::TransactionLimits,
 };
 use crate::{
-    database::{Dialect, DialectOf, SqlDatabase},
+    database::{DialectOf, SqlDatabase},
+    link::Link,
     session::{
         Pooled, close_idle,
-        pool_state::{HandlerPermit, handler_permit},
+        pool_state::{self, HandlerPermit, PoolState},
     },
     statement::Statement,
 };
@@ -25,7 +27,7 @@ use crate::{
 /// acemq cancels a call to a store after this long.
 const STORE_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this, a connection whose session could not be restored is closed.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const RESTORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const DROPPED: &str = "the connection is taken only on drop";
 
@@ -34,7 +36,8 @@ type Scope<DB> = <DialectOf<DB> as TransactionLimits<DB>>::Scope;
 /// Returns to the pool only after its transaction has ended. An earlier drop cancels the running
 /// statement and closes the connection, which rolls back. With sqlx's own transactions,
 /// cancellation could return a connection that is in a transaction or out of sync.
-pub(crate) struct Guarded<DB: SqlDatabase> {
+#[expect(missing_debug_implementations, reason = "users cannot name it")]
+pub struct Guarded<DB: SqlDatabase> {
     connection: Option<Pooled<DB>>,
     /// When the work in the transaction is cancelled, if ever.
     timeout: Option<Duration>,
@@ -55,7 +58,9 @@ impl<DB: SqlDatabase> Guarded<DB> {
         pool: &Pool<DB>,
         timeout: Option<Duration>,
     ) -> sqlx::Result<Self> {
-        Self::acquire(pool, timeout, Some(handler_permit(pool).await?)).await
+        let (size, wait) = (pool_state::size(pool), pool.options().get_acquire_timeout());
+        let permit = PoolState::of(pool).handler_permit(size, wait).await?;
+        Self::acquire(pool, timeout, Some(permit)).await
     }
 
     pub(super) async fn acquire(
@@ -68,77 +73,12 @@ impl<DB: SqlDatabase> Guarded<DB> {
         Ok(Self { connection: Some(connection), timeout, scope: None, permit, ended: false })
     }
 
-    pub(crate) async fn begin(&mut self) -> sqlx::Result<()> {
-        let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
-        self.scope = Some(DialectOf::<DB>::begin(self, &pool, timeout).await?);
-        Ok(())
-    }
-
-    /// The nesting depth: 1 in a transaction, plus 1 per savepoint.
-    pub(crate) fn depth(&self) -> usize {
-        DB::TransactionManager::get_transaction_depth(self)
-    }
-
-    /// Checks that the transaction is still open. Only the store's statements may follow.
-    pub(crate) async fn before_commit(&mut self) -> sqlx::Result<bool> {
-        match (&mut self.connection, &mut self.scope) {
-            (Some(connection), Some(scope)) => {
-                DialectOf::<DB>::before_commit(connection, scope).await
-            }
-            _ => Ok(false),
-        }
-    }
-
-    /// Commits, or returns `false` if the transaction has already ended. Closes the connection
-    /// unless it commits.
-    pub(crate) async fn commit_if_open(mut self) -> sqlx::Result<bool> {
-        if let (Some(connection), Some(scope)) = (&mut self.connection, &mut self.scope) {
-            self.ended = DialectOf::<DB>::commit_if_open(connection, scope).await?;
-        }
-        Ok(self.ended)
-    }
-
-    /// Closes the connection on failure.
-    pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
-        DB::TransactionManager::commit(&mut self).await?;
-        self.ended = true;
-        Ok(())
-    }
-
-    /// Closes the connection on failure, which also rolls back.
-    pub(crate) async fn roll_back(mut self) {
-        self.ended = self.end().await.is_ok();
-    }
-
-    /// Rolls back after a failure. The connection is closed if its server has become read-only.
-    pub(crate) async fn recover(mut self) {
-        match self.reset().await {
-            Ok(true) => self.ended = true,
-            Ok(false) => close_idle(self.pooled().pool()),
-            Err(_) => {}
-        }
-    }
-
-    /// Classifies the error of one of our own statements, and rolls back or closes the connection.
-    pub(crate) async fn recover_from(self, error: &sqlx::Error) -> Fault {
-        let fault = Fault::of::<DB>(error);
-        match fault {
-            Fault::Conflict | Fault::LockTimeout => self.recover().await,
-            Fault::ReadOnly => close_idle(self.pooled().pool()),
-            // A pool that does not test its connections may hold more dead ones.
-            Fault::Lost => Pooled::ping_idle(self.pooled().pool()),
-            Fault::Unavailable | Fault::Other => {}
-        }
-        fault
-    }
-
     /// Rolls back, and returns whether the session can write.
     async fn reset(&mut self) -> sqlx::Result<bool> {
         self.end().await?;
         let Some(sql) = DialectOf::<DB>::AFTER_FAILURE else { return Ok(true) };
         let statement = Statement::new(&sql.into()).inlined();
-        let rows = DialectOf::<DB>::fetch(self, statement).await?;
-        Ok(rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0)) != Some(1))
+        Ok(!self.link().fetch(statement).await?.is_one())
     }
 
     async fn end(&mut self) -> sqlx::Result<()> {
@@ -150,6 +90,68 @@ impl<DB: SqlDatabase> Guarded<DB> {
 
     fn pooled(&self) -> &Pooled<DB> {
         self.connection.as_ref().unwrap_or_else(|| unreachable!("{DROPPED}"))
+    }
+}
+
+impl<DB: SqlDatabase> OwnedTransaction<DB> for Guarded<DB> {
+    fn link(&mut self) -> Link<'_, DB> {
+        Link::Sqlx(&mut **self)
+    }
+
+    async fn begin(&mut self) -> sqlx::Result<()> {
+        let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
+        self.scope = Some(DialectOf::<DB>::begin(self, &pool, timeout).await?);
+        Ok(())
+    }
+
+    fn depth(&mut self) -> usize {
+        DB::TransactionManager::get_transaction_depth(self)
+    }
+
+    async fn before_commit(&mut self) -> sqlx::Result<bool> {
+        match (&mut self.connection, &mut self.scope) {
+            (Some(connection), Some(scope)) => {
+                DialectOf::<DB>::before_commit(connection, scope).await
+            }
+            _ => Ok(false),
+        }
+    }
+
+    async fn commit_if_open(mut self) -> sqlx::Result<bool> {
+        if let (Some(connection), Some(scope)) = (&mut self.connection, &mut self.scope) {
+            self.ended = DialectOf::<DB>::commit_if_open(connection, scope).await?;
+        }
+        Ok(self.ended)
+    }
+
+    async fn commit(mut self) -> sqlx::Result<()> {
+        DB::TransactionManager::commit(&mut self).await?;
+        self.ended = true;
+        Ok(())
+    }
+
+    async fn roll_back(mut self) {
+        self.ended = self.end().await.is_ok();
+    }
+
+    async fn recover(mut self) {
+        match self.reset().await {
+            Ok(true) => self.ended = true,
+            Ok(false) => close_idle(self.pooled().pool()),
+            Err(_) => {}
+        }
+    }
+
+    async fn recover_from(self, error: &sqlx::Error) -> Fault {
+        let fault = Fault::of::<DB>(error);
+        match fault {
+            Fault::Conflict | Fault::LockTimeout => self.recover().await,
+            Fault::ReadOnly => close_idle(self.pooled().pool()),
+            // A pool that does not test its connections may hold more dead ones.
+            Fault::Lost => Pooled::ping_idle(self.pooled().pool()),
+            Fault::Unavailable | Fault::Other => {}
+        }
+        fault
     }
 }
 

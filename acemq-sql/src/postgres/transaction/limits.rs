@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::{
     database::Dialect as _,
+    link::Link,
     postgres::{PostgresDialect, run_if_in_transaction},
     session::pool_state::{PoolState, on_extra_connection},
     statement::Statement,
@@ -18,6 +19,7 @@ use crate::{
 };
 
 const IDLE_TIMEOUT: &str = "idle_in_transaction_session_timeout";
+const STATEMENT_TIMEOUT: &str = "statement_timeout";
 
 /// How often a running statement checks that its client is still connected, in milliseconds.
 const CONNECTION_CHECK: (&str, u64) = ("client_connection_check_interval", 250);
@@ -32,6 +34,9 @@ const RUNNING: &str = "SELECT count(*) FROM pg_stat_activity WHERE state = 'acti
     AND usename = session_user AND datname = current_database() AND query_start \
     BETWEEN now() - ($1 + 1000000) * INTERVAL '1 microsecond' \
     AND now() - ($2 - 1000000) * INTERVAL '1 microsecond'";
+
+/// The settings that the server supports, with the session's own values.
+pub(crate) type Settings = [(String, u64)];
 
 #[derive(Debug)]
 pub struct Scope {
@@ -51,13 +56,16 @@ impl TransactionLimits<Postgres> for PostgresDialect {
             Some(settings) => settings,
             // Not under the cell's lock, where one silent connection would block the others.
             None => {
-                let settings = Box::pin(read_settings(connection)).await?;
+                let link = &mut Link::Sqlx(&mut *connection);
+                let can_check = Box::pin(try_connection_check(link)).await?;
+                let settings = Box::pin(read_settings(link, can_check)).await?;
                 state.settings.get_or_init(|| async { settings }).await
             }
         };
-        let sql = AssertSqlSafe(begin_sql(settings, timeout)).into_sql_str();
+        let sql =
+            AssertSqlSafe(format!("BEGIN{}", local_settings(settings, timeout))).into_sql_str();
         PgTransactionManager::begin(connection, Some(sql)).await?;
-        Ok(Scope { checks_connection: settings.iter().any(|(name, _)| name == CONNECTION_CHECK.0) })
+        Ok(Scope { checks_connection: checks_connection(settings) })
     }
 
     async fn before_commit(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
@@ -66,7 +74,7 @@ impl TransactionLimits<Postgres> for PostgresDialect {
 
     // Without the empty transaction that is chained, sqlx's commit would log a warning.
     async fn commit_if_open(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
-        run_if_in_transaction(connection, "COMMIT AND CHAIN").await
+        run_if_in_transaction(&mut Link::Sqlx(connection), "COMMIT AND CHAIN").await
     }
 
     async fn cancel(_: &PgPool, scope: &Scope) -> bool {
@@ -85,13 +93,32 @@ impl TransactionLimits<Postgres> for PostgresDialect {
     }
 }
 
-/// Leaves out a setting that the server lacks, or that is stricter already. It runs no query, so
-/// the transaction has no snapshot yet and can still choose its isolation level.
-fn begin_sql(settings: &[(String, u64)], timeout: Option<Duration>) -> String {
-    let idle = timeout.and_then(|timeout| i32::try_from(idle_limit(timeout).as_millis()).ok());
-    let idle = idle.map(|millis| (IDLE_TIMEOUT, u64::from(millis.unsigned_abs())));
-    let mut sql = "BEGIN".to_owned();
-    for (name, limit) in KEEPALIVE.into_iter().chain([CONNECTION_CHECK]).chain(idle) {
+/// The statements that follow `BEGIN`, each after a semicolon. They run no query, so the transaction
+/// has no snapshot yet and can still choose its isolation level.
+pub(crate) fn local_settings(settings: &Settings, timeout: Option<Duration>) -> String {
+    let idle = timeout.and_then(|timeout| time_limit(IDLE_TIMEOUT, idle_limit(timeout)));
+    tighten(settings, KEEPALIVE.into_iter().chain([CONNECTION_CHECK]).chain(idle))
+}
+
+/// Like [`local_settings`], to end each statement after `limit`.
+pub(crate) fn local_statement_timeout(settings: &Settings, limit: Duration) -> String {
+    tighten(settings, time_limit(STATEMENT_TIMEOUT, limit))
+}
+
+/// Whether a running statement stops when its connection closes.
+pub(crate) fn checks_connection(settings: &Settings) -> bool {
+    settings.iter().any(|(name, _)| name == CONNECTION_CHECK.0)
+}
+
+/// `None` if the setting cannot hold the limit.
+fn time_limit(name: &'static str, limit: Duration) -> Option<(&'static str, u64)> {
+    Some((name, i32::try_from(limit.as_millis()).ok()?.unsigned_abs().into()))
+}
+
+/// Leaves out a setting that the server lacks, or that is stricter already.
+fn tighten(settings: &Settings, limits: impl IntoIterator<Item = (&'static str, u64)>) -> String {
+    let mut sql = String::new();
+    for (name, limit) in limits {
         if settings.iter().any(|(known, value)| known == name && !(1..=limit).contains(value)) {
             let _ = write!(sql, "; SET LOCAL {name} = {limit}");
         }
@@ -99,29 +126,34 @@ fn begin_sql(settings: &[(String, u64)], timeout: Option<Duration>) -> String {
     sql
 }
 
-/// Reads the settings that this server supports.
-async fn read_settings(connection: &mut PgConnection) -> sqlx::Result<Vec<(String, u64)>> {
-    let statement = |sql: String| Statement::new(&sql.into()).inlined();
-    let mut names = vec![IDLE_TIMEOUT];
-    names.extend(KEEPALIVE.map(|(name, _)| name));
-    // It needs PostgreSQL 14, and some operating systems reject it.
+/// Whether the server accepts the connection check. It needs PostgreSQL 14, and some operating
+/// systems reject it. An open transaction must be rolled back afterwards.
+pub(crate) async fn try_connection_check(link: &mut Link<'_, Postgres>) -> sqlx::Result<bool> {
     let (check, interval) = CONNECTION_CHECK;
-    let try_it = statement(format!("SELECT set_config('{check}', '{interval}', true)"));
-    match PostgresDialect::run(connection, try_it).await {
-        Ok(_) => names.push(check),
+    match link.script(&format!("SELECT set_config('{check}', '{interval}', true)")).await {
+        Ok(()) => Ok(true),
         // undefined_object, invalid_parameter_value
         Err(sqlx::Error::Database(error))
-            if matches!(error.code().as_deref(), Some("42704" | "22023")) => {}
-        Err(error) => return Err(error),
+            if matches!(error.code().as_deref(), Some("42704" | "22023")) =>
+        {
+            Ok(false)
+        }
+        Err(error) => Err(error),
     }
+}
+
+/// Reads the settings that this server supports.
+pub(crate) async fn read_settings(
+    link: &mut Link<'_, Postgres>,
+    can_check_connection: bool,
+) -> sqlx::Result<Vec<(String, u64)>> {
+    let mut names = vec![IDLE_TIMEOUT, STATEMENT_TIMEOUT];
+    names.extend(KEEPALIVE.map(|(name, _)| name));
+    names.extend(can_check_connection.then_some(CONNECTION_CHECK.0));
     let names = names.join("', '");
     let read = format!("SELECT name, setting::bigint FROM pg_settings WHERE name IN ('{names}')");
-    let rows = PostgresDialect::fetch(connection, statement(read)).await?;
-    let setting = |row| {
-        let value = PostgresDialect::integer(row, 1)?.try_into().ok()?;
-        Some((PostgresDialect::text(row, 0)?, value))
-    };
-    Ok(rows.iter().filter_map(setting).collect())
+    let rows = link.fetch(Statement::new(&read.into()).inlined()).await?;
+    Ok(rows.iter().filter_map(|it| Some((it.text(0)?, it.integer(1)?.try_into().ok()?))).collect())
 }
 
 #[cfg(test)]
@@ -129,10 +161,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn begin_sql_skips_missing_and_stricter_settings() {
+    fn local_settings_skip_missing_and_stricter_settings() {
         let settings = [(IDLE_TIMEOUT.to_owned(), 20_000), ("tcp_keepalives_idle".to_owned(), 10)];
-        let sql = |seconds| begin_sql(&settings, Some(Duration::from_secs(seconds)));
-        assert_eq!(sql(10), format!("BEGIN; SET LOCAL {IDLE_TIMEOUT} = 15000"));
-        assert_eq!([sql(60), sql(u64::MAX), begin_sql(&settings, None)], ["BEGIN"; 3]);
+        let sql = |seconds| local_settings(&settings, Some(Duration::from_secs(seconds)));
+        assert_eq!(sql(10), format!("; SET LOCAL {IDLE_TIMEOUT} = 15000"));
+        assert_eq!([sql(60), sql(u64::MAX), local_settings(&settings, None)], [""; 3]);
     }
 }

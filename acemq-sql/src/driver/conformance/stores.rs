@@ -1,0 +1,146 @@
+//! Checks that call the stores directly.
+
+use std::{sync::Arc, time::Duration};
+
+use acemq::{
+    CommitError, ErrorKind, HandlerError, RetryPolicy, Saga, TransactionClaim,
+    TransactionalCheckpointStore, TransactionalStore,
+    consume::{BatchTransactionalStore as _, KeyClaim},
+    saga::{SagaBegun, StepContext},
+};
+
+use super::{
+    Checked, expect,
+    fixture::{Fixture, pause, record},
+};
+use crate::driver::{Driver, Execute as _, Tx};
+
+const WAIT: Duration = Duration::from_millis(50);
+const HOUR: Duration = Duration::from_secs(3_600);
+/// Needs quoting in SQL and in an array.
+const ODD_KEY: &str = "it's {\"a\", NULL} \\ $1";
+
+pub(super) async fn outbox<D: Driver>(fixture: &Fixture<D>) -> Checked {
+    let (outbox, mut tx) = (&fixture.outbox, Tx::for_test(&fixture.driver).await?);
+    let (first, second) = (record("r-1", "a")?, record("r-2", "a")?);
+    outbox.add(&mut tx, &first).await?;
+    outbox.add_all(&mut tx, &[first.clone(), second]).await?;
+    let conflict = outbox.add(&mut tx, &record("r-1", "b")?).await;
+    expect("a reused id", conflict.map_err(|error| error.kind()), Err(ErrorKind::Conflict))?;
+
+    let timer = record("r-3", "a")?.after(HOUR);
+    outbox.set_timer(&mut tx, "idle", &timer).await?;
+    let moved = outbox.set_timer(&mut tx, "idle", &timer).await?;
+    let records = outbox.records(&mut tx).await?;
+    expect("ids", records.iter().map(|it| it.id()).collect(), vec!["r-1", "r-2", &moved])?;
+    expect("bodies are unchanged", records.iter().all(|it| it.body() == first.body()), true)?;
+    expect("a set timer is cancelled", outbox.cancel_timer(&mut tx, "idle").await?, true)?;
+    expect("no timer is cancelled", outbox.cancel_timer(&mut tx, "idle").await?, false)?;
+    expect("records outside the transaction", fixture.rows("records").await?, 0)?;
+
+    tx.run_script(&format!("DROP TABLE {}.records", fixture.schema)).await?;
+    let missing = outbox.add(&mut tx, &first).await;
+    expect("a missing table", missing.map_err(|error| error.kind()), Err(ErrorKind::NotFound))?;
+    drop(tx);
+    expect("records after the rollback", fixture.rows("records").await?, 0)
+}
+
+pub(super) async fn claims<D: Driver>(fixture: &Fixture<D>) -> Checked {
+    let inbox = fixture.inbox.clone().driver(fixture.driver.clone());
+    for (keys, expected) in [
+        ([ODD_KEY, "a"], [KeyClaim::Owned, KeyClaim::Owned]),
+        ([ODD_KEY, "b"], [KeyClaim::AlreadyConfirmed, KeyClaim::Owned]),
+    ] {
+        let mut batch = inbox.begin_batch(&keys, HOUR).await?;
+        expect("the claims of a batch", &batch.keys[..], &expected)?;
+        fixture.write(&mut batch.transaction, "batch").await?;
+        committed(inbox.commit(batch.hold, batch.transaction).await)?;
+    }
+    expect("the claim of a handled key", name(&inbox.begin(ODD_KEY, HOUR).await?), "confirmed")?;
+
+    let checkpoints = fixture.checkpoints.clone().driver(fixture.driver.clone());
+    let (mut tx, hold) = owned(checkpoints.begin("log", ODD_KEY, 7, HOUR).await?)?;
+    fixture.write(&mut tx, "offset").await?;
+    committed(checkpoints.commit(hold, tx).await)?;
+    let again = checkpoints.begin("log", ODD_KEY, 7, HOUR).await?;
+    expect("the claim of a handled offset", name(&again), "confirmed")?;
+    expect("effects", fixture.rows("effects").await?, 3)
+}
+
+/// A step ignores an SQL error on its first attempt, which must not count as done.
+pub(super) async fn saga<D: Driver>(fixture: &Arc<Fixture<D>>) -> Checked {
+    let shared = Arc::clone(fixture);
+    let step = move |input: u32, step: StepContext, mut tx: Tx<D>| {
+        let fixture = Arc::clone(&shared);
+        async move {
+            fixture.write(&mut tx, &step.attempt().to_string()).await?;
+            if step.attempt() == 1 {
+                let _ignored = tx.run_script("SELECT 1 / 0").await;
+            }
+            Ok::<_, HandlerError>((input + 1, tx))
+        }
+    };
+    let store = fixture.sagas.clone().driver(fixture.driver.clone());
+    let saga = Saga::durable("order", store).step_in_transaction("pay", step);
+    let saga = saga.retry(RetryPolicy::fixed(2, WAIT)).build()?;
+
+    let inbox = fixture.inbox.clone().driver(fixture.driver.clone());
+    let (mut tx, hold) = owned(inbox.begin("o-1", HOUR).await?)?;
+    expect("a new saga", saga.begin(&mut tx, "o-1", &1).await? == SagaBegun::New, true)?;
+    expect("a known saga", saga.begin(&mut tx, "o-1", &1).await? == SagaBegun::New, false)?;
+    expect("sagas before the commit", fixture.rows("sagas").await?, 0)?;
+    committed(inbox.commit(hold, tx).await)?;
+
+    expect("the saga's output", saga.run("o-1", &1).await?.output(), Some(&2))?;
+    expect("effects", fixture.rows("effects").await?, 1)?;
+    expect("effects of the second attempt", fixture.rows("effects WHERE name = '2'").await?, 1)
+}
+
+pub(super) async fn lock_wait<D: Driver>(fixture: &Fixture<D>) -> Checked {
+    let inbox = fixture.inbox.clone().driver(fixture.driver.clone());
+    let (mut tx, hold) = owned(inbox.begin("o-1", HOUR).await?)?;
+    fixture.write(&mut tx, "first").await?;
+    expect("the claim of a held key", name(&inbox.begin("o-1", WAIT).await?), "in progress")?;
+    drop(tx);
+    inbox.roll_back(hold).await;
+    expect("the claim of a released key", name(&inbox.begin("o-1", HOUR).await?), "owned")?;
+    expect("effects", fixture.rows("effects").await?, 0)
+}
+
+pub(super) async fn killed_process<D: Driver>(fixture: &Fixture<D>) -> Checked {
+    let inbox = fixture.inbox.clone().driver(fixture.driver.clone());
+    let (mut tx, _hold) = owned(inbox.begin("o-1", HOUR).await?)?;
+    let session = fixture.write(&mut tx, "first").await?;
+    let asleep = format!("pg_stat_activity WHERE pid = {session} AND wait_event = 'PgSleep'");
+    tokio::select! {
+        ended = tx.run_script("SELECT pg_sleep(600)") => {
+            return ended.and(Err("a statement returned before it had ended".into()));
+        }
+        asleep = fixture.wait_for(true, &asleep) => asleep?,
+    }
+    // The transaction is not dropped, so the driver gets no chance to clean up.
+    fixture.proxy.stop();
+    while name(&fixture.inbox.begin("o-1", WAIT).await?) == "in progress" {
+        pause().await;
+    }
+    expect("rows", (fixture.rows("effects").await?, fixture.rows("keys").await?), (0, 0))
+}
+
+fn name<T, H>(claim: &TransactionClaim<T, H>) -> &'static str {
+    match claim {
+        TransactionClaim::Owned { .. } => "owned",
+        TransactionClaim::AlreadyConfirmed => "confirmed",
+        TransactionClaim::InProgress => "in progress",
+    }
+}
+
+fn owned<T, H>(claim: TransactionClaim<T, H>) -> Checked<(T, H)> {
+    match claim {
+        TransactionClaim::Owned { transaction, hold } => Ok((transaction, hold)),
+        other => Err(format!("a new key is {}", name(&other)).into()),
+    }
+}
+
+fn committed(outcome: Result<(), CommitError>) -> Checked {
+    outcome.map_err(|(CommitError::RolledBack(error) | CommitError::Unknown(error))| error.into())
+}

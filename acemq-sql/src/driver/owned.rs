@@ -1,0 +1,197 @@
+//! A handler's transaction on another client.
+//!
+//! acemq ends it with `COMMIT AND CHAIN` or `ROLLBACK AND CHAIN`. The client's own commit, which
+//! reports success for an aborted transaction, only ever sees the empty one that follows.
+
+use std::{sync::Arc, time::Duration};
+
+use sqlx::Postgres;
+use tokio::{runtime::Handle, time::timeout};
+
+use super::{
+    Driver, Execute as _, Source,
+    bridge::{NoTransaction, to_sqlx},
+};
+use crate::{
+    link::Link,
+    postgres::{PostgresDialect, run_if_in_transaction, transaction::limits},
+    session::pool_state::{HandlerPermit, MAX_PERMIT_WAIT},
+    statement::Statement,
+    transaction::{
+        OwnedTransaction, TAKEN,
+        dialect::{Fault, TransactionDialect as _},
+        guarded::RESTORE_TIMEOUT,
+    },
+};
+
+const COMMIT: &str = "COMMIT AND CHAIN";
+const ROLLBACK: &str = "ROLLBACK AND CHAIN";
+/// Closes the connection of any client, even one that would return it to its pool.
+const END_SESSION: &str = "SELECT pg_terminate_backend(pg_backend_pid())";
+
+/// Lets the handler timeout fire first, and leaves time for a saga's write after a short step.
+const STATEMENT_MARGIN: Duration = Duration::from_secs(1);
+
+#[expect(missing_debug_implementations, reason = "users cannot name it")]
+pub struct Owned<D: Driver> {
+    source: Source<D>,
+    /// When the work in the transaction is cancelled, if ever.
+    timeout: Option<Duration>,
+    /// Set by `begin`.
+    transaction: Option<D::Transaction>,
+    /// Stands in for the transaction until then.
+    not_begun: NoTransaction,
+    permit: Option<HandlerPermit>,
+}
+
+impl<D: Driver> Owned<D> {
+    pub(super) fn new(
+        source: Source<D>,
+        timeout: Option<Duration>,
+        permit: Option<HandlerPermit>,
+    ) -> Self {
+        Self { source, timeout, transaction: None, not_begun: NoTransaction, permit }
+    }
+
+    pub(super) fn transaction(&self) -> &D::Transaction {
+        self.transaction.as_ref().unwrap_or_else(|| unreachable!("{TAKEN}"))
+    }
+
+    pub(super) fn transaction_mut(&mut self) -> &mut D::Transaction {
+        self.transaction.as_mut().unwrap_or_else(|| unreachable!("{TAKEN}"))
+    }
+
+    /// Leaves a new transaction, without the snapshot and the setting of these queries.
+    async fn read_settings(&mut self) -> sqlx::Result<Vec<(String, u64)>> {
+        let link = &mut self.link();
+        let can_check = limits::try_connection_check(link).await?;
+        link.script(ROLLBACK).await?;
+        let settings = limits::read_settings(link, can_check).await?;
+        link.script(ROLLBACK).await?;
+        Ok(settings)
+    }
+
+    /// Runs the statements that `sql` returns for the pool's settings, if there are any.
+    async fn set_local(
+        &mut self,
+        sql: impl FnOnce(&limits::Settings) -> String,
+    ) -> sqlx::Result<()> {
+        let state = Arc::clone(&self.source.state);
+        let settings = match state.settings.get() {
+            Some(settings) => settings,
+            // Not under the cell's lock, where one silent connection would block the others.
+            None => {
+                let settings = self.read_settings().await?;
+                state.settings.get_or_init(|| async { settings }).await
+            }
+        };
+        match sql(settings).strip_prefix("; ") {
+            Some(sql) => self.link().script(sql).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether the connection can be reused. The client would not learn that its savepoints
+    /// have ended.
+    async fn end_with_rollback(&mut self) -> bool {
+        self.depth() == 1 && self.link().script(ROLLBACK).await.is_ok()
+    }
+
+    async fn is_read_only(&mut self) -> sqlx::Result<bool> {
+        let Some(sql) = PostgresDialect::AFTER_FAILURE else { return Ok(false) };
+        Ok(self.link().fetch(Statement::new(&sql.into()).inlined()).await?.is_one())
+    }
+
+    /// Returns the connection to the pool, without delaying the acknowledgement.
+    fn release(self) {
+        let (Some(transaction), Ok(runtime)) = (self.transaction, Handle::try_current()) else {
+            return;
+        };
+        let permit = self.permit.map(|it| it.permit);
+        runtime.spawn(async move {
+            let _permit = permit;
+            if !matches!(timeout(RESTORE_TIMEOUT, D::release(transaction)).await, Ok(Ok(()))) {
+                tracing::warn!("cannot return a database connection to its pool; dropped it");
+            }
+        });
+    }
+}
+
+impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
+    fn link(&mut self) -> Link<'_, Postgres> {
+        match &mut self.transaction {
+            Some(transaction) => Link::Driver(transaction),
+            None => Link::Driver(&mut self.not_begun),
+        }
+    }
+
+    async fn begin(&mut self) -> sqlx::Result<()> {
+        // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
+        let begun =
+            timeout(MAX_PERMIT_WAIT, Box::pin(self.source.driver.begin_transaction())).await;
+        let begun = begun.map_err(|_| sqlx::Error::PoolTimedOut)?;
+        self.transaction = Some(begun.map_err(to_sqlx::<D::Transaction>)?);
+        let timeout = self.timeout;
+        self.set_local(|settings| limits::local_settings(settings, timeout)).await
+    }
+
+    async fn before_handler(&mut self) -> sqlx::Result<()> {
+        let Some(timeout) = self.timeout else { return Ok(()) };
+        self.set_local(|settings| match D::CLOSES_ON_DROP && limits::checks_connection(settings) {
+            true => String::new(),
+            false => {
+                limits::local_statement_timeout(settings, timeout.saturating_add(STATEMENT_MARGIN))
+            }
+        })
+        .await
+    }
+
+    fn depth(&mut self) -> usize {
+        self.transaction.as_mut().map_or(0, |it| it.transaction_depth())
+    }
+
+    async fn before_commit(&mut self) -> sqlx::Result<bool> {
+        Ok(self.depth() > 0 && run_if_in_transaction(&mut self.link(), "").await?)
+    }
+
+    async fn commit_if_open(mut self) -> sqlx::Result<bool> {
+        let is_committed =
+            self.depth() > 0 && run_if_in_transaction(&mut self.link(), COMMIT).await?;
+        if is_committed {
+            self.release();
+        }
+        Ok(is_committed)
+    }
+
+    async fn commit(mut self) -> sqlx::Result<()> {
+        self.link().script(COMMIT).await?;
+        self.release();
+        Ok(())
+    }
+
+    async fn roll_back(mut self) {
+        if self.end_with_rollback().await {
+            self.release();
+        }
+    }
+
+    async fn recover(mut self) {
+        if !self.end_with_rollback().await {
+            return;
+        }
+        match self.is_read_only().await {
+            Ok(false) => self.release(),
+            // After a failover, the connection still leads to the former primary.
+            Ok(true) => drop(self.link().script(END_SESSION).await),
+            Err(_) => {}
+        }
+    }
+
+    async fn recover_from(self, error: &sqlx::Error) -> Fault {
+        let fault = Fault::of::<Postgres>(error);
+        if matches!(fault, Fault::Conflict | Fault::LockTimeout | Fault::ReadOnly) {
+            self.recover().await;
+        }
+        fault
+    }
+}
