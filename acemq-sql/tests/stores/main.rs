@@ -7,6 +7,8 @@
 )]
 
 mod checkpoints;
+#[cfg(all(feature = "conformance", feature = "deadpool-postgres-0_15"))]
+mod drivers;
 mod idempotency;
 mod outbox;
 mod saga;

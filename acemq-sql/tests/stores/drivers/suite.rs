@@ -1,0 +1,156 @@
+//! The tests of every client.
+
+use std::time::Duration;
+
+use acemq::{
+    BoxError, ErrorKind, OutboxRecord, TransactionClaim, TransactionalSagaStore, TransactionalStore,
+};
+use acemq_sql::{
+    PostgresIdempotency, PostgresOutbox, PostgresSagaStore,
+    driver::{self, Execute as _, Tx, TxHold, conformance::Case},
+};
+use testkit::{PgBouncer, eventually};
+use tokio::time::timeout;
+
+use super::{Client, POOL_SIZE};
+
+pub(super) const SOON: Duration = Duration::from_secs(60);
+
+pub(super) async fn outbox(url: &str) -> PostgresOutbox {
+    let outbox = PostgresOutbox::new(driver::connect(url).await.unwrap());
+    outbox.create_table_if_absent().await.unwrap();
+    outbox
+}
+
+pub(super) async fn inbox<C: Client>(url: &str, pool: &C) -> driver::Idempotency<C> {
+    let inbox = PostgresIdempotency::new(driver::connect(url).await.unwrap()).driver(pool.clone());
+    inbox.create_table_if_absent().await.unwrap();
+    inbox
+}
+
+async fn begin<C: Client>(inbox: &driver::Idempotency<C>, key: &str) -> (Tx<C>, TxHold<C>) {
+    match inbox.begin(key, SOON).await.unwrap() {
+        TransactionClaim::Owned { transaction, hold } => (transaction, hold),
+        other => panic!("{key} is {other:?}"),
+    }
+}
+
+pub(super) async fn conforms<C: Client>(url: &str) {
+    for case in Case::ALL {
+        case.run(url, C::connect).await.unwrap();
+    }
+}
+
+pub(super) async fn conforms_behind_pgbouncer<C: Client>(url: &str) {
+    let settings = [C::POOL_MODE, "ignore_startup_parameters = extra_float_digits"];
+    let Some(pooler) = PgBouncer::in_front_of(url, &settings).await else { return };
+    conforms::<C>(&pooler.url()).await;
+}
+
+pub(super) async fn anyhow_errors_are_classified<C: Client>(url: &str) {
+    let inbox = inbox(url, &C::connect(url).await.unwrap()).await;
+    for (code, message, is_conflict, is_contention) in [
+        ("40001", "could not serialize access", true, true),
+        ("55P03", "canceling statement due to lock timeout", true, true),
+        ("25006", "the transaction is read-only", true, false),
+        ("23505", "a duplicate key", false, false),
+    ] {
+        let (mut tx, hold) = begin(&inbox, "o-1").await;
+        let raise = format!("DO $$ BEGIN RAISE '{message}' USING ERRCODE = '{code}'; END $$");
+        let error = BoxError::from(C::execute(&mut tx, &raise).await.unwrap_err());
+        let found = (inbox.is_conflict(&*error), inbox.is_contention(&*error));
+        assert_eq!(found, (is_conflict, is_contention), "{code}");
+        drop(tx);
+        inbox.roll_back(hold).await;
+    }
+}
+
+pub(super) async fn uuid_and_jsonb_columns_are_read<C: Client>(url: &str) {
+    outbox(url).await;
+    let pool = driver::connect(url).await.unwrap();
+    let alter = "ALTER TABLE acemq_outbox ALTER id TYPE uuid USING id::uuid, \
+        ALTER headers TYPE jsonb USING headers::jsonb";
+    sqlx::raw_sql(alter).execute(&pool).await.unwrap();
+    let (outbox, envelope) = (PostgresOutbox::new(pool), acemq::Envelope::new("order.placed"));
+    let record = |key| OutboxRecord::new("shop", key, "text/plain", "o-1", &envelope).unwrap();
+    let mut tx = Tx::for_test(&C::connect(url).await.unwrap()).await.unwrap();
+    for _ in 0..2 {
+        outbox.add(&mut tx, &record("a")).await.unwrap();
+    }
+    assert_eq!(outbox.add(&mut tx, &record("b")).await.unwrap_err().kind(), ErrorKind::Conflict);
+    let [read] = &outbox.records(&mut tx).await.unwrap()[..] else { panic!("not one record") };
+    assert_eq!((read.id(), read.headers()), (envelope.id(), record("a").headers()));
+}
+
+pub(super) async fn read_only_connection_is_replaced<C: Client>(url: &str) {
+    let pool = C::connect(url).await.unwrap();
+    let inbox = inbox(url, &pool).await;
+    // A connection like one to a former primary.
+    let mut stale = pool.begin_transaction().await.unwrap();
+    stale.run_script("SET default_transaction_read_only = on").await.unwrap();
+    let session = "SET application_name = 'stale'";
+    stale.run_script(session).await.unwrap();
+    C::release(stale).await.unwrap();
+    let direct = driver::connect(url).await.unwrap();
+    eventually("the stale session is closed", SOON, async || {
+        drop(begin(&inbox, "o-1").await);
+        sessions(&direct, "application_name = 'stale'").await == 0
+    })
+    .await;
+}
+
+pub(super) async fn stores_share_limit_of_one_pool<C: Client>(url: &str) {
+    let pool = C::connect(url).await.unwrap();
+    let (first, second) = (inbox(url, &pool).await, inbox(url, &pool).await);
+    let mut held = Vec::new();
+    for key in 1..POOL_SIZE {
+        held.push(begin(&first, &key.to_string()).await);
+    }
+    let mut waiting = std::pin::pin!(begin(&second, "last"));
+    assert!(timeout(Duration::from_millis(500), &mut waiting).await.is_err());
+    // The spare connection serves the handlers' own queries.
+    drop(timeout(SOON, pool.begin_transaction()).await.unwrap().unwrap());
+    held.pop();
+    waiting.await;
+}
+
+pub(super) async fn cancelled_begin_leaves_no_transaction<C: Client>(url: &str) {
+    let inbox = inbox(url, &C::connect(url).await.unwrap()).await;
+    let direct = driver::connect(url).await.unwrap();
+    for polls in 1..16 {
+        // Leaves an idle connection, so that the polls are not spent on connecting.
+        let (tx, hold) = begin(&inbox, &format!("warm-{polls}")).await;
+        inbox.commit(hold, tx).await.unwrap();
+        let (mut begun, mut left) = (Box::pin(inbox.begin("o-1", SOON)), polls);
+        std::future::poll_fn(|context| {
+            left -= 1;
+            match begun.as_mut().poll(context).is_ready() || left == 0 {
+                true => std::task::Poll::Ready(()),
+                false => std::task::Poll::Pending,
+            }
+        })
+        .await;
+        drop(begun);
+        let is_open = "state LIKE 'idle in transaction%'";
+        eventually("it ends", SOON, async || sessions(&direct, is_open).await == 0).await;
+    }
+    begin(&inbox, "o-1").await;
+}
+
+pub(super) async fn step_can_choose_isolation_level<C: Client>(url: &str) {
+    let store = PostgresSagaStore::new(driver::connect(url).await.unwrap());
+    store.create_table_if_absent().await.unwrap();
+    let store = store.driver(C::connect(url).await.unwrap());
+    let (mut tx, _hold) = store.open_with_timeout(SOON).await.unwrap();
+    tx.run_script("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE").await.unwrap();
+    let is_limited =
+        "SELECT 1 / (current_setting('idle_in_transaction_session_timeout') = '65s')::int";
+    C::execute(&mut tx, is_limited).await.unwrap();
+}
+
+async fn sessions(pool: &sqlx::PgPool, condition: &str) -> i64 {
+    let sql = format!(
+        "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND {condition}"
+    );
+    sqlx::query_scalar(sqlx::AssertSqlSafe(sql)).fetch_one(pool).await.unwrap()
+}
