@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
+    link::Row,
     search::{Candidates, Query, Searched, Window, may_contain, prelude, query, time},
     store_table::StoreSql,
     syntax::Syntax,
@@ -168,12 +169,12 @@ impl Sql {
 
     fn read<DB: SqlDatabase>(&self, row: &DB::Row) -> Record {
         let (id, last) = (DialectOf::<DB>::text(row, 0).unwrap_or_default(), row.len() - 1);
-        let created_at = row::created_at::<DB>(&self.outbox, row, 7);
+        let created_at = row::created_at::<DB>(&self.outbox, Row::Sqlx(row), 7);
         Record {
             entry: OutboxEntry {
-                attempts: row::attempts::<DB>(row, 8),
+                attempts: row::attempts::<DB>(Row::Sqlx(row), 8),
                 last_error: DialectOf::<DB>::text(row, last - 2),
-                record: row::content::<DB>(&self.outbox, row, id.clone(), created_at),
+                record: row::content::<DB>(&self.outbox, Row::Sqlx(row), id.clone(), created_at),
                 id,
             },
             state: match DialectOf::<DB>::integer(row, last - 1) {

@@ -118,7 +118,7 @@ pub(super) fn batch_claim_sql(table: &Table) -> BatchClaimSql {
 
 #[cfg(test)]
 mod tests {
-    use sqlx::Connection as _;
+    use sqlx::{Connection as _, SqliteConnection};
 
     use super::*;
 
