@@ -10,10 +10,19 @@ use crate::{
 /// A database that commits a handler's writes together with the idempotency record, so that each
 /// message takes effect exactly once.
 ///
-/// `acemq_sql::SqlIdempotency` implements this for PostgreSQL, MySQL, MariaDB and SQLite. Implement it to
-/// use another database client with
-/// [`ConsumerBuilder::start_in_transaction`](crate::ConsumerBuilder::start_in_transaction). Methods
-/// can be `async fn`. They must roll back if cancelled at any await.
+/// `acemq_sql::SqlIdempotency` implements this for PostgreSQL, MySQL, MariaDB and SQLite. For
+/// another PostgreSQL client, use an adapter from `acemq_sql::driver`, or implement its `Driver`.
+///
+/// If you implement this trait for another database, methods can be `async fn`, and must roll back
+/// if cancelled at any await. Two mistakes go unnoticed in simple tests:
+///
+/// - **`COMMIT` can succeed without committing.** PostgreSQL reports success after an SQL error that
+///   the handler ignored, and after the handler's own `ROLLBACK`. The message would be acknowledged
+///   and lost. In [`commit`](Self::commit), first run a statement that needs a live transaction,
+///   such as `SAVEPOINT`.
+/// - **A pool can reuse a connection whose transaction is open.** After a timeout or a panic, its
+///   locks would stall the consumer, or its writes commit with another message. Close the
+///   connection when the transaction and its hold are dropped.
 pub trait TransactionalStore: Send + Sync + 'static {
     /// The transaction passed to the handler. It should not expose commit or rollback: the handler
     /// returns it to commit and drops it to roll back.
