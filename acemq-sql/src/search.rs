@@ -16,7 +16,7 @@ pub use self::{
     inbox::{InboxSearch, Key, inbox},
     sagas::{SagaSearch, sagas},
 };
-pub use crate::outbox::search::{Needle, OutboxSearch, Record, outbox};
+pub use crate::outbox::search::{Description, Needle, OutboxSearch, Record, outbox};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     statement::{Parameters, Statement},

@@ -35,6 +35,16 @@ pub struct Record {
     pub published_at: Option<SystemTime>,
 }
 
+/// What limits the search of a table.
+#[derive(Clone, Copy, Debug)]
+pub struct Description {
+    /// The language of the AceMQ library whose table it is. Such a table has no index of publish
+    /// times, so [`OutboxSearch::published`] and [`OutboxSearch::publish_time`] find nothing.
+    pub language: Option<&'static str>,
+    /// Whether a policy may hide rows from this user.
+    pub has_row_security: bool,
+}
+
 /// Where a text is looked for.
 #[derive(Clone, Copy, Debug)]
 pub enum Needle<'a> {
@@ -46,9 +56,8 @@ pub enum Needle<'a> {
 
 /// Queries on an outbox table.
 pub trait OutboxSearch: Send + Sync {
-    /// The language of the AceMQ library whose table this is, or `None` for acemq's own. Only the
-    /// latter has an index of publish times, without which `published` and `publish_time` find nothing.
-    fn language(&self) -> Query<'_, Option<&'static str>>;
+    /// Validates and describes the table.
+    fn describe(&self) -> Query<'_, Description>;
 
     /// Returns the records with these ids, in no particular order.
     fn records<'a>(&'a self, ids: &'a [String]) -> Query<'a, Vec<Record>>;
@@ -190,8 +199,12 @@ impl Sql {
 }
 
 impl<DB: SqlDatabase> OutboxSearch for Searched<DB, Sql> {
-    fn language(&self) -> Query<'_, Option<&'static str>> {
-        Box::pin(async move { Ok(self.table.inspected("search").await?.outbox.variant.language) })
+    fn describe(&self) -> Query<'_, Description> {
+        Box::pin(async move {
+            let sql = self.table.inspected("search").await?;
+            let OutboxSql { variant, has_row_security, .. } = sql.outbox;
+            Ok(Description { language: variant.language, has_row_security })
+        })
     }
 
     fn records<'a>(&'a self, ids: &'a [String]) -> Query<'a, Vec<Record>> {

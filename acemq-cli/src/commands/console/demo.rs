@@ -10,7 +10,7 @@ use std::{
 };
 
 use acemq::{Client, HandlerError, Message, OutboxRelay, Queue, RetryPolicy, Saga, StepContext};
-use acemq_sql::{SqliteOutbox, SqliteSagaStore};
+use acemq_sql::{SqliteIdempotency, SqliteOutbox, SqliteSagaStore};
 use serde_json::{Value, json};
 use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
 use tempfile::TempDir;
@@ -46,10 +46,17 @@ impl Demo {
         let pool = SqlitePool::connect_with(options).await.map_err(failed)?;
         let mq = acemq::connect("memory://demo").await?;
         let mut running: Vec<Box<dyn Send>> = Vec::new();
+        let inbox = SqliteIdempotency::new(pool.clone());
+        inbox.create_table_if_absent().await?;
         for queue in QUEUES {
             mq.declare_queue(&Queue::new(queue).classic().dead_letters()).await?;
             let retry = RetryPolicy::fixed(3, Duration::from_millis(1));
-            running.push(Box::new(mq.consumer::<Value>(queue).retry(retry).start(handle).await?));
+            let mut consumer = mq.consumer::<Value>(queue).retry(retry);
+            // Only these come from the outbox, so a search can follow them to their handler.
+            if queue == "emails" {
+                consumer = consumer.idempotent(inbox.clone());
+            }
+            running.push(Box::new(consumer.start(handle).await?));
         }
         let outbox = stuck_outbox(&mq, &pool).await?;
         running.push(Box::new(OutboxRelay::builder(&mq, outbox.clone()).start()));

@@ -60,8 +60,8 @@ pub(super) fn without_key(queue: &str, age: Duration, evidence: &Evidence) -> St
             Some(format!("its idempotency key would have expired after {}", elapsed(retention)))
         }
         Inbox::ById(_) if depth.is_empty() && age > STATISTICS_LAG && unread.is_empty() => Some(
-            "it has no idempotency key, and the queue is empty: it has expired, was discarded or \
-             predates the binding"
+            "it has no idempotency key, and the queue is empty: it was handled just now, has \
+             expired, was discarded or predates the binding"
                 .to_owned(),
         ),
         Inbox::ById(_) => None,

@@ -13,6 +13,7 @@ mod question;
 mod reading;
 mod records;
 mod sagas;
+mod scope;
 mod sources;
 pub(super) mod story;
 mod tracer;

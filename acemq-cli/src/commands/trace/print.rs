@@ -1,6 +1,6 @@
 //! Prints a story.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
@@ -65,9 +65,14 @@ fn print_entry(entry: &Entry, output: &Output) -> Result {
             Tone::Unknown => start(2).doubtful(state),
             Tone::Bad => start(2).bad(state),
         };
-        let at = step.at.map(|at| format!("  {}", when(at))).unwrap_or_default();
+        let at = step.at.map(|at| format!("  {}", when(to_millis(at)))).unwrap_or_default();
         output.line(line.text(step.place.name()).faint(at))?;
         step.details.iter().try_for_each(|it| output.line(start(STATE_WIDTH + 4).text(it)))?;
     }
     entry.notes.iter().try_for_each(|it| output.line(start(2).doubtful("note: ").text(it)))
+}
+
+fn to_millis(at: SystemTime) -> SystemTime {
+    let fraction = at.duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
+    at - Duration::from_nanos((fraction % 1_000_000).into())
 }

@@ -10,6 +10,7 @@ use acemq_sql::search::{Needle, OutboxSearch, Record, Window};
 
 use super::{
     message::{Cause, Message},
+    scope::to_the_second,
     sources::Table,
     tracer::Tracer,
 };
@@ -26,7 +27,7 @@ const CANDIDATES: usize = 10_000;
 const RECORDS_PER_READ: usize = 100;
 /// No index leads from a cause to its follow-ups, so only this many records are searched at a time.
 pub(super) const NEARBY: usize = 5_000;
-pub(super) const MAX_FOLLOW_UPS: usize = 100;
+const MAX_FOLLOW_UPS: usize = 100;
 /// A record is marked as published after its confirm, so a follow-up can be marked first.
 const OVERTAKING: Duration = Duration::from_secs(1);
 
@@ -63,7 +64,7 @@ impl<'a> Tracer<'a> {
     async fn search_outbox(&mut self, table: &'a Outbox) -> Vec<Message<'a>> {
         let (search, window) = (&table.search, self.question.window());
         let text = self.question.term.folded();
-        let Some(language) = self.coverage.ask(table, search.language()).await else {
+        let Some(description) = self.coverage.ask(table, search.describe()).await else {
             return Vec::new();
         };
         let unpublished = search.unpublished(Needle::Text(text), UNPUBLISHED);
@@ -72,8 +73,9 @@ impl<'a> Tracer<'a> {
             unpublished.ids.truncate(CANDIDATES);
             self.coverage.gap_in(table, "only the oldest unpublished records were searched");
         }
+        unpublished.ids.reverse();
         let (mut found, _) = self.matching(table, &unpublished.ids).await;
-        if let Some(language) = language {
+        if let Some(language) = description.language {
             let gap = format!("published records of AceMQ for {language} are found only by id");
             self.coverage.gap_in(table, &gap);
             return found;
@@ -85,13 +87,15 @@ impl<'a> Tracer<'a> {
             let gap = format!("records published before {} were not searched", timestamp(reached));
             self.coverage.gap_in(table, &gap);
         }
+        // A record can be published between the two queries.
+        found.retain(|earlier| matching.iter().all(|it| it.id != earlier.id));
         found.extend(matching);
         let oldest = self.coverage.ask(table, search.publish_time(SystemTime::UNIX_EPOCH, 0)).await;
         let name = self.coverage.name(table);
         self.coverage.searched.extend(match oldest {
             Some(Some(oldest)) if oldest > window.since => Some(format!(
-                "{name} has no record published before {}; any earlier ones were purged",
-                timestamp(oldest)
+                "{name} starts at {}; any earlier records were purged",
+                to_the_second(oldest)
             )),
             Some(None) => Some(format!("{name} has no published record; any were purged")),
             _ => None,

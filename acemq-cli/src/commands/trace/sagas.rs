@@ -6,6 +6,7 @@ use acemq::{SagaInstance, SagaInstances, SagaStatus};
 use acemq_sql::{SqlSagaStore, search::SagaSearch};
 
 use super::{
+    scope::to_the_second,
     sources::{Sources, Table},
     story::{Entry, Kind, Link, Step, Tone},
     tracer::Tracer,
@@ -13,7 +14,6 @@ use super::{
 use crate::{
     commands::saga::view::{decisive, name, reason},
     database::on_database,
-    output::timestamp,
     search::{Fields, Match},
 };
 
@@ -31,6 +31,9 @@ impl Tracer<'_> {
             let names = self.coverage.ask(table, table.search.names()).await.unwrap_or_default();
             let keys = names.iter().map(|saga| format!("{saga}/{}", term.typed()));
             self.add_instances(table, keys.chain([term.typed().to_owned()]).collect()).await;
+            if !self.is_text_search {
+                continue;
+            }
             let found = table.search.candidates(term.folded(), self.question.window(), CANDIDATES);
             let found = self.coverage.ask(table, found).await.unwrap_or_default();
             if found.is_partial {
@@ -124,7 +127,7 @@ fn entry(
         .at(Some(instance.updated_at))
         .details(decisive(instance).map(|step| format!("at step {}", step.name)))
         .details(reason(instance))
-        .details(due.map(|at| format!("due at {}", timestamp(at))));
+        .details(due.map(|at| format!("due at {}", to_the_second(at))));
     let (saga, id) = (instance.saga.clone(), instance.id.clone());
     step.link =
         Some(Link::Saga { table: table.name.clone(), saga, id }).filter(|_| table.database == 0);

@@ -6,8 +6,6 @@ use std::{
     time::Duration,
 };
 
-use acemq_sql::search::Window;
-
 use super::{
     broker::Broker,
     coverage::Coverage,
@@ -15,7 +13,6 @@ use super::{
     letters::Letters,
     message::Message,
     question::Question,
-    records::NEARBY,
     sources::Sources,
     story::{Entry, Kind, Step, Story, Tone, arranged},
 };
@@ -61,8 +58,8 @@ impl<'a> Tracer<'a> {
         tracer.is_text_search = tracer.messages.is_empty() || question.has_period;
         if tracer.is_text_search {
             tracer.search_records().await;
-            tracer.find_sagas().await;
         }
+        tracer.find_sagas().await;
         // A saga's messages have the instance's key as their correlation id.
         let sagas = tracer.sagas.iter().filter_map(|it| {
             let changed = it.steps.iter().filter_map(|step| step.at);
@@ -102,7 +99,7 @@ impl<'a> Tracer<'a> {
         for message in mem::take(&mut self.messages) {
             entries.push(self.entry(message, &letters).await);
         }
-        let searched = self.searched(&letters).await;
+        let searched = self.scope(&letters).await;
         let (entries, mut fixes) = (arranged(entries), Vec::new());
         for fix in entries.iter().flat_map(|it| &it.steps).filter_map(|it| it.fix.as_ref()) {
             if !fixes.contains(fix) {
@@ -240,59 +237,6 @@ impl<'a> Tracer<'a> {
         let evidence = Evidence { inbox: self.inbox_of(queue).await, depth, unread };
         self.evidence.insert(queue.to_owned(), evidence.clone());
         evidence
-    }
-
-    /// Describes the tables and queues that have answered, and the bounds of the search.
-    async fn searched(&mut self, letters: &Letters) -> Vec<String> {
-        let (Sources { outboxes, inboxes, sagas, .. }, mut places) = (self.sources, Vec::new());
-        let coverage = &mut self.coverage;
-        for it in outboxes {
-            places.extend(coverage.ask(it, it.search.language()).await.map(|_| coverage.name(it)));
-        }
-        let has_outbox = !places.is_empty();
-        for it in inboxes {
-            places.extend(coverage.ask(it, it.search.keys(&[])).await.map(|_| coverage.name(it)));
-        }
-        for it in sagas {
-            places
-                .extend(coverage.ask(it, it.search.existing(&[])).await.map(|_| coverage.name(it)));
-        }
-        coverage.report_missing();
-        if self.sources.databases.is_empty() {
-            coverage
-                .gap("no database was given, so no outbox, inbox or saga was searched".to_owned());
-        }
-        let has_tables = !places.is_empty();
-        match letters.read.len() {
-            ..=5 => places.extend(letters.read.iter().cloned()),
-            count => places.push(format!("{count} dead-letter and parking queues")),
-        }
-        let Window { since, until } = self.question.window();
-        let scope = match self.is_text_search {
-            true => format!(
-                "the text in all unpublished records and unfinished sagas, and in those published or \
-                 finished from {} until {}",
-                timestamp(since),
-                until.map_or_else(|| "now".to_owned(), timestamp)
-            ),
-            false => "the text is a record's id, so the tables were not searched for it; state a \
-                      period to do that"
-                .to_owned(),
-        };
-        let follow_ups = format!(
-            "follow-ups among the {NEARBY} oldest unpublished records, and the {NEARBY} published \
-             after a matching record was published or handled"
-        );
-        let lines = [
-            Some(places.join(", ")).filter(|it| !it.is_empty()),
-            has_tables.then_some(scope),
-            has_outbox.then_some(follow_ups),
-            Some(
-                "work queues are never read, so a message sent without an outbox can be missed"
-                    .to_owned(),
-            ),
-        ];
-        lines.into_iter().flatten().chain(mem::take(&mut coverage.searched)).collect()
     }
 }
 

@@ -218,6 +218,7 @@ async fn one_search_covers_queues_stuck_records_and_sagas() {
     for text in ["&quot;order&quot;: 1002", "there is no queue emails", "x-acemq-id", "Retry…"] {
         assert!(record.body.contains(text), "{text} is not in {}", record.body);
     }
+    console.until(&search("receipt-118000"), ">handled</span>").await;
     assert_eq!(console.get("/outbox/record?table=acemq_outbox&id=none").await.status, 404);
 }
 

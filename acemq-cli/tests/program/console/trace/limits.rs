@@ -19,8 +19,8 @@ async fn sqlite() -> Database {
 #[tokio::test]
 async fn missing_key_is_unknown_unless_the_queue_has_keys_by_id() {
     let database = sqlite().await;
-    for queue in ["typed", "untyped", "custom", "bare"] {
-        database.published(&format!("to-{queue}"), queue, 2, "4711", "none").await;
+    for (queue, hours) in [("typed", 5), ("untyped", 4), ("custom", 3), ("bare", 2)] {
+        database.published(&format!("to-{queue}"), queue, hours, "4711", "none").await;
     }
     database.published("earlier", "untyped", 3, "{}", "none").await;
     database.key("typed/other", "CONFIRMED", "type:placed").await;
@@ -52,7 +52,7 @@ async fn unsearched_bodies_tables_and_databases_are_never_not_found() {
     let story = database.trace(&["4711"]);
     assert_eq!(story.ids(), ["binary"]);
     story.assert_says("cannot search the body of 1 record");
-    story.assert_says("any earlier ones were purged");
+    story.assert_says("any earlier records were purged");
 
     let empty = Database::sqlite();
     empty.run("CREATE TABLE other (id INTEGER)").await;
@@ -71,6 +71,29 @@ async fn unsearched_bodies_tables_and_databases_are_never_not_found() {
         let mut command = acemq(["trace", "--no-management", "--database", &database.url]);
         assert_eq!(command.args(arguments).ended().code, Some(2), "{arguments:?}");
     }
+}
+
+#[tokio::test]
+async fn follow_ups_in_a_busy_outbox_are_found_near_their_cause_and_the_bound_is_stated() {
+    let database = sqlite().await;
+    database.published("cause", "q", 9, "{}", "none").await;
+    database.key("q/cause", "CONFIRMED", "type:placed").await;
+    let at = database.ago(8);
+    database
+        .run(&format!(
+            "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 6000) \
+             INSERT INTO acemq_outbox (id, exchange_name, routing_key, body, body_encoding, \
+             content_type, headers, created_at, published_at) \
+             SELECT n, '', 'q', '', 'utf-8', 'text/plain', '{{}}', {at}, {at} FROM n"
+        ))
+        .await;
+    database.published("between", "q", 5, "{}", "cause").await;
+    database.published("when-handled", "q", 1, "{}", "cause").await;
+    let story = database.trace(&["cause"]);
+    assert_eq!(story.ids(), ["cause", "when-handled"]);
+    story.assert_says("the 5000 published after their cause was published or handled");
+    let story = database.trace(&["cause", "--since", "10h"]);
+    assert_eq!(story.ids(), ["cause", "between", "when-handled"]);
 }
 
 #[tokio::test]

@@ -3,6 +3,8 @@
 use std::process::Command;
 
 use acemq::{Exchange, Queue, Topology, management::Management};
+use serde_json::json;
+use testkit::eventually;
 use tokio::{
     task::block_in_place,
     time::{Duration, Instant, sleep},
@@ -45,8 +47,10 @@ impl Shop {
 
     fn trace(&self, arguments: &[&str]) -> Ended {
         let mut command = acemq(["trace"]);
-        for service in [&self.shop, &self.billing] {
-            command.args(["--database", service.database.url()]);
+        if !arguments.contains(&"--database") {
+            for service in [&self.shop, &self.billing] {
+                command.args(["--database", service.database.url()]);
+            }
         }
         block_in_place(|| self.reaching(&mut command).args(arguments).ended())
     }
@@ -92,15 +96,17 @@ async fn assert_unread_sources_are_named(shop: &Shop) {
     let unread = "order.placed: published, billing not handled yet";
     let story = shop.until(&[DEAD], unread, "it may be in billing.dlq, which was not read").await;
     assert_eq!(story.code, Some(1));
-    let text = shop.trace(&[DEAD]).text();
-    assert!(text.ends_with(" --read-quorum\n") && !text.contains("postgres:"), "{text}");
+    eventually("it ends with the command that reads them", PATIENCE, async || {
+        let text = shop.trace(&[DEAD]).text();
+        assert!(!text.contains("postgres:"), "{text}");
+        text.contains("not handled yet  queue billing") && text.ends_with(" --read-quorum\n")
+    })
+    .await;
 
-    let mut alone = acemq(["trace", HANDLED, "--json"]);
-    let story = Story::of(&block_in_place(|| shop.reaching(&mut alone).ended()));
+    let alone = [HANDLED, "--database", shop.shop.database.url()];
     let outline =
         "order.placed: published, billing unknown\norder.packed: published, shipping unknown";
-    assert_eq!(story.outline(), outline);
-    story.assert_says("its database was not given");
+    let story = shop.until(&alone, outline, "its database was not given").await;
 
     let id = story.ids()[0];
     let (_, by_text, _) = STORIES[0];
@@ -118,24 +124,29 @@ async fn assert_console_shows_the_same(shop: &Shop) {
     browser.open(&console.url(&format!("/?token={}", console.token))).await;
     browser.click("Read quorum queues").await;
     browser.sees("#dead-letters", "blocked").await;
+    browser.fill("search", &format!("{DEAD}{ENTER}")).await;
+    browser.sees("mark", DEAD).await;
     for (order, outline, fact) in STORIES {
-        // The page does not update itself, and the broker's counts lag.
-        console.until(&format!("/search?search={order}"), fact).await;
-        browser.fill("search", &format!("{order}{ENTER}")).await;
-        browser.sees("mark", order).await;
-        let badges = "[...document.querySelectorAll('.timeline .badge')].map(it => it.innerText)";
-        let states = browser.evaluate(badges).await;
         let steps = Vec::from_iter(outline.lines().flat_map(|line| line.split(", ")));
-        let states = states.as_array().expect("a list");
-        assert_eq!(states.len(), steps.len(), "{states:?}");
-        for (step, state) in steps.iter().zip(states) {
-            assert!(step.ends_with(state.as_str().expect("text")), "{state} for {step}");
-        }
+        let shows_it = format!(
+            "(badges => badges.length == {} && {}.every((step, at) => step.endsWith(badges[at].innerText)))\
+             (document.querySelectorAll('.timeline .badge')) && document.body.innerText.includes({})",
+            steps.len(),
+            json!(steps),
+            json!(fact)
+        );
+        // The page does not update itself, and the broker's counts lag.
+        eventually(outline, PATIENCE, async || {
+            browser.open(&console.url(&format!("/search?search={order}"))).await;
+            browser.evaluate(&shows_it).await == true
+        })
+        .await;
     }
     for (order, row, heading) in
         [(DEAD, 2, "#reason"), (STUCK, 1, "#status"), (IN_SAGA, 1, "#status")]
     {
         browser.open(&console.url(&format!("/search?search={order}"))).await;
+        // The reason of the dead letter holds markup.
         browser.until("!document.querySelector('main b')").await;
         browser
             .evaluate(&format!("document.querySelector('.timeline li:nth-child({row}) a').click()"))

@@ -1,0 +1,85 @@
+//! Describes what a trace has searched, and within which bounds.
+
+use std::{
+    mem,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use acemq_sql::search::Window;
+
+use super::{letters::Letters, records::NEARBY, sources::Sources, tracer::Tracer};
+use crate::output::timestamp;
+
+/// More dead-letter queues than this are only counted.
+const NAMED_QUEUES: usize = 5;
+
+impl Tracer<'_> {
+    /// Also reports the tables that are missing, or that show only some of their rows.
+    pub(super) async fn scope(&mut self, letters: &Letters) -> Vec<String> {
+        let mut lines = self.answering_tables().await;
+        if !lines.is_empty() {
+            lines.push(self.text_scope());
+            lines.push(format!(
+                "follow-ups among the {NEARBY} oldest unpublished records, and the {NEARBY} \
+                 published after their cause was published or handled"
+            ));
+        }
+        lines.extend(mem::take(&mut self.coverage.searched));
+        lines.extend(match letters.read.len() {
+            0 => None,
+            1..=NAMED_QUEUES => Some(Vec::from_iter(letters.read.iter().cloned()).join(", ")),
+            count => Some(format!("{count} dead-letter and parking queues")),
+        });
+        lines.push(
+            "no work queue, so a message that was sent without an outbox can be missed".into(),
+        );
+        lines
+    }
+
+    /// A line for each database.
+    async fn answering_tables(&mut self) -> Vec<String> {
+        let Sources { outboxes, inboxes, sagas, names, .. } = self.sources;
+        let (coverage, mut tables) = (&mut self.coverage, vec![Vec::new(); names.len()]);
+        for it in outboxes {
+            let Some(table) = coverage.ask(it, it.search.describe()).await else { continue };
+            if table.has_row_security {
+                coverage.gap_in(it, "row-level security may hide records from this user");
+            }
+            tables[it.database].push(&*it.name);
+        }
+        for it in inboxes {
+            tables[it.database]
+                .extend(coverage.ask(it, it.search.keys(&[])).await.map(|_| &*it.name));
+        }
+        for it in sagas {
+            let answer = coverage.ask(it, it.search.existing(&[])).await;
+            tables[it.database].extend(answer.map(|_| &*it.name));
+        }
+        coverage.report_missing();
+        if names.is_empty() {
+            coverage.gap("no database was given, so no outbox, inbox or saga was searched".into());
+        }
+        let databases = names.iter().zip(tables).filter(|(_, tables)| !tables.is_empty());
+        databases.map(|(name, tables)| format!("database {name}: {}", tables.join(", "))).collect()
+    }
+
+    fn text_scope(&self) -> String {
+        if !self.is_text_search {
+            return "by id only, because the text is a record's id; state a period to search for the \
+                    text too"
+                .to_owned();
+        }
+        let Window { since, until } = self.question.window();
+        format!(
+            "unpublished records and unfinished sagas, and those published or finished from {} \
+             until {}",
+            to_the_second(since),
+            until.map_or_else(|| "now".to_owned(), to_the_second)
+        )
+    }
+}
+
+pub(super) fn to_the_second(at: SystemTime) -> String {
+    let fraction = at.duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
+    timestamp(at - Duration::from_nanos(fraction.into()))
+}
