@@ -1,25 +1,26 @@
-//! An application that uses SeaORM, with the outbox in its transactions.
+//! An application that uses SeaORM, with the outbox and an exactly-once handler in its transactions.
 //!
 //! ```text
-//! cargo run --example sea_orm_shop
+//! SHOP_DATABASE=postgres://user:password@localhost/empty_database cargo run --example sea_orm_shop
 //! ```
 //!
-//! SeaORM and acemq share one pool. SeaORM does not expose the connection of a transaction, so
-//! `outbox.add` cannot use it. Instead, [`SqlOutbox::statement`](acemq_sql::SqlOutbox::statement)
-//! returns the insert as SQL and values. Run it on the transaction, not on the pool. The same
-//! works in Diesel, with `diesel::sql_query` and one `bind::<Text, _>` per value.
+//! It needs the feature `sea-orm-2` of `acemq-sql`, and never names sqlx.
 
 #![expect(unreachable_pub, reason = "nothing is outside of a program")]
 
-use acemq::{Exchange, OutboxRelay, Queue, Topology, outbox::OutboxStore as _};
-use acemq_sql::{RecordStatement, SqliteOutbox};
-use anyhow::Result;
-use sea_orm::{
-    ActiveModelTrait, ActiveValue::Set, ConnectionTrait, DatabaseConnection, DatabaseTransaction,
-    DbBackend, EntityTrait, PaginatorTrait, Schema, Statement, TransactionTrait,
+use std::time::Duration;
+
+use acemq::{Event, Message, OutboxRelay, consume::Router};
+use acemq_sql::{
+    PostgresIdempotency, PostgresOutbox,
+    driver::{self, Tx},
 };
-use serde::Serialize;
-use sqlx::sqlite::SqlitePoolOptions;
+use anyhow::{Context as _, Result};
+use sea_orm::{
+    ActiveModelTrait, ActiveValue::Set, ColumnTrait, ConnectionTrait, Database, DatabaseConnection,
+    DbBackend, EntityTrait, PaginatorTrait, QueryFilter, Schema, TransactionTrait,
+};
+use serde::{Deserialize, Serialize};
 
 /// The application's own table.
 mod orders {
@@ -29,67 +30,73 @@ mod orders {
     #[derive(Clone, Debug, DeriveEntityModel)]
     #[sea_orm(table_name = "orders")]
     pub struct Model {
-        #[sea_orm(primary_key, auto_increment = false)]
-        pub id: String,
+        #[sea_orm(primary_key)]
+        pub id: i32,
         pub item: String,
+        pub is_packed: bool,
     }
 
     impl ActiveModelBehavior for ActiveModel {}
 }
 
-#[derive(Serialize)]
-struct OrderPlaced<'a> {
-    id: &'a str,
-    item: &'a str,
+#[derive(Serialize, Deserialize)]
+struct OrderPlaced {
+    id: i32,
+}
+
+impl Event for OrderPlaced {
+    const EXCHANGE: &str = "shop";
+    const TYPE: &str = "order.placed";
+}
+
+/// The update commits together with the message's id, so it happens exactly once.
+async fn pack(order: Message<OrderPlaced>, tx: &mut Tx<DatabaseConnection>) -> Result<()> {
+    let id = Set(order.payload().id);
+    orders::ActiveModel { id, is_packed: Set(true), ..Default::default() }.update(&**tx).await?;
+    Ok(())
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
-    let outbox = SqliteOutbox::new(pool.clone());
-    outbox.create_table_if_absent().await?; // in production, a migration does this
-    let database = DatabaseConnection::from(pool);
-    let backend = database.get_database_backend();
-    let create = Schema::new(backend).create_table_from_entity(orders::Entity);
-    database.execute(&create).await?;
+    let url = std::env::var("SHOP_DATABASE").context("set SHOP_DATABASE to a PostgreSQL URL")?;
+    let (database, pool) = (Database::connect(&url).await?, driver::connect(&url).await?);
+    let outbox = PostgresOutbox::new(pool.clone());
+    let inbox = PostgresIdempotency::new(pool).driver(database.clone());
+
+    // In production, a migration creates the tables.
+    outbox.create_table_if_absent().await?;
+    inbox.create_table_if_absent().await?;
+    let mut create = Schema::new(DbBackend::Postgres).create_table_from_entity(orders::Entity);
+    database.execute(create.if_not_exists()).await?;
 
     let mq = acemq::connect("memory://sea_orm_shop").await?;
-    let topology = Topology::new()
-        .exchange(Exchange::topic("shop"))
-        .queue(Queue::new("shop.packing").dead_letters())
-        .bind("shop.packing", "shop", "order.placed");
-    mq.declare(&topology).await?;
+    let packing = mq.subscribe("shop.packing", Router::new().on_event(pack));
+    let packing = packing.in_transaction(inbox).await?;
 
-    let placed = mq.publisher("shop", "order.placed");
-    for (id, item, paid) in [("o-1", "a book", true), ("o-2", "a lamp", false)] {
-        // Before the transaction opens: the first `statement` call inspects the table via the pool.
-        let record = placed.record(&OrderPlaced { id, item }).await?;
-        let event = outbox.statement(&record).await?;
-
-        let transaction = database.begin().await?;
-        let order = orders::ActiveModel { id: Set(id.to_owned()), item: Set(item.to_owned()) };
-        order.insert(&transaction).await?;
-        add(&transaction, event).await?;
-        if paid {
-            transaction.commit().await?;
+    for (item, is_paid) in [("a book", true), ("a lamp", false)] {
+        let mut tx = database.begin().await?;
+        let (item, is_packed) = (Set(item.to_owned()), Set(false));
+        let order =
+            orders::ActiveModel { item, is_packed, ..Default::default() }.insert(&tx).await?;
+        outbox.add(&mut tx, &mq.record(&OrderPlaced { id: order.id }).await?).await?;
+        if is_paid {
+            tx.commit().await?;
         } else {
-            transaction.rollback().await?; // and the record is gone with the order
+            tx.rollback().await?; // and the record is gone with the order
         }
     }
 
-    let relay = OutboxRelay::builder(&mq, outbox.clone()).build();
+    let relay = OutboxRelay::builder(&mq, outbox).build();
     let published = relay.drain().await?;
+    let handled = async {
+        while packing.counters().acknowledged == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), handled).await.context("nothing was packed")?;
     let saved = orders::Entity::find().count(&database).await?;
-    println!("{saved} order saved, {published} event published");
-    anyhow::ensure!(outbox.pending_count().await? == 0, "an event is left in the outbox");
-    relay.close().await?;
+    let packed = orders::Entity::find().filter(orders::Column::IsPacked.eq(true));
+    let packed = packed.count(&database).await?;
+    println!("{saved} order saved, {published} event published, {packed} order packed");
     Ok(mq.close().await?)
-}
-
-/// The equivalent of `outbox.add` for a SeaORM transaction.
-async fn add(transaction: &DatabaseTransaction, event: RecordStatement) -> Result<()> {
-    let values = event.values.into_iter().map(Into::into);
-    let insert = Statement::from_sql_and_values(DbBackend::Sqlite, event.sql, values);
-    transaction.execute_raw(insert).await?;
-    Ok(())
 }
