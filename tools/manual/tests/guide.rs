@@ -2,6 +2,8 @@
 //!
 //! The guide's chapters have whole programs, which run as doctests.
 
+mod clients;
+
 use std::time::Duration;
 
 use acemq::{Client, Consumer, Queue, testing::MemoryBroker};
