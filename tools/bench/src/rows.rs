@@ -6,6 +6,7 @@ mod claim;
 mod coalesced;
 mod commit_to_broker;
 mod consume;
+mod driver;
 mod growth;
 mod idempotency;
 mod ordered;
@@ -52,6 +53,7 @@ pub(crate) fn all() -> Vec<Row> {
         idempotency::rows(),
         coalesced::rows(),
         transactional::rows(),
+        driver::rows(),
         batch::rows(),
         sharing::rows(),
         ordering_key::rows(),
