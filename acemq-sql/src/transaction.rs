@@ -9,6 +9,7 @@ pub(crate) mod fault;
 pub(crate) mod finish;
 pub(crate) mod guarded;
 pub(crate) mod limits;
+pub(crate) mod sharing;
 pub(crate) mod slot;
 pub(crate) mod source;
 mod write_lock;

@@ -61,6 +61,17 @@ impl<D: Driver> Owned<D> {
         self.transaction.as_mut().unwrap_or_else(|| unreachable!("{TAKEN}"))
     }
 
+    /// Begins, and runs the statements in `more`, each of which follows a semicolon.
+    async fn begin_with(&mut self, more: &str) -> sqlx::Result<()> {
+        // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
+        let begun =
+            timeout(MAX_PERMIT_WAIT, Box::pin(self.source.driver.begin_transaction())).await;
+        let begun = begun.map_err(|_| sqlx::Error::PoolTimedOut)?;
+        self.transaction = Some(begun.map_err(to_sqlx::<D::Transaction>)?);
+        let timeout = self.timeout;
+        self.set_local(|settings| limits::local_settings(settings, timeout) + more).await
+    }
+
     /// Leaves a new transaction, without the snapshot and the setting of these queries.
     async fn read_settings(&mut self) -> sqlx::Result<Vec<(String, u64)>> {
         let link = &mut self.link();
@@ -126,13 +137,11 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
     }
 
     async fn begin(&mut self) -> sqlx::Result<()> {
-        // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
-        let begun =
-            timeout(MAX_PERMIT_WAIT, Box::pin(self.source.driver.begin_transaction())).await;
-        let begun = begun.map_err(|_| sqlx::Error::PoolTimedOut)?;
-        self.transaction = Some(begun.map_err(to_sqlx::<D::Transaction>)?);
-        let timeout = self.timeout;
-        self.set_local(|settings| limits::local_settings(settings, timeout)).await
+        self.begin_with("").await
+    }
+
+    async fn begin_shared(&mut self) -> sqlx::Result<()> {
+        self.begin_with(limits::SHARE).await
     }
 
     async fn before_handler(&mut self) -> sqlx::Result<()> {

@@ -24,11 +24,19 @@ use crate::{
     transaction::{
         OwnedTransaction as _, TransactionSource,
         dialect::{BatchClaimSql, NewRows, TransactionDialect},
+        sharing::SharedTransactions as _,
     },
 };
 
 /// How long a key in another consumer's transaction may delay the other leases of a batch.
 const LEASE_LOCK_WAIT: Duration = Duration::from_secs(1);
+
+/// The handlers that use a batch's transaction.
+#[derive(Clone, Copy)]
+enum Handlers {
+    One,
+    InTurn,
+}
 
 impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     pub(super) async fn claim_leases(&self, keys: &[TypedKey]) -> Result<Vec<Option<Claim>>> {
@@ -58,15 +66,44 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         Ok(claims.collect())
     }
 
+    async fn claim_batch(
+        &self,
+        handlers: Handlers,
+        keys: &[TypedKey],
+        wait: Duration,
+    ) -> Result<BatchClaim<D::Transaction, D::Hold>> {
+        keys.iter().map(TypedKey::key).try_for_each(check_key)?;
+        let context = || self.table.context(&format!("claim {} keys in a transaction", keys.len()));
+        let write_permit = self.write_lock.acquire().await;
+        let connection = self.source.acquire(self.table.pool(), self.handler_timeout).await;
+        let mut connection = connection.map_err(failed(context))?;
+        let sql = self.table.sql_on(&mut connection.link()).await?;
+        match self.claim_batch_in(&mut connection, handlers, &sql, keys, wait).await {
+            Ok(keys) => {
+                connection.before_handler().await.map_err(failed(context))?;
+                let (transaction, hold) = D::lend(connection, write_permit);
+                Ok(BatchClaim { transaction, hold, keys })
+            }
+            Err(error) => {
+                connection.recover_from(&error).await;
+                Err(failed(context)(error))
+            }
+        }
+    }
+
     /// Begins a transaction and confirms the absent keys in it.
     async fn claim_batch_in(
         &self,
         connection: &mut D::Owned,
+        handlers: Handlers,
         sql: &IdempotencySql,
         keys: &[TypedKey],
         wait: Duration,
     ) -> sqlx::Result<Vec<KeyClaim>> {
-        connection.begin().await?;
+        match handlers {
+            Handlers::One => connection.begin().await?,
+            Handlers::InTurn => connection.begin_shared().await?,
+        }
         if keys.is_empty() {
             return Ok(Vec::new());
         }
@@ -101,23 +138,20 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> BatchTransactionalStore for SqlI
         keys: &[TypedKey],
         wait: Duration,
     ) -> Result<BatchClaim<D::Transaction, D::Hold>> {
-        keys.iter().map(TypedKey::key).try_for_each(check_key)?;
-        let context = || self.table.context(&format!("claim {} keys in a transaction", keys.len()));
-        let write_permit = self.write_lock.acquire().await;
-        let connection = self.source.acquire(self.table.pool(), self.handler_timeout).await;
-        let mut connection = connection.map_err(failed(context))?;
-        let sql = self.table.sql_on(&mut connection.link()).await?;
-        match self.claim_batch_in(&mut connection, &sql, keys, wait).await {
-            Ok(keys) => {
-                connection.before_handler().await.map_err(failed(context))?;
-                let (transaction, hold) = D::lend(connection, write_permit);
-                Ok(BatchClaim { transaction, hold, keys })
-            }
-            Err(error) => {
-                connection.recover_from(&error).await;
-                Err(failed(context)(error))
-            }
-        }
+        self.claim_batch(Handlers::One, keys, wait).await
+    }
+
+    async fn begin_shared(
+        &self,
+        keys: &[TypedKey],
+        wait: Duration,
+    ) -> Result<BatchClaim<D::Transaction, D::Hold>> {
+        self.claim_batch(Handlers::InTurn, keys, wait).await
+    }
+
+    async fn check_shared(&self, transaction: &mut D::Transaction) -> Result<bool> {
+        let checked = DialectOf::<DB>::remove_guard(&mut D::owned(transaction).link()).await;
+        checked.map_err(failed(|| self.table.context("check a shared transaction")))
     }
 }
 

@@ -4,11 +4,11 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use sqlx::error::DatabaseError;
 
-use super::limits::TransactionLimits;
+use super::sharing::SharedTransactions;
 use crate::{checkpoints::sql::CheckpointsSql, link::Link, statement::Statement};
 
 /// The transaction behaviour that differs between databases.
-pub trait TransactionDialect<DB: sqlx::Database>: TransactionLimits<DB> {
+pub trait TransactionDialect<DB: sqlx::Database>: SharedTransactions<DB> {
     /// Whether only one transaction can write at a time.
     const IS_SINGLE_WRITER: bool = false;
 

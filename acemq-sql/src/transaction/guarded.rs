@@ -13,6 +13,7 @@ use super::{
     OwnedTransaction,
     dialect::{Fault, TransactionDialect},
     limits::TransactionLimits,
+    sharing::SharedTransactions as _,
 };
 use crate::{
     database::{DialectOf, SqlDatabase},
@@ -82,6 +83,9 @@ impl<DB: SqlDatabase> Guarded<DB> {
     }
 
     async fn end(&mut self) -> sqlx::Result<()> {
+        if let (Some(connection), Some(scope)) = (&mut self.connection, &mut self.scope) {
+            DialectOf::<DB>::before_rollback(connection, scope).await?;
+        }
         while self.depth() > 0 {
             DB::TransactionManager::rollback(self).await?;
         }
@@ -101,6 +105,12 @@ impl<DB: SqlDatabase> OwnedTransaction<DB> for Guarded<DB> {
     async fn begin(&mut self) -> sqlx::Result<()> {
         let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
         self.scope = Some(DialectOf::<DB>::begin(self, &pool, timeout).await?);
+        Ok(())
+    }
+
+    async fn begin_shared(&mut self) -> sqlx::Result<()> {
+        let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
+        self.scope = Some(DialectOf::<DB>::begin_shared(self, &pool, timeout).await?);
         Ok(())
     }
 

@@ -70,6 +70,9 @@ pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
 
     fn begin(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
 
+    /// Begins a transaction that several handlers use in turn.
+    fn begin_shared(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
+
     /// Follows the store's own statements, which may wait for longer than a handler may run.
     fn before_handler(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send {
         async { Ok(()) }

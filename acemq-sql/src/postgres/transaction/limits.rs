@@ -15,7 +15,10 @@ use crate::{
     session::pool_state::{PoolState, on_extra_connection},
     statement::Statement,
     time::micros,
-    transaction::limits::{TransactionLimits, idle_limit},
+    transaction::{
+        limits::{TransactionLimits, idle_limit},
+        sharing::SharedTransactions,
+    },
 };
 
 const IDLE_TIMEOUT: &str = "idle_in_transaction_session_timeout";
@@ -27,6 +30,13 @@ const CONNECTION_CHECK: (&str, u64) = ("client_connection_check_interval", 250);
 /// Detects a dead host after 30 seconds. A slow handler does not affect keepalives.
 const KEEPALIVE: [(&str, u64); 3] =
     [("tcp_keepalives_idle", 15), ("tcp_keepalives_interval", 5), ("tcp_keepalives_count", 3)];
+
+/// Follows the `BEGIN` of a shared transaction. It leaves a lock cycle long before `deadlock_timeout`
+/// picks a victim. The cursor is the guard: a commit has to run its query, which fails.
+pub(crate) const SHARE: &str = "; SET LOCAL lock_timeout = 5; DECLARE acemq_shared NO SCROLL CURSOR \
+    WITH HOLD FOR SELECT current_setting('a handler must not commit a shared transaction')";
+/// The commit may wait longer, because commits with a `NOTIFY` take turns.
+const UNSHARE: &str = "CLOSE acemq_shared; SET LOCAL lock_timeout = 250";
 
 /// Whether a statement of this user is running that began between `$1` and `$2` microseconds ago,
 /// give or take a second of latency.
@@ -51,21 +61,7 @@ impl TransactionLimits<Postgres> for PostgresDialect {
         pool: &PgPool,
         timeout: Option<Duration>,
     ) -> sqlx::Result<Scope> {
-        let state = PoolState::of(pool);
-        let settings = match state.settings.get() {
-            Some(settings) => settings,
-            // Not under the cell's lock, where one silent connection would block the others.
-            None => {
-                let link = &mut Link::Sqlx(&mut *connection);
-                let can_check = Box::pin(try_connection_check(link)).await?;
-                let settings = Box::pin(read_settings(link, can_check)).await?;
-                state.settings.get_or_init(|| async { settings }).await
-            }
-        };
-        let sql =
-            AssertSqlSafe(format!("BEGIN{}", local_settings(settings, timeout))).into_sql_str();
-        PgTransactionManager::begin(connection, Some(sql)).await?;
-        Ok(Scope { checks_connection: checks_connection(settings) })
+        begin_with(connection, pool, timeout, "").await
     }
 
     async fn before_commit(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
@@ -91,6 +87,44 @@ impl TransactionLimits<Postgres> for PostgresDialect {
         // While the server accepts no connection, the pool has no use for a free slot either.
         running.await.unwrap_or(true)
     }
+}
+
+impl SharedTransactions<Postgres> for PostgresDialect {
+    async fn begin_shared(
+        connection: &mut PgConnection,
+        pool: &PgPool,
+        timeout: Option<Duration>,
+    ) -> sqlx::Result<Scope> {
+        begin_with(connection, pool, timeout, SHARE).await
+    }
+
+    async fn remove_guard(link: &mut Link<'_, Postgres>) -> sqlx::Result<bool> {
+        run_if_in_transaction(link, UNSHARE).await
+    }
+}
+
+/// Begins, and runs the statements in `more`, each of which follows a semicolon.
+async fn begin_with(
+    connection: &mut PgConnection,
+    pool: &PgPool,
+    timeout: Option<Duration>,
+    more: &str,
+) -> sqlx::Result<Scope> {
+    let state = PoolState::of(pool);
+    let settings = match state.settings.get() {
+        Some(settings) => settings,
+        // Not under the cell's lock, where one silent connection would block the others.
+        None => {
+            let link = &mut Link::Sqlx(&mut *connection);
+            let can_check = Box::pin(try_connection_check(link)).await?;
+            let settings = Box::pin(read_settings(link, can_check)).await?;
+            state.settings.get_or_init(|| async { settings }).await
+        }
+    };
+    let sql =
+        AssertSqlSafe(format!("BEGIN{}{more}", local_settings(settings, timeout))).into_sql_str();
+    PgTransactionManager::begin(connection, Some(sql)).await?;
+    Ok(Scope { checks_connection: checks_connection(settings) })
 }
 
 /// The statements that follow `BEGIN`, each after a semicolon. They run no query, so the transaction

@@ -14,18 +14,27 @@ use sqlx::{
 use sqlx_core::transaction::TransactionManager as _;
 
 use crate::{
-    database::Dialect as _, sqlite::SqliteDialect, transaction::limits::TransactionLimits,
+    database::Dialect as _,
+    link::Link,
+    sqlite::SqliteDialect,
+    transaction::{limits::TransactionLimits, sharing::SharedTransactions},
 };
 
 /// How many virtual machine instructions run between two checks for cancellation.
 const CHECK_INTERVAL: i32 = 10_000;
 
+#[derive(Debug)]
+pub struct Scope {
+    /// Set to interrupt the running statement. It exists only with a timeout, because it replaces
+    /// the application's progress handler.
+    cancelled: Option<Arc<AtomicBool>>,
+    has_commit_hook: bool,
+}
+
 impl TransactionLimits<Sqlite> for SqliteDialect {
     const IS_REMOTE: bool = false;
 
-    /// Set to interrupt the running statement. It exists only with a timeout, because it replaces
-    /// the application's progress handler.
-    type Scope = Option<Arc<AtomicBool>>;
+    type Scope = Scope;
 
     async fn begin(
         connection: &mut SqliteConnection,
@@ -34,8 +43,8 @@ impl TransactionLimits<Sqlite> for SqliteDialect {
     ) -> sqlx::Result<Self::Scope> {
         // Takes the write lock at once: a transaction that reads first cannot always write.
         SqliteTransactionManager::begin(connection, Some("BEGIN IMMEDIATE".into_sql_str())).await?;
-        let scope: Self::Scope = timeout.map(|_| Arc::default());
-        if let Some(cancelled) = scope.clone() {
+        let scope = Scope { cancelled: timeout.map(|_| Arc::default()), has_commit_hook: false };
+        if let Some(cancelled) = scope.cancelled.clone() {
             let proceed = move || !cancelled.load(Ordering::Relaxed);
             connection.lock_handle().await?.set_progress_handler(CHECK_INTERVAL, proceed);
         }
@@ -61,18 +70,49 @@ impl TransactionLimits<Sqlite> for SqliteDialect {
     }
 
     fn needs_restore(scope: &Self::Scope) -> bool {
-        scope.is_some()
+        scope.cancelled.is_some() || scope.has_commit_hook
     }
 
-    async fn restore(connection: &mut SqliteConnection, _: &Self::Scope) -> sqlx::Result<()> {
-        connection.lock_handle().await?.remove_progress_handler();
+    async fn restore(connection: &mut SqliteConnection, scope: &Self::Scope) -> sqlx::Result<()> {
+        let mut handle = connection.lock_handle().await?;
+        if scope.cancelled.is_some() {
+            handle.remove_progress_handler();
+        }
+        if scope.has_commit_hook {
+            handle.remove_commit_hook();
+        }
         Ok(())
     }
 
     async fn cancel(_: &SqlitePool, scope: &Self::Scope) -> bool {
-        if let Some(cancelled) = scope {
+        if let Some(cancelled) = &scope.cancelled {
             cancelled.store(true, Ordering::Relaxed);
         }
         true
+    }
+}
+
+impl SharedTransactions<Sqlite> for SqliteDialect {
+    // The hook is the guard. It also refuses the writes that follow a handler's ROLLBACK, which the
+    // missing savepoint reveals.
+    async fn begin_shared(
+        connection: &mut SqliteConnection,
+        pool: &SqlitePool,
+        timeout: Option<Duration>,
+    ) -> sqlx::Result<Scope> {
+        let scope = Self::begin(connection, pool, timeout).await?;
+        Link::<Sqlite>::Sqlx(&mut *connection).script("SAVEPOINT acemq_shared").await?;
+        connection.lock_handle().await?.set_commit_hook(|| false);
+        Ok(Scope { has_commit_hook: true, ..scope })
+    }
+
+    async fn remove_guard(link: &mut Link<'_, Sqlite>) -> sqlx::Result<bool> {
+        link.script("RELEASE acemq_shared").await?;
+        match link {
+            Link::Sqlx(connection) => connection.lock_handle().await?.remove_commit_hook(),
+            #[cfg(feature = "_postgres")]
+            Link::Driver(_) => {}
+        }
+        Ok(true)
     }
 }

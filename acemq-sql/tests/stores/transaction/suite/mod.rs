@@ -8,6 +8,7 @@ mod failing;
 mod faults;
 mod handling;
 mod killing;
+mod sharing;
 
 use std::time::Duration;
 
