@@ -29,6 +29,46 @@ fn normalize(line: &str) -> String {
         .to_owned()
 }
 
+/// Puts the default in place of the stores' parameter `D`, which released programs leave out.
+fn with_default_source(line: &str) -> String {
+    if !line.contains("acemq_sql::Sql") {
+        return line.to_owned();
+    }
+    line.replace(", D: acemq_sql::TransactionSource<DB>", "")
+        .replace("TransactionSource<DB>>::", "TransactionSource>::")
+        .replace(
+            "<D as acemq_sql::TransactionSource>::Transaction",
+            "acemq_sql::HandlerTransaction<DB>",
+        )
+        .replace("<D as acemq_sql::TransactionSource>::Hold", "acemq_sql::TransactionHold<DB>")
+        .replace("<DB, D>", "<DB>")
+}
+
+/// The compiler checks what `with_default_source` assumes.
+#[expect(dead_code, reason = "it only has to compile")]
+fn default_source_has_released_types<DB: acemq_sql::SqlDatabase>() {
+    use std::marker::PhantomData;
+
+    use acemq_sql::{
+        HandlerTransaction as Tx, SqlIdempotency, SqlSagaStore, SqlStreamCheckpoints,
+        TransactionHold as Hold,
+    };
+
+    fn check<DB: acemq_sql::SqlDatabase>(
+        _: PhantomData<impl acemq::TransactionalStore<Transaction = Tx<DB>, Hold = Hold<DB>>>,
+        _: PhantomData<impl acemq::TransactionalSagaStore<Transaction = Tx<DB>, Hold = Hold<DB>>>,
+        _: PhantomData<
+            impl acemq::TransactionalCheckpointStore<Transaction = Tx<DB>, Hold = Hold<DB>>,
+        >,
+    ) {
+    }
+    check::<DB>(
+        PhantomData::<SqlIdempotency<DB>>,
+        PhantomData::<SqlSagaStore<DB>>,
+        PhantomData::<SqlStreamCheckpoints<DB>>,
+    );
+}
+
 /// The path at the start of `text`, without generics or a trailing colon.
 fn path(text: &str) -> &str {
     text.split([' ', '<', '(']).next().unwrap_or(text).trim_end_matches(':')
@@ -57,7 +97,8 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
     };
     let old: BTreeSet<_> =
         old.lines().filter(|it| !it.starts_with(HIDDEN)).map(normalize).collect();
-    let new: BTreeSet<_> = new.lines().map(|it| normalize(it.trim_start_matches(HIDDEN))).collect();
+    let new = new.lines().map(|it| with_default_source(it.trim_start_matches(HIDDEN)));
+    let new: BTreeSet<_> = new.map(|it| normalize(&it)).collect();
     // Variants, fields and required trait items, each with the item that it belongs to.
     let parent = |line: &str| {
         let member = line.trim_start_matches("#[non_exhaustive] ").split_once(' ')?.1;
