@@ -45,6 +45,7 @@ pub(crate) enum BuiltIn {
     Bare,
     Acemq,
     AcemqConcurrent,
+    AcemqTwoHandlers,
     AcemqBatches,
     AcemqDefaults,
 }
@@ -240,9 +241,15 @@ pub(super) const EXACTLY_ONCE: &[Contestant] = &[
     },
 ];
 
-/// acemq and River with the same number of workers, and River with more.
+/// acemq and River with the same number of workers, and each with the number that suits it.
 pub(super) const SAME_WORKERS: &[Contestant] = &[
     CONCURRENT_ACEMQ,
+    Contestant {
+        name: "acemq with 2 handlers",
+        program: Program::BuiltIn(BuiltIn::AcemqTwoHandlers),
+        packages: &["acemq", "acemq-sql"],
+        capabilities: &[supports(ExactlyOnce).remark("shared transactions")],
+    },
     Contestant {
         name: "River with 8 workers",
         program: Program::River(&["--same-workers"]),
@@ -260,6 +267,7 @@ impl BuiltIn {
             Self::Bare => contest::serve(|job| with_lapin::work(job, Content::Bare)).await,
             Self::Acemq => contest::serve(with_acemq::work).await,
             Self::AcemqConcurrent => exactly_once::serve(Settings::Concurrent).await,
+            Self::AcemqTwoHandlers => exactly_once::serve(Settings::TwoHandlers).await,
             Self::AcemqBatches => exactly_once::serve(Settings::Batches).await,
             Self::AcemqDefaults => exactly_once::serve(Settings::Defaults).await,
         }

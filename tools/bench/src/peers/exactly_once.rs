@@ -22,6 +22,7 @@ type Transaction = HandlerTransaction<Postgres>;
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Settings {
     Defaults,
+    TwoHandlers,
     Concurrent,
     Batches,
 }
@@ -50,6 +51,7 @@ async fn work(job: Job, settings: Settings) -> Result<()> {
     };
     let consumer = match settings {
         Settings::Defaults => subscribe(1).await?,
+        Settings::TwoHandlers => subscribe(2).await?,
         Settings::Concurrent => subscribe(HANDLERS).await?,
         Settings::Batches => {
             let consumer = mq.consumer::<OrderPlaced>(&job.queue).declare(false);
