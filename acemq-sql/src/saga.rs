@@ -82,7 +82,7 @@ pub struct SqlSagaStore<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
 }
 
 /// The statements and their size limits.
-struct Prepared {
+pub(crate) struct Prepared {
     sql: SagaSql,
     /// The limits of the `state` column and of a statement, in bytes.
     column: Option<u64>,

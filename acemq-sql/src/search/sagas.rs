@@ -11,10 +11,10 @@ use sqlx::Pool;
 use super::{Candidates, Query, Searched, Window, may_contain, prelude, query};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
-    saga::sql::SagaSyntax,
+    saga::Prepared,
     store_table::StoreSql,
     syntax::Syntax,
-    table::{self, Layout, Shape, Table},
+    table::{Layout, Shape, Table},
 };
 
 /// How many of the newest instances per status supply the names of the sagas. No index has them all.
@@ -60,18 +60,18 @@ struct Sql {
 }
 
 impl<DB: SqlDatabase> StoreSql<DB> for Sql {
-    const DEFAULT_TABLE: &'static str = "acemq_saga";
-    const LABEL: &'static str = "saga table";
+    const DEFAULT_TABLE: &'static str = <Prepared as StoreSql<DB>>::DEFAULT_TABLE;
+    const LABEL: &'static str = <Prepared as StoreSql<DB>>::LABEL;
     const NEEDS_READ_COMMITTED: bool = false;
 
     type Options = ();
 
-    fn shape(_: &mut Layout) -> &'static Shape {
-        &table::SAGA
+    fn shape(layout: &mut Layout) -> &'static Shape {
+        <Prepared as StoreSql<DB>>::shape(layout)
     }
 
     fn schema(table: &Table, (): &()) -> Vec<String> {
-        DialectOf::<DB>::syntax(table, &Layout::default()).saga_ddl()
+        <Prepared as StoreSql<DB>>::schema(table, &())
     }
 
     fn new(table: &Table, layout: &Layout, (): &()) -> Self {

@@ -16,7 +16,7 @@ const STATISTICS_LAG: Duration = Duration::from_secs(15);
 /// A key has the hash of a longer message type.
 const MAX_TYPE: usize = 59;
 
-/// What is known about a queue.
+/// A queue's inbox, depth and unread dead letters.
 #[derive(Clone)]
 pub(super) struct Evidence {
     pub(super) inbox: Inbox,

@@ -9,7 +9,7 @@ use crate::{output::timestamp, search::Match};
 pub(crate) struct Story {
     /// In time order, with each follow-up after its cause.
     pub(crate) entries: Vec<Entry>,
-    /// What was searched, and within which bounds.
+    /// The searched sources, with their limits.
     pub(crate) searched: Vec<String>,
     /// What could hold a match or a state, and was not searched.
     pub(crate) gaps: Vec<String>,

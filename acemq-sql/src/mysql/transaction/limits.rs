@@ -141,7 +141,7 @@ async fn begin_with(
     let idle = timeout.map(|timeout| {
         format!(
             "SET @acemq_wait_timeout = @@wait_timeout, \
-                 wait_timeout = CAST(LEAST(@@wait_timeout, {}) AS UNSIGNED); ",
+             wait_timeout = CAST(LEAST(@@wait_timeout, {}) AS UNSIGNED); ",
             idle_limit(timeout).as_secs()
         )
     });
