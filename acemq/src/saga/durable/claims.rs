@@ -3,10 +3,7 @@
 //! When an outage outlasts the lease, a worker can claim an instance that a task of its own process
 //! still holds. The new fencing token then goes to that task, so that no step is repeated.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -14,17 +11,12 @@ use tokio_util::sync::CancellationToken;
 use super::store::{ClaimedSaga, SagaClaim, SagaNext, SagaWrite, StoredSaga};
 use crate::{error::Result, util::sync::Mutex};
 
-/// Bounds [`Claims::orphans`], because another process may claim those instances.
-const MAX_ORPHANS: usize = 1_000;
-
 #[derive(Default)]
 pub(super) struct Claims {
     /// By instance key.
     held: Mutex<HashMap<String, Arc<Mutex<Holder>>>>,
     /// One token for each claim request, cancelled when the request ends.
     requests: Mutex<Vec<CancellationToken>>,
-    /// The unsaved writes of `run` calls that gave up during an outage, oldest first.
-    orphans: Mutex<VecDeque<(Arc<Mutex<Holder>>, SagaWrite)>>,
 }
 
 /// An instance that no other task of this process holds.
@@ -32,8 +24,6 @@ pub(super) struct Acquired {
     pub(super) claim: HeldClaim,
     pub(super) stored: StoredSaga,
     pub(super) received_at: Instant,
-    /// The write that its previous holder in this process could not save.
-    pub(super) unsaved: Option<SagaWrite>,
 }
 
 /// A task's claim. It receives this process's later tokens for the instance until it is dropped.
@@ -104,21 +94,11 @@ impl Claims {
         }
         let holder = Arc::new(Mutex::new(new));
         held.insert(stored.key.clone(), Arc::clone(&holder));
-        drop(held);
         Some(Acquired {
             claim: HeldClaim { key: stored.key.clone(), holder, claims: Arc::clone(self) },
-            unsaved: self.take_orphan(&stored),
             stored,
             received_at: Instant::now(),
         })
-    }
-
-    fn take_orphan(&self, stored: &StoredSaga) -> Option<SagaWrite> {
-        let mut orphans = self.orphans.lock();
-        let index =
-            orphans.iter().position(|(holder, _)| holder.lock().claim.key() == stored.key)?;
-        let (holder, write) = orphans.remove(index)?;
-        holder.lock().is_continued_by(stored).then_some(write)
     }
 }
 
@@ -183,15 +163,6 @@ impl HeldClaim {
             holder.state.clone_from(&write.state);
             holder.claim_count = 0;
         }
-    }
-
-    /// Leaves `write` to the task of this process that claims the instance next.
-    pub(super) fn leave_unsaved(&self, write: SagaWrite) {
-        let mut orphans = self.claims.orphans.lock();
-        if orphans.len() == MAX_ORPHANS {
-            orphans.pop_front();
-        }
-        orphans.push_back((Arc::clone(&self.holder), write));
     }
 }
 

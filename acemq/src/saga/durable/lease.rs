@@ -38,8 +38,6 @@ pub(super) struct LeasedInstance<'e, S> {
     pub(super) claim: HeldClaim,
     pub(super) id: Arc<str>,
     pub(super) journal: Journal,
-    /// A write that must be saved before anything else. It supersedes `journal`.
-    pub(super) unsaved: Option<SagaWrite>,
     deadline_at: Option<SystemTime>,
     /// The time of the last write before the claim.
     updated_at: SystemTime,
@@ -53,7 +51,7 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
     /// # Errors
     /// Unreadable state. The instance is then postponed, with its state unchanged.
     pub(super) async fn open(engine: &'e Engine<S>, acquired: Acquired) -> Result<Self> {
-        let Acquired { claim, stored, received_at, unsaved } = acquired;
+        let Acquired { claim, stored, received_at } = acquired;
         let mut journal = match engine.read_journal(&stored) {
             Ok(journal) => journal,
             Err(error) => {
@@ -72,7 +70,6 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
             claim,
             id: key::id_or_key(&engine.saga, &stored.key).into(),
             journal,
-            unsaved,
             deadline_at: stored.deadline_at,
             updated_at: stored.updated_at,
             claimed_at: (stored.read_at, received_at),
@@ -176,14 +173,12 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         write: &SagaWrite,
         budget: RetryBudget,
     ) -> Result<bool, SaveError> {
-        let result = self.write_with_retries(write, budget).await;
-        match result {
-            Ok(true) => self.claim.record_saved(write),
-            Ok(false) => self.warn_taken_over(),
-            Err(SaveError::Unavailable(_)) => self.claim.leave_unsaved(write.clone()),
-            Err(SaveError::Rejected(_)) => {}
+        let is_saved = self.write_with_retries(write, budget).await?;
+        match is_saved {
+            true => self.claim.record_saved(write),
+            false => self.warn_taken_over(),
         }
-        result
+        Ok(is_saved)
     }
 
     async fn write_with_retries(

@@ -244,10 +244,6 @@ impl<S: SagaStore> InstanceTask<S> {
     ) -> Result<RunResult> {
         let lifecycle = &self.shared.lifecycle;
         let mut instance = LeasedInstance::open(&self.engine, claimed).await?;
-        let budget = RetryBudget::Unbounded;
-        if instance.unsaved.is_some() {
-            return Runner { instance, budget, stop: &lifecycle.closing }.run().await;
-        }
         if let Some(action) = suspect_action(&instance) {
             let keep = SagaNext::Keep(self.engine.settings.lease);
             // Saved with no attempt in progress, so that a crash during the wait is not counted.
@@ -277,7 +273,7 @@ impl<S: SagaStore> InstanceTask<S> {
             let is_saved = instance.checkpoint(SagaNext::After(Duration::ZERO)).await?;
             return Ok(if is_saved { RunResult::Suspended } else { RunResult::LeaseLost });
         }
-        Runner { instance, budget, stop: &lifecycle.closing }.run().await
+        Runner { instance, budget: RetryBudget::Unbounded, stop: &lifecycle.closing }.run().await
     }
 }
 

@@ -4,8 +4,6 @@
 //! store counts the claims since that write. After a crash, the next holder can therefore count
 //! every attempt that was interrupted.
 
-use std::time::Duration;
-
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -44,11 +42,10 @@ impl<S: SagaStore> Runner<'_, S> {
     pub(super) async fn run(mut self) -> Result<RunResult> {
         loop {
             let action = self.instance.next_action();
-            let outcome = match (self.unsaved_transition(), action) {
-                (Some(transition), _) => AttemptOutcome::Unsaved(transition),
-                (None, Some(action)) => self.attempt(action).await,
+            let outcome = match action {
+                Some(action) => self.attempt(action).await,
                 // The row was edited by hand, or a compensation was removed from the saga.
-                (None, None) => AttemptOutcome::Unsaved(self.final_transition()),
+                None => AttemptOutcome::Unsaved(self.final_transition()),
             };
             let Some(Transition { journal, write }) = self.save(action, outcome).await? else {
                 return Ok(RunResult::LeaseLost);
@@ -70,14 +67,7 @@ impl<S: SagaStore> Runner<'_, S> {
         match self.instance.refresh(self.budget).await {
             Ok(true) => {}
             Ok(false) => return AttemptOutcome::LeaseLost,
-            Err(error) => {
-                // The function was not called, so the next claim must not count a crash.
-                let LeasedInstance { journal, claim, .. } = &mut self.instance;
-                journal.cancel_attempt(action);
-                claim
-                    .leave_unsaved(journal.to_write(Some(action), SagaNext::After(Duration::ZERO)));
-                return AttemptOutcome::StoreFailed(error);
-            }
+            Err(error) => return AttemptOutcome::StoreFailed(error),
         }
         let attempt = Attempt::new(&self.instance, action, self.stop);
         if let Some(failure) = attempt.precondition_failure() {
@@ -159,11 +149,6 @@ impl<S: SagaStore> Runner<'_, S> {
         let transition = attempt.after_failure(failure, false);
         let is_saved = self.instance.save(&transition.write, self.budget).await?;
         Ok(is_saved.then_some(transition))
-    }
-
-    fn unsaved_transition(&mut self) -> Option<Transition> {
-        let write = self.instance.unsaved.take()?;
-        Some(Transition { journal: Journal::parse(&write.state).ok()?, write })
     }
 
     /// Gives a terminal status to an instance that has no action left.

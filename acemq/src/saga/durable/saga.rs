@@ -129,7 +129,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     ///
     /// # Errors
     /// - A store error, such as [`ErrorKind::Store`] during an outage. Retrying with the same id is
-    ///   always safe.
+    ///   always safe. A step whose outcome was not saved runs again, as after a crash.
     /// - [`ErrorKind::Conflict`] if the instance has a different list of steps.
     /// - [`ErrorKind::Decode`] if its stored state is unreadable, or if it is
     ///   [stranded](super::SagaInstance::stranded).

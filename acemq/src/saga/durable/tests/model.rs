@@ -42,6 +42,8 @@ struct Ledger {
     /// Each running call holds a clone.
     running: Arc<()>,
     has_overlap: bool,
+    /// The `run` calls that gave up in an outage. Each may interrupt one attempt.
+    failed_runs: u32,
 }
 
 type Ledgers = Arc<Mutex<Vec<Ledger>>>;
@@ -174,7 +176,7 @@ fn assert_safe(instance: &SagaInstance, ledger: &Ledger, context: &str) {
 }
 
 /// Starts or runs an instance, and retries store errors as a message handler would.
-async fn submit(saga: Numbers<Network>, id: u32) {
+async fn submit(saga: Numbers<Network>, ledgers: Ledgers, id: u32) {
     let (name, is_run) = (id.to_string(), fastrand::bool());
     loop {
         sleep(fastrand::u32(1..30) * SECOND).await;
@@ -185,6 +187,7 @@ async fn submit(saga: Numbers<Network>, id: u32) {
         if result.is_ok() {
             return;
         }
+        ledgers.lock().unwrap()[id as usize].failed_runs += u32::from(is_run);
     }
 }
 
@@ -207,8 +210,9 @@ async fn check(scenario: &Scenario, seed: u64) {
     };
     let mut processes: Vec<_> = (0..scenario.processes).map(|_| start_process()).collect();
     let pick = || fastrand::usize(..scenario.processes);
-    let _callers: JoinSet<()> =
-        (0..INSTANCES).map(|id| submit(processes[pick()].1.clone(), id)).collect();
+    let _callers: JoinSet<()> = (0..INSTANCES)
+        .map(|id| submit(processes[pick()].1.clone(), Arc::clone(&ledgers), id))
+        .collect();
     for _ in 0..4 {
         sleep(fastrand::u32(30..60) * SECOND).await;
         if scenario.crashes && fastrand::bool() {
@@ -224,15 +228,19 @@ async fn check(scenario: &Scenario, seed: u64) {
         let context = format!("seed {seed}, {steps:?}\n{ledger:?}\n{instance:?}");
         let instance = instance.expect(&context);
         assert_safe(&instance, ledger, &context);
-        if !scenario.crashes {
+        if scenario.crashes {
+            continue;
+        }
+        let crashed = |step: &SagaStep| step.attempts.crashed + step.compensation.crashed;
+        let interrupted: u32 = instance.steps.iter().map(crashed).sum();
+        assert!(interrupted <= ledger.failed_runs, "{context}");
+        if interrupted == 0 {
             let (calls, answers): (Vec<_>, Vec<_>) = ledger.calls.iter().copied().unzip();
             assert_eq!(
                 (calls, instance.status),
                 reference(&steps, answers.into_iter()),
                 "{context}"
             );
-            let crashed = |step: &SagaStep| step.attempts.crashed + step.compensation.crashed;
-            assert_eq!(instance.steps.iter().map(crashed).sum::<u32>(), 0, "{context}");
         }
     }
 }
