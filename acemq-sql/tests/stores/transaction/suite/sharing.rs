@@ -4,12 +4,10 @@ use std::sync::{Arc, Mutex};
 
 use acemq::{Consumer, HandlerError, Message, consume::Router};
 use sqlx::{AssertSqlSafe, Connection as _};
-use testkit::eventually;
+use testkit::{PgBouncer, eventually};
 use tokio::sync::Semaphore;
 
-use super::{
-    COMMITS, Db, Idempotency, LOCK_WAIT, Pool, SOON, Shop, Transaction, settled, take_effect,
-};
+use super::{COMMITS, Db, Idempotency, LOCK_WAIT, Pool, SOON, Shop, Transaction, settled};
 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");
 
@@ -37,10 +35,10 @@ async fn handle(
         state.holds.acquire().await?.forget();
         return Ok(());
     }
-    take_effect(tx, &order).await?;
     let mut run = async |sql: &str| {
         sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).execute(&mut **tx).await.map(drop)
     };
+    run(&format!("INSERT INTO effects (id) VALUES ('{name}')")).await?;
     match name {
         "fail" => return Err(HandlerError::fatal("on purpose")),
         "commit" => run(COMMITS).await.map_err(HandlerError::fatal)?,
@@ -139,7 +137,7 @@ async fn handler_cannot_commit_keys_of_other_messages() {
 }
 
 #[tokio::test]
-async fn own_rollback_in_shared_transaction_loses_and_repeats_nothing() {
+async fn own_rollback_in_shared_transaction_is_dead_lettered() {
     let Some(it) = Sharing::start().await else { return };
     it.batch("a rollback b").await;
     if IS_POSTGRES {
@@ -229,5 +227,36 @@ async fn shared_transaction_leaves_session_unchanged() {
             assert_eq!(wait, usual);
         }
         it.shop.assert_no_open_transaction(&pool).await;
+    }
+}
+
+// promise: BX-14
+#[tokio::test]
+async fn shared_transaction_behind_pooler_applies_once_and_leaves_no_cursor() {
+    if !IS_POSTGRES {
+        return;
+    }
+    let settings = [
+        "pool_mode = transaction",
+        "default_pool_size = 1",
+        "ignore_startup_parameters = extra_float_digits",
+    ];
+    for (orders, rejected, calls, effects) in [
+        ("a b", 0, "a b", "a b"),
+        ("a fail b", 1, "a fail a fail b", "a b"),
+        ("a commit b", 1, "a commit a commit b", "a b commit"),
+    ] {
+        let Some(shop) = Shop::open().await else { return };
+        let Some(pooler) = PgBouncer::in_front_of(&shop.database.url(), &settings).await else {
+            return;
+        };
+        let pool = Pool::connect(&pooler.url()).await.unwrap();
+        let it = Sharing::on(shop, pool.clone()).await;
+        it.batch(orders).await;
+        it.settled(2, rejected).await;
+        assert_eq!(it.calls(), calls);
+        assert_eq!(it.effects().await, effects);
+        let cursors = sqlx::raw_sql("SELECT name FROM pg_cursors").fetch_all(&pool).await.unwrap();
+        assert_eq!(cursors.len(), 0);
     }
 }
