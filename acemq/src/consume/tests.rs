@@ -250,8 +250,9 @@ on_every_broker! {
             consumer.counters().acknowledged == 1
         })
         .await;
-        assert_eq!(consumer.counters().retried, 1);
+        // A copy may be handled before its original is settled.
         consumer.close().await.unwrap();
+        assert_eq!(consumer.counters().retried, 1);
         fixture.mq.close().await.unwrap();
     }
 }

@@ -13,7 +13,7 @@ use acemq::{ErrorKind, HandlerError, Message, Queue};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, Proxy, eventually};
-use tokio::sync::mpsc::unbounded_channel;
+use tokio::sync::{Notify, mpsc::unbounded_channel};
 
 use crate::consumer::fixture::AnyBytes;
 
@@ -22,24 +22,28 @@ const PUBLISHES: usize = 1_000;
 /// The broker is killed after this many confirms.
 const CONFIRMED: usize = 50;
 const BODY: usize = 32 * 1024;
-/// The bandwidth in bytes per second. It keeps most messages in flight at the kill, even on a slow
-/// machine.
+/// The bandwidth in bytes per second. It usually keeps most messages in flight at the kill.
 const LINE: usize = 4 * 1024 * 1024;
 
 async fn assert_in_flight_publishes_accounted(version: BrokerVersion) {
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let Some(mut broker) = OwnBroker::start_with(options).await else { return };
-    let proxy = Proxy::in_front_of(&broker.url()).await;
+    let mut proxy = Proxy::in_front_of(&broker.url()).await;
     proxy.slow(LINE);
     let mq = acemq::connect(proxy.url_for(&broker.url())).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
     broker.sync_declarations().await;
     let body = "o".repeat(BODY);
     let confirmed = Arc::new(AtomicUsize::new(0));
+    let stalled = &Notify::new();
     let sends = (0..PUBLISHES).map(|number| {
-        let send = mq.send_to_queue("orders", &body).id(format!("m-{number}")).into_future();
+        let send = mq.send_to_queue("orders", &body).id(format!("m-{number}"));
         let confirmed = Arc::clone(&confirmed);
         async move {
+            // A busy broker may confirm all the others at once.
+            if number == PUBLISHES - 1 {
+                stalled.notified().await;
+            }
             let sent = send.await;
             if sent.is_ok() {
                 confirmed.fetch_add(1, Ordering::SeqCst);
@@ -52,8 +56,12 @@ async fn assert_in_flight_publishes_accounted(version: BrokerVersion) {
             confirmed.load(Ordering::SeqCst) >= CONFIRMED
         })
         .await;
+        proxy.stall();
+        stalled.notify_one();
+        eventually("a publish is in the network", SOON, async || proxy.under_way() > BODY).await;
         broker.kill();
         proxy.slow(0);
+        proxy.restore().await;
         broker.restart().await;
     };
     let (results, ()) = tokio::join!(join_all(sends), restart);

@@ -41,8 +41,8 @@ on_every_broker! {
         assert_eq!(dead.content_type(), Some("application/json"));
         assert!(dead.envelope().first_seen().is_some());
         eventually("it is settled", SOON, async || consumer.counters().dead_lettered == 1).await;
-        assert_eq!(consumer.counters().retried, 2);
         fixture.mq.close().await.unwrap();
+        assert_eq!(consumer.counters().retried, 2);
         assert_eq!(Fixture::new(&broker).await.ready(&fixture.queue).await, 0);
     }
 
