@@ -17,7 +17,10 @@ use testkit::{OwnPostgres, PgBouncer, eventually, unique};
 
 use super::{
     database::{Database, Idempotency, Outbox},
-    suite::{Handled, MOMENT, SOON, Shop, Transaction, execute, handle, settled, take_effect},
+    suite::{
+        Handled, MOMENT, SOON, Shop, Transaction, execute, handle, settled, sharing::Sharing,
+        take_effect,
+    },
 };
 
 // promise: BX-8
@@ -281,4 +284,32 @@ async fn purge_scans_no_live_keys() {
     let is_reported = async || database.count(&format!("{table} AND n_tup_del = 3000")).await == 1;
     eventually("the statistics are reported", SOON, is_reported).await;
     assert_eq!(database.text("seq_tup_read", &format!("FROM {table}")).await.unwrap(), "0");
+}
+
+// promise: BX-14
+#[tokio::test]
+async fn shared_transaction_behind_pooler_applies_once_and_leaves_no_cursor() {
+    let settings = [
+        "pool_mode = transaction",
+        "default_pool_size = 1",
+        "ignore_startup_parameters = extra_float_digits",
+    ];
+    for (orders, rejected, calls, effects) in [
+        ("a b", 0, "a b", "a b"),
+        ("a fail b", 1, "a fail a fail b", "a b"),
+        ("a commit b", 1, "a commit a commit b", "a b commit"),
+    ] {
+        let Some(shop) = Shop::open().await else { return };
+        let Some(pooler) = PgBouncer::in_front_of(&shop.database.url(), &settings).await else {
+            return;
+        };
+        let pool = PgPoolOptions::new().connect(&pooler.url()).await.unwrap();
+        let it = Sharing::on(shop, pool.clone()).await;
+        it.batch(orders).await;
+        it.settled(2, rejected).await;
+        assert_eq!(it.calls(), calls);
+        assert_eq!(it.effects().await, effects);
+        let cursors = sqlx::raw_sql("SELECT name FROM pg_cursors").fetch_all(&pool).await.unwrap();
+        assert_eq!(cursors.len(), 0);
+    }
 }

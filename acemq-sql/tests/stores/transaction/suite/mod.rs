@@ -8,7 +8,7 @@ mod failing;
 mod faults;
 mod handling;
 mod killing;
-mod sharing;
+pub(super) mod sharing;
 
 use std::time::Duration;
 

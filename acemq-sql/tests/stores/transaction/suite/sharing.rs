@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use acemq::{Consumer, HandlerError, Message, consume::Router};
 use sqlx::{AssertSqlSafe, Connection as _};
-use testkit::{PgBouncer, eventually};
+use testkit::eventually;
 use tokio::sync::Semaphore;
 
 use super::{COMMITS, Db, Idempotency, LOCK_WAIT, Pool, SOON, Shop, Transaction, settled};
@@ -12,7 +12,7 @@ use super::{COMMITS, Db, Idempotency, LOCK_WAIT, Pool, SOON, Shop, Transaction, 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");
 
 /// A subscription with one handler, which an order `hold` occupies while a batch arrives.
-struct Sharing {
+pub(in super::super) struct Sharing {
     shop: Shop,
     state: Arc<State>,
     consumer: Consumer,
@@ -63,7 +63,7 @@ impl Sharing {
         Some(Self::on(shop, pool).await)
     }
 
-    async fn on(mut shop: Shop, pool: Pool) -> Self {
+    pub(in super::super) async fn on(mut shop: Shop, pool: Pool) -> Self {
         shop.queue.push_str(".shared");
         let state = Arc::new(State { calls: Mutex::default(), holds: Semaphore::new(0) });
         let router = Router::with_state(Arc::clone(&state)).on(&shop.queue, handle);
@@ -73,7 +73,7 @@ impl Sharing {
     }
 
     /// Sends orders that the handler then finds waiting.
-    async fn batch(&self, orders: &str) {
+    pub(in super::super) async fn batch(&self, orders: &str) {
         self.shop.mq.send_to_queue(&self.shop.queue, "hold").await.unwrap();
         eventually("the handler is occupied", SOON, async || self.calls().ends_with("hold")).await;
         self.state.calls.lock().unwrap().clear();
@@ -83,11 +83,11 @@ impl Sharing {
         self.state.holds.add_permits(1);
     }
 
-    fn calls(&self) -> String {
+    pub(in super::super) fn calls(&self) -> String {
         self.state.calls.lock().unwrap().join(" ")
     }
 
-    async fn settled(&self, acknowledged: u64, rejected: u64) {
+    pub(in super::super) async fn settled(&self, acknowledged: u64, rejected: u64) {
         eventually("all are rejected", SOON, async || {
             self.consumer.counters().rejected == rejected
         })
@@ -95,7 +95,7 @@ impl Sharing {
         settled(&self.consumer, acknowledged + 1).await;
     }
 
-    async fn effects(&self) -> String {
+    pub(in super::super) async fn effects(&self) -> String {
         let select = sqlx::query_scalar("SELECT id FROM effects ORDER BY id");
         let ids: Vec<String> = select.fetch_all(&self.shop.database.pool).await.unwrap();
         ids.join(" ")
@@ -227,36 +227,5 @@ async fn shared_transaction_leaves_session_unchanged() {
             assert_eq!(wait, usual);
         }
         it.shop.assert_no_open_transaction(&pool).await;
-    }
-}
-
-// promise: BX-14
-#[tokio::test]
-async fn shared_transaction_behind_pooler_applies_once_and_leaves_no_cursor() {
-    if !IS_POSTGRES {
-        return;
-    }
-    let settings = [
-        "pool_mode = transaction",
-        "default_pool_size = 1",
-        "ignore_startup_parameters = extra_float_digits",
-    ];
-    for (orders, rejected, calls, effects) in [
-        ("a b", 0, "a b", "a b"),
-        ("a fail b", 1, "a fail a fail b", "a b"),
-        ("a commit b", 1, "a commit a commit b", "a b commit"),
-    ] {
-        let Some(shop) = Shop::open().await else { return };
-        let Some(pooler) = PgBouncer::in_front_of(&shop.database.url(), &settings).await else {
-            return;
-        };
-        let pool = Pool::connect(&pooler.url()).await.unwrap();
-        let it = Sharing::on(shop, pool.clone()).await;
-        it.batch(orders).await;
-        it.settled(2, rejected).await;
-        assert_eq!(it.calls(), calls);
-        assert_eq!(it.effects().await, effects);
-        let cursors = sqlx::raw_sql("SELECT name FROM pg_cursors").fetch_all(&pool).await.unwrap();
-        assert_eq!(cursors.len(), 0);
     }
 }
