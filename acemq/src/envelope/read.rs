@@ -166,10 +166,11 @@ fn counter(written: Option<i64>) -> u32 {
     written.and_then(|n| u32::try_from(n).ok()).filter(|n| *n >= 1).unwrap_or(1)
 }
 
-/// Returns `None` if the position is malformed. Defaulting to 0 would repeat completed steps.
+/// Returns `None` if the route is blank or the position is malformed. A single unnamed step would
+/// end the run early, and defaulting to position 0 would repeat completed steps.
 fn route(headers: &Headers) -> Option<Route> {
-    let steps: Vec<String> =
-        text(headers, ROUTE)?.split(',').map(|s| s.trim().to_owned()).collect();
+    let names = text(headers, ROUTE).filter(|names| !names.trim().is_empty())?;
+    let steps = names.split(',').map(|name| name.trim().to_owned()).collect();
     let position = match headers.get(ROUTE_POSITION) {
         Some(_) => integer(headers, ROUTE_POSITION)?.try_into().ok()?,
         None => 0,

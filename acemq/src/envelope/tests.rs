@@ -285,6 +285,16 @@ fn unreadable_route_is_forwarded_unchanged() {
     assert!(read_one(ROUTE, HeaderValue::List(Vec::new())).has_unreadable_route());
 }
 
+#[test]
+fn blank_route_has_no_steps() {
+    for blank in [HeaderValue::from(" "), HeaderValue::OpaqueText("\t".into())] {
+        let envelope = read_one(ROUTE, blank.clone());
+        assert_eq!(envelope.route(), None);
+        assert!(envelope.has_unreadable_route());
+        assert_eq!(write(&envelope).get(ROUTE), Some(&blank));
+    }
+}
+
 fn value() -> impl Strategy<Value = HeaderValue> {
     let leaf = prop_oneof![
         Just(HeaderValue::Null),
