@@ -8,7 +8,7 @@ use std::{
 };
 
 use acemq::testing::MemoryBroker;
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::LocalBoxFuture};
 
 /// A broker under test.
 #[derive(Clone, Debug)]
@@ -81,8 +81,17 @@ impl Broker {
     }
 
     /// Runs a test body and cleans up, even if it fails.
-    pub(crate) async fn run<F: Future<Output = ()>>(self, behaviour: impl FnOnce(Self) -> F) {
-        let outcome = AssertUnwindSafe(behaviour(self.clone())).catch_unwind().await;
+    pub(crate) fn run<'a, F: Future<Output = ()> + 'a>(
+        self,
+        behaviour: impl FnOnce(Self) -> F,
+    ) -> LocalBoxFuture<'a, ()> {
+        let body = Box::pin(behaviour(self.clone()));
+        Box::pin(self.run_boxed(body))
+    }
+
+    /// Not generic, so that the clean-up is compiled once and not for each test.
+    async fn run_boxed(self, body: LocalBoxFuture<'_, ()>) {
+        let outcome = AssertUnwindSafe(body).catch_unwind().await;
         let leftovers = std::mem::take(&mut *self.leftovers.lock().unwrap());
         let Leftovers { queues, exchanges } = leftovers;
         if self.memory.is_none() && !(queues.is_empty() && exchanges.is_empty()) {
