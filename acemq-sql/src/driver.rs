@@ -38,13 +38,17 @@ pub(crate) mod bridge;
 pub mod conformance;
 mod owned;
 mod query;
+pub(crate) mod same_table;
 mod source;
 mod tx;
 
 use std::{error::Error as StdError, ops::Deref};
 
-use acemq::{BoxError, Result};
-use sqlx::{PgPool, Postgres, postgres::PgPoolOptions};
+use acemq::{BoxError, Error, ErrorKind, Result};
+use sqlx::{
+    PgPool, Postgres,
+    postgres::{PgConnectOptions, PgPoolOptions},
+};
 
 pub use self::{
     query::{Query, Row},
@@ -67,16 +71,24 @@ pub type StreamCheckpoints<D> = SqlStreamCheckpoints<Postgres, Source<D>>;
 
 /// Opens a pool of up to 4 connections for the stores' own work. Clone it for each store.
 ///
-/// `url` must lead to the same database and search path as your client's pool. TLS needs the
-/// feature `postgres` or `postgres-ring`.
+/// `url` is a `postgres://` URL with one host. It must lead to the same tables as your client's
+/// pool, which each store checks on first use. TLS needs the feature `postgres` or `postgres-ring`.
 ///
 /// # Errors
-/// Fails if the URL is invalid, if the server refuses, or if it is unreachable for 30 seconds.
+/// [`ErrorKind::Config`] if the URL is invalid. Also fails if the server refuses, or if it is
+/// unreachable for 30 seconds.
 ///
 /// # Cancellation
 /// Dropping the future closes the connection.
 pub async fn connect(url: &str) -> Result<PgPool> {
-    let pool = PgPoolOptions::new().max_connections(POOL_SIZE).connect(url).await;
+    let options: PgConnectOptions = url.parse().map_err(|cause: sqlx::Error| {
+        let text = format!(
+            "cannot connect to PostgreSQL: {cause}; use a postgres:// URL with one host, because \
+             sqlx reads neither `host=…` strings nor lists of hosts"
+        );
+        Error::new(ErrorKind::Config, text).with_quoted_source(cause)
+    })?;
+    let pool = PgPoolOptions::new().max_connections(POOL_SIZE).connect_with(options).await;
     pool.map_err(failed(|| "cannot connect to PostgreSQL".to_owned()))
 }
 
@@ -103,7 +115,8 @@ pub trait Execute: Send {
     /// Returns `None` for any other error.
     ///
     /// acemq calls this for an error and then for each of its sources, including a handler's error.
-    /// An `anyhow::Error` hides the type of the error in it, but not of that error's sources.
+    /// An `anyhow::Error` hides the type of the error in it, but not of that error's sources. After
+    /// a handler's error, acemq finds a lost connection by itself.
     fn sqlstate(error: &(dyn StdError + 'static)) -> Option<String>;
 
     /// The nesting depth, if the client tracks it: 0 outside a transaction, 1 inside, and 1 more per

@@ -5,6 +5,13 @@ use sqlx::error::DatabaseError;
 
 #[cfg(feature = "_postgres")]
 use crate::driver::bridge::{NoTransaction, Refusal};
+use crate::{
+    database::DialectOf,
+    transaction::{
+        dialect::{Fault, TransactionDialect as _},
+        fault::Retryable,
+    },
+};
 
 /// The file or the connection is read-only.
 const SQLITE_READONLY: &str = "8";
@@ -44,7 +51,24 @@ fn error(context: &str, cause: sqlx::Error, privileges: Option<&str>) -> Error {
     if let Some(privileges) = privileges.filter(|_| lacks_privilege) {
         text = format!("{text}; the user needs {privileges} on the table");
     }
-    Error::new(kind, text).with_quoted_source(cause)
+    let error = match fault(refusal) {
+        Some(fault) => Error::new(kind, text).with_hint(Retryable(fault)),
+        None => Error::new(kind, text),
+    };
+    error.with_quoted_source(cause)
+}
+
+/// The effect of a refusal that is no fault of its statement. Each dialect knows only its own errors.
+fn fault(refusal: &dyn DatabaseError) -> Option<Fault> {
+    let faults = [
+        #[cfg(feature = "_mysql")]
+        DialectOf::<sqlx::MySql>::refusal(refusal),
+        #[cfg(feature = "_postgres")]
+        DialectOf::<sqlx::Postgres>::refusal(refusal),
+        #[cfg(feature = "sqlite")]
+        DialectOf::<sqlx::Sqlite>::refusal(refusal),
+    ];
+    faults.into_iter().find(|fault| *fault != Fault::Other)
 }
 
 /// The errors whose own text does not name the fix.

@@ -11,6 +11,8 @@ use std::{
 use acemq::{Error, ErrorKind, Result};
 use sqlx::Pool;
 
+#[cfg(feature = "_postgres")]
+use crate::driver::same_table::Location;
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
@@ -53,6 +55,8 @@ pub(crate) struct StoreTable<DB: SqlDatabase, S: StoreSql<DB>> {
     sql: Arc<OnceLock<Inspected<S>>>,
     /// Whether a session of the pool has passed [`check_settings`](Self::check_settings).
     has_checked_settings: Arc<AtomicBool>,
+    /// Set once a driver has been found to reach the same table.
+    is_driver_pooled: Arc<OnceLock<bool>>,
 }
 
 struct Inspected<S> {
@@ -70,18 +74,21 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             options: S::Options::default(),
             sql: Arc::default(),
             has_checked_settings: Arc::default(),
+            is_driver_pooled: Arc::default(),
         }
     }
 
     pub(crate) fn set_name(&mut self, name: &str) -> Result<()> {
         self.table.set_name(name)?;
         self.sql = Arc::default();
+        self.is_driver_pooled = Arc::default();
         Ok(())
     }
 
     pub(crate) fn set_schema(&mut self, schema: &str) -> Result<()> {
         self.table.set_schema(schema)?;
         self.sql = Arc::default();
+        self.is_driver_pooled = Arc::default();
         Ok(())
     }
 
@@ -120,6 +127,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             options,
             sql: Arc::default(),
             has_checked_settings,
+            is_driver_pooled: Arc::default(),
         }
     }
 
@@ -218,24 +226,42 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         match link {
             Link::Sqlx(connection) => self.sql(connection).await,
             #[cfg(feature = "_postgres")]
-            Link::Driver(_) => match self.cached_sql() {
-                Some(sql) => Ok(sql),
-                None => Box::pin(self.inspected("inspect the table")).await,
-            },
+            Link::Driver(_) => {
+                let sql = match self.cached_sql() {
+                    Some(sql) => sql,
+                    None => Box::pin(self.inspected("inspect the table")).await?,
+                };
+                if !self.has_checked_driver() {
+                    Box::pin(self.check_driver(link)).await?;
+                }
+                Ok(sql)
+            }
         }
+    }
+
+    pub(crate) fn has_checked_driver(&self) -> bool {
+        self.is_driver_pooled.get().is_some()
+    }
+
+    #[cfg(feature = "_postgres")]
+    async fn check_driver(&self, driver: &mut Link<'_, DB>) -> Result<()> {
+        let context = || self.context("use your client's transaction");
+        let location = Location::find(driver, &self.table, context).await?;
+        let mut session = Session::new(&self.pool);
+        let own = &mut Link::<DB>::Sqlx(session.connection().await.map_err(failed(context))?);
+        location.check(&Location::find(own, &self.table, context).await?, context)?;
+        self.is_driver_pooled.get_or_init(|| location.is_pooled);
+        Ok(())
     }
 
     /// The statements for a write in the caller's transaction. If the database needs the write to
     /// come first, they assume the standard layout, and the caller must call [`sql`](Self::sql)
     /// afterwards to validate it.
     pub(crate) async fn sql_to_write_first(&self, connection: &mut Link<'_, DB>) -> Result<Arc<S>> {
-        match self.cached_sql() {
-            Some(sql) => Ok(sql),
-            None if DialectOf::<DB>::WRITES_BEFORE_READING => {
-                Ok(Arc::new(S::new(&self.table, &Layout::default(), &self.options)))
-            }
-            None => self.sql_on(connection).await,
+        if DialectOf::<DB>::WRITES_BEFORE_READING && self.cached_sql().is_none() {
+            return Ok(Arc::new(S::new(&self.table, &Layout::default(), &self.options)));
         }
+        self.sql_on(connection).await
     }
 
     async fn validate(
@@ -257,7 +283,8 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
 
     /// Applies `fallback` to a cached statement if the pool has no cache or is behind a pooler.
     pub(crate) fn plan(&self, statement: Statement, fallback: Planned) -> Statement {
-        let is_pooled = self.sql.get().is_some_and(|inspected| inspected.is_pooled);
+        let is_pooled = self.sql.get().is_some_and(|inspected| inspected.is_pooled)
+            || self.is_driver_pooled.get() == Some(&true);
         statement.or_uncached(self.has_statement_cache && !is_pooled, fallback)
     }
 
@@ -291,6 +318,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> Clone for StoreTable<DB, S> {
             options: self.options.clone(),
             sql: Arc::clone(&self.sql),
             has_checked_settings: Arc::clone(&self.has_checked_settings),
+            is_driver_pooled: Arc::clone(&self.is_driver_pooled),
         }
     }
 }

@@ -7,6 +7,7 @@
 pub(crate) mod dialect;
 pub(crate) mod fault;
 pub(crate) mod finish;
+mod first_use;
 pub(crate) mod guarded;
 pub(crate) mod limits;
 pub(crate) mod sharing;
@@ -25,7 +26,9 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use self::slot::Slot;
 pub use self::source::{Sqlx, TransactionSource};
-pub(crate) use self::{guarded::Guarded, source::OwnedTransaction, write_lock::WriteLock};
+pub(crate) use self::{
+    first_use::check_source, guarded::Guarded, source::OwnedTransaction, write_lock::WriteLock,
+};
 use crate::{database::SqlDatabase, link::Link};
 
 /// An open transaction: a sqlx [`Transaction`], a [`HandlerTransaction`], or the transaction of

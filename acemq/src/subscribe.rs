@@ -213,15 +213,18 @@ impl<S, X: 'static, C: Send + Sync + 'static> Subscribe<S, InTransaction<X>, C> 
     /// share a transaction, which is faster under a backlog. Their handlers run in turn. If one does
     /// not succeed, the transaction rolls back and each runs alone; only that run uses an attempt.
     ///
-    /// Handlers can notice:
-    /// - An effect outside the transaction repeats when another message fails.
-    /// - `SET LOCAL`, `now()`, deferred constraints and locks span all the messages. With row-level
-    ///   security, every handler must set its own tenant.
-    /// - A handler must not run `COMMIT` or `ROLLBACK`. That can dead-letter the other messages.
+    /// On PostgreSQL, a batch commits only if each handler took less than 20 ms, and message types
+    /// with slower handlers run alone. MySQL and MariaDB share nothing: the start logs a warning,
+    /// and each message gets its own transaction.
+    ///
+    /// These still span a batch:
+    /// - An effect outside the transaction repeats when the batch fails.
+    /// - `SET LOCAL`, `now()`, temporary tables, deferred constraints and locks apply to all its
+    ///   messages. Do not share transactions under row-level security.
     ///
     /// [`Faults::batches`](crate::testing::Faults::batches) lets a test find out.
     ///
-    /// The default [prefetch](ConsumerBuilder::prefetch) becomes `32 × (concurrency + 1)`, unless the
+    /// The default [prefetch](ConsumerBuilder::prefetch) becomes `26 × concurrency`, unless the
     /// subscription is [`ordered`](Self::ordered). Messages with the same ordering key never share.
     ///
     /// # Errors

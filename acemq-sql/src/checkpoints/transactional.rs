@@ -10,7 +10,7 @@ use crate::{
     failure::failed,
     statement::{Planned, Statement},
     transaction::{
-        OwnedTransaction as _, TransactionSource,
+        OwnedTransaction as _, TransactionSource, check_source,
         dialect::{Fault, TransactionDialect},
         finish,
     },
@@ -39,6 +39,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalCheckpointStore
                 "move reader {reader:?} of {stream:?} to {offset} in a transaction"
             ))
         };
+        check_source(&self.table, &self.source).await?;
         let write_permit = self.write_lock.acquire().await;
         let mut tries = 1..=MAX_ATTEMPTS;
         loop {
@@ -71,7 +72,11 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalCheckpointStore
     }
 
     async fn roll_back(&self, hold: D::Hold) {
-        finish::roll_back::<DB, D>(hold, self.table.table()).await;
+        self.recover(hold).await;
+    }
+
+    async fn recover(&self, hold: D::Hold) -> bool {
+        finish::roll_back::<DB, D>(hold, self.table.table()).await
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {

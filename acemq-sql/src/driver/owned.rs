@@ -14,7 +14,10 @@ use super::{
 };
 use crate::{
     link::Link,
-    postgres::{PostgresDialect, run_if_in_transaction, transaction::limits},
+    postgres::{
+        PostgresDialect, run_if_in_transaction,
+        transaction::{limits, sharing},
+    },
     session::pool_state::{HandlerPermit, MAX_PERMIT_WAIT},
     statement::Statement,
     transaction::{
@@ -24,7 +27,6 @@ use crate::{
     },
 };
 
-const COMMIT: &str = "COMMIT AND CHAIN";
 const ROLLBACK: &str = "ROLLBACK AND CHAIN";
 /// Closes the connection of any client, even one that would return it to its pool.
 const END_SESSION: &str = "SELECT pg_terminate_backend(pg_backend_pid())";
@@ -41,6 +43,8 @@ pub struct Owned<D: Driver> {
     transaction: Option<D::Transaction>,
     /// Stands in for the transaction until then.
     not_begun: NoTransaction,
+    /// The statements that commit.
+    commit: &'static str,
     permit: Option<HandlerPermit>,
 }
 
@@ -50,7 +54,14 @@ impl<D: Driver> Owned<D> {
         timeout: Option<Duration>,
         permit: Option<HandlerPermit>,
     ) -> Self {
-        Self { source, timeout, transaction: None, not_begun: NoTransaction, permit }
+        Self {
+            source,
+            timeout,
+            transaction: None,
+            not_begun: NoTransaction,
+            commit: limits::COMMIT,
+            permit,
+        }
     }
 
     pub(super) fn transaction(&self) -> &D::Transaction {
@@ -103,9 +114,11 @@ impl<D: Driver> Owned<D> {
     }
 
     /// Returns whether the connection can be reused. The client would not learn that its savepoints
-    /// have ended.
-    async fn end_with_rollback(&mut self) -> bool {
-        self.depth() == 1 && self.link().script(ROLLBACK).await.is_ok()
+    /// have ended. The rollback is sent even then, to find out whether the connection is lost.
+    async fn end_with_rollback(&mut self) -> sqlx::Result<bool> {
+        let Some(transaction) = &mut self.transaction else { return Ok(false) };
+        transaction.run_script(ROLLBACK).await.map_err(to_sqlx::<D::Transaction>)?;
+        Ok(self.depth() == 1)
     }
 
     async fn is_read_only(&mut self) -> sqlx::Result<bool> {
@@ -141,7 +154,8 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
     }
 
     async fn begin_shared(&mut self) -> sqlx::Result<()> {
-        self.begin_with(limits::SHARE).await
+        self.commit = sharing::COMMIT;
+        self.begin_with(&sharing::after_begin()).await
     }
 
     async fn before_handler(&mut self) -> sqlx::Result<()> {
@@ -164,8 +178,9 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
     }
 
     async fn commit_if_open(mut self) -> sqlx::Result<bool> {
+        let commit = self.commit;
         let is_committed =
-            self.depth() > 0 && run_if_in_transaction(&mut self.link(), COMMIT).await?;
+            self.depth() > 0 && run_if_in_transaction(&mut self.link(), commit).await?;
         if is_committed {
             self.release();
         }
@@ -173,20 +188,22 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
     }
 
     async fn commit(mut self) -> sqlx::Result<()> {
-        self.link().script(COMMIT).await?;
+        self.link().script(limits::COMMIT).await?;
         self.release();
         Ok(())
     }
 
     async fn roll_back(mut self) {
-        if self.end_with_rollback().await {
+        if self.end_with_rollback().await.unwrap_or(false) {
             self.release();
         }
     }
 
-    async fn recover(mut self) {
-        if !self.end_with_rollback().await {
-            return;
+    async fn recover(mut self) -> bool {
+        match self.end_with_rollback().await {
+            Ok(true) => {}
+            Ok(false) => return false,
+            Err(error) => return Fault::of::<Postgres>(&error) == Fault::Lost,
         }
         match self.is_read_only().await {
             Ok(false) => self.release(),
@@ -194,6 +211,7 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
             Ok(true) => drop(self.link().script(END_SESSION).await),
             Err(_) => {}
         }
+        false
     }
 
     async fn recover_from(self, error: &sqlx::Error) -> Fault {

@@ -54,6 +54,8 @@ impl<D: Driver> TransactionSource<Postgres> for Source<D> {
     type Hold = TxHold<D>;
     type Owned = Owned<D>;
 
+    const IS_DRIVER: bool = true;
+
     async fn acquire(&self, _: &PgPool, timeout: Option<Duration>) -> sqlx::Result<Owned<D>> {
         let permit = self.state.handler_permit(Some(self.driver.pool_size()), MAX_PERMIT_WAIT);
         Ok(Owned::new(self.clone(), timeout, Some(permit.await?)))

@@ -9,7 +9,7 @@ use std::{
 };
 
 use acemq::{
-    Claim, Lease, Result,
+    Claim, Error, ErrorKind, Lease, Result,
     consume::{BatchClaim, BatchTransactionalStore, KeyClaim},
     idempotency::TypedKey,
 };
@@ -22,7 +22,7 @@ use crate::{
     statement::{Planned, Statement},
     time::micros,
     transaction::{
-        OwnedTransaction as _, TransactionSource,
+        OwnedTransaction as _, TransactionSource, check_source,
         dialect::{BatchClaimSql, NewRows, TransactionDialect},
         sharing::SharedTransactions as _,
     },
@@ -74,6 +74,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     ) -> Result<BatchClaim<D::Transaction, D::Hold>> {
         keys.iter().map(TypedKey::key).try_for_each(check_key)?;
         let context = || self.table.context(&format!("claim {} keys in a transaction", keys.len()));
+        check_source(&self.table, &self.source).await?;
         let write_permit = self.write_lock.acquire().await;
         let connection = self.source.acquire(self.table.pool(), self.handler_timeout).await;
         let mut connection = connection.map_err(failed(context))?;
@@ -141,6 +142,14 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> BatchTransactionalStore for SqlI
         self.claim_batch(Handlers::One, keys, wait).await
     }
 
+    fn can_share(&self) -> bool {
+        DialectOf::<DB>::CAN_SHARE
+    }
+
+    fn shared_lock_wait(&self) -> Option<Duration> {
+        DialectOf::<DB>::LOCK_WAIT
+    }
+
     async fn begin_shared(
         &self,
         keys: &[TypedKey],
@@ -150,8 +159,18 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> BatchTransactionalStore for SqlI
     }
 
     async fn check_shared(&self, transaction: &mut D::Transaction) -> Result<bool> {
-        let checked = DialectOf::<DB>::remove_guard(&mut D::owned(transaction).link()).await;
-        checked.map_err(failed(|| self.table.context("check a shared transaction")))
+        let context = || self.table.context("continue a shared transaction");
+        let connection = D::owned(transaction);
+        match connection.depth() {
+            0 => Ok(false),
+            1 => DialectOf::<DB>::after_handler(&mut connection.link())
+                .await
+                .map_err(failed(context)),
+            _ => {
+                let text = format!("{}: the handler left a savepoint open", context());
+                Err(Error::new(ErrorKind::Config, text))
+            }
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
     statement::{Planned, Statement},
     time::micros,
     transaction::{
-        OwnedTransaction as _, TransactionSource,
+        OwnedTransaction as _, TransactionSource, check_source,
         dialect::{Fault, TransactionDialect},
         finish,
     },
@@ -52,6 +52,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
         let key = typed.key();
         check_key(key)?;
         let context = || self.table.context(&format!("claim key {key:?} in a transaction"));
+        check_source(&self.table, &self.source).await?;
         let write_permit = self.write_lock.acquire().await;
         let mut tries = 1..=MAX_ATTEMPTS;
         loop {
@@ -100,7 +101,11 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
     }
 
     async fn roll_back(&self, hold: D::Hold) {
-        finish::roll_back::<DB, D>(hold, self.table.table()).await;
+        self.recover(hold).await;
+    }
+
+    async fn recover(&self, hold: D::Hold) -> bool {
+        finish::roll_back::<DB, D>(hold, self.table.table()).await
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
@@ -120,7 +125,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
     }
 
     async fn check(&self) -> Result<()> {
-        self.table.inspected("inspect the table").await.map(drop)
+        self.table.inspected("inspect the table").await?;
+        check_source(&self.table, &self.source).await
     }
 
     fn retention(&self) -> Option<Duration> {

@@ -1,14 +1,16 @@
 //! Transactional claims on PostgreSQL.
 
 pub(crate) mod limits;
+pub(crate) mod sharing;
 
 use std::time::Duration;
 
-use sqlx::{Postgres, error::DatabaseError};
+use sqlx::{Postgres, error::DatabaseError, postgres::PgDatabaseError};
 
 use super::{PostgresDialect, compared, written};
 use crate::{
     checkpoints::sql::CheckpointsSql,
+    driver::bridge::Refusal,
     idempotency::tags::TAG,
     link::Link,
     statement::Statement,
@@ -65,7 +67,9 @@ impl TransactionDialect<Postgres> for PostgresDialect {
     }
 
     fn refusal(error: &dyn DatabaseError) -> Fault {
-        fault_of(&error.code().unwrap_or_default())
+        let is_postgres = error.try_downcast_ref::<PgDatabaseError>().is_some()
+            || error.try_downcast_ref::<Refusal>().is_some();
+        error.code().filter(|_| is_postgres).map_or(Fault::Other, |code| fault_of(&code))
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
     database::SqlDatabase,
     failure::failed,
     statement::Planned,
-    transaction::{OwnedTransaction as _, TransactionSource, finish},
+    transaction::{OwnedTransaction as _, TransactionSource, check_source, finish},
 };
 
 impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSagaStore<DB, D> {
@@ -70,13 +70,11 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSa
     }
 
     async fn roll_back(&self, hold: D::Hold) {
-        match D::take_dropped(&hold) {
-            Some(connection) => connection.recover().await,
-            None => tracing::error!(
-                table = %self.table.table(),
-                "a failed step still holds its transaction; drop it to free the pool connection"
-            ),
-        }
+        self.recover(hold).await;
+    }
+
+    async fn recover(&self, hold: D::Hold) -> bool {
+        finish::roll_back::<DB, D>(hold, self.table.table()).await
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
@@ -91,6 +89,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSa
 impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
     async fn open_for_step(&self, timeout: Option<Duration>) -> Result<(D::Transaction, D::Hold)> {
         let context = || self.table.context("begin a step's transaction");
+        check_source(&self.table, &self.source).await?;
         let write_permit = self.write_lock.acquire().await;
         let connection = self.source.acquire(self.table.pool(), timeout).await;
         let mut connection = connection.map_err(failed(context))?;

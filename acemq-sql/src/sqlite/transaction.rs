@@ -4,7 +4,7 @@ mod limits;
 
 use std::time::Duration;
 
-use sqlx::{Sqlite, error::DatabaseError};
+use sqlx::{Sqlite, error::DatabaseError, sqlite::SqliteError};
 
 use super::{NOW, SqliteDialect, later};
 use crate::{
@@ -63,6 +63,9 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
     }
 
     fn refusal(error: &dyn DatabaseError) -> Fault {
+        if error.try_downcast_ref::<SqliteError>().is_none() {
+            return Fault::Other;
+        }
         match error.code().and_then(|code| code.parse::<i32>().ok()).map(|code| code & 0xff) {
             Some(BUSY | LOCKED | PROTOCOL | SCHEMA) => Fault::Conflict,
             Some(IOERR | FULL) => Fault::Unavailable,

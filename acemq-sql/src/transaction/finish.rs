@@ -51,19 +51,20 @@ pub(crate) fn commit_error<DB: SqlDatabase>(
     outcome(failed(context)(cause))
 }
 
-/// Rolls back the transaction that a handler dropped.
+/// Rolls back the transaction that a handler dropped. Returns whether its connection was lost.
 pub(crate) async fn roll_back<DB: SqlDatabase, D: TransactionSource<DB>>(
     hold: D::Hold,
     table: &Table,
-) {
-    match D::take_dropped(&hold) {
-        Some(connection) => connection.recover().await,
-        None => tracing::error!(
+) -> bool {
+    let Some(connection) = D::take_dropped(&hold) else {
+        tracing::error!(
             %table,
-            "a failed handler still holds its transaction; drop it to unblock the message and \
-             free the pool connection"
-        ),
-    }
+            "a failed handler or step still holds its transaction; drop it to free its locks and \
+             the pool connection"
+        );
+        return false;
+    };
+    connection.recover().await
 }
 
 /// Whether the transaction failed for a transient reason, unrelated to its statements.

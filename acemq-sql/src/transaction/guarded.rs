@@ -83,9 +83,6 @@ impl<DB: SqlDatabase> Guarded<DB> {
     }
 
     async fn end(&mut self) -> sqlx::Result<()> {
-        if let (Some(connection), Some(scope)) = (&mut self.connection, &mut self.scope) {
-            DialectOf::<DB>::before_rollback(connection, scope).await?;
-        }
         while self.depth() > 0 {
             DB::TransactionManager::rollback(self).await?;
         }
@@ -144,18 +141,21 @@ impl<DB: SqlDatabase> OwnedTransaction<DB> for Guarded<DB> {
         self.ended = self.end().await.is_ok();
     }
 
-    async fn recover(mut self) {
+    async fn recover(mut self) -> bool {
         match self.reset().await {
             Ok(true) => self.ended = true,
             Ok(false) => close_idle(self.pooled().pool()),
-            Err(_) => {}
+            Err(error) => return Fault::of::<DB>(&error) == Fault::Lost,
         }
+        false
     }
 
     async fn recover_from(self, error: &sqlx::Error) -> Fault {
         let fault = Fault::of::<DB>(error);
         match fault {
-            Fault::Conflict | Fault::LockTimeout => self.recover().await,
+            Fault::Conflict | Fault::LockTimeout => {
+                self.recover().await;
+            }
             Fault::ReadOnly => close_idle(self.pooled().pool()),
             // A pool that does not test its connections may hold more dead ones.
             Fault::Lost => Pooled::ping_idle(self.pooled().pool()),

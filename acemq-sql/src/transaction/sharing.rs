@@ -2,7 +2,8 @@
 //!
 //! Such a transaction holds the keys of messages whose handlers have not run yet. A handler's own
 //! `COMMIT` would confirm them, and so lose those messages. Each database has a guard that refuses
-//! it. The transaction also holds the locks of all its messages, so it waits only briefly for more.
+//! it. Each handler also runs inside a savepoint of ours. Releasing it fails if the handler has
+//! aborted or ended the transaction, and removes the savepoints that the handler has left.
 
 use std::time::Duration;
 
@@ -11,24 +12,32 @@ use sqlx::Pool;
 use super::limits::TransactionLimits;
 use crate::link::Link;
 
-/// The guard and the lock limit of a shared transaction. Neither outlasts it.
+/// Closes one handler's savepoint, and opens the next one's.
+#[cfg(any(feature = "_postgres", feature = "sqlite"))]
+pub(crate) const NEXT_HANDLER: &str = "RELEASE acemq_shared; SAVEPOINT acemq_shared";
+
+const UNSUPPORTED: &str = "this database cannot share a transaction; use `in_transaction`";
+
+/// The guard and the lock limit of a shared transaction. `commit_if_open` removes both. The defaults
+/// are for a database that cannot share.
 pub trait SharedTransactions<DB: sqlx::Database>: TransactionLimits<DB> {
-    /// Like [`begin`](TransactionLimits::begin), with the guard and the lock limit.
+    const CAN_SHARE: bool = false;
+
+    /// The transaction holds the locks of all its messages, so it waits only this long for another.
+    const LOCK_WAIT: Option<Duration> = None;
+
+    /// Like [`begin`](TransactionLimits::begin), with the guard, the lock limit and the savepoint.
     fn begin_shared(
-        connection: &mut DB::Connection,
-        pool: &Pool<DB>,
-        timeout: Option<Duration>,
-    ) -> impl Future<Output = sqlx::Result<Self::Scope>> + Send;
-
-    /// Allows the commit. Returns `false` if a handler has ended the transaction and later writes
-    /// may have committed by themselves.
-    fn remove_guard(link: &mut Link<'_, DB>) -> impl Future<Output = sqlx::Result<bool>> + Send;
-
-    /// Ends what a plain `ROLLBACK` cannot.
-    fn before_rollback(
         _: &mut DB::Connection,
-        _: &mut Self::Scope,
-    ) -> impl Future<Output = sqlx::Result<()>> + Send {
-        async { Ok(()) }
+        _: &Pool<DB>,
+        _timeout: Option<Duration>,
+    ) -> impl Future<Output = sqlx::Result<Self::Scope>> + Send {
+        async { Err(sqlx::Error::InvalidArgument(UNSUPPORTED.to_owned())) }
+    }
+
+    /// Follows each handler. Returns `false` if the handler has ended the transaction and its later
+    /// writes may have committed by themselves.
+    fn after_handler(_: &mut Link<'_, DB>) -> impl Future<Output = sqlx::Result<bool>> + Send {
+        async { Err(sqlx::Error::InvalidArgument(UNSUPPORTED.to_owned())) }
     }
 }

@@ -5,7 +5,11 @@ use std::{error::Error as StdError, sync::Arc, time::Duration};
 use sqlx::Pool;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Guarded, HandlerTransaction, TransactionHold, dialect::Fault, fault::causes};
+use super::{
+    Guarded, HandlerTransaction, TransactionHold,
+    dialect::Fault,
+    fault::{causes, displays_as},
+};
 use crate::{database::SqlDatabase, link::Link, session::pool_state};
 
 /// Supplies the transactions that a store passes to handlers: [`Sqlx`] by default, or another
@@ -19,6 +23,10 @@ pub trait TransactionSource<DB: SqlDatabase>: Sealed + Clone + Send + Sync + 'st
     type Hold: Send + Sync + 'static;
     #[doc(hidden)]
     type Owned: OwnedTransaction<DB>;
+
+    /// Whether its connections come from another pool than the store's.
+    #[doc(hidden)]
+    const IS_DRIVER: bool = false;
 
     /// Waits for room for the transaction of a handler that is cancelled after `timeout`. `pool` is
     /// the store's own.
@@ -95,7 +103,8 @@ pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
     fn roll_back(self) -> impl Future<Output = ()> + Send;
 
     /// Rolls back after a failure. The connection is closed if its server has become read-only.
-    fn recover(self) -> impl Future<Output = ()> + Send;
+    /// Returns whether the connection was lost.
+    fn recover(self) -> impl Future<Output = bool> + Send;
 
     /// Classifies the error of one of our own statements, and rolls back or closes the connection.
     fn recover_from(self, error: &sqlx::Error) -> impl Future<Output = Fault> + Send;
@@ -152,7 +161,7 @@ impl<DB: SqlDatabase> TransactionSource<DB> for Sqlx {
     fn is_exhausted(&self, pool: &Pool<DB>, error: &(dyn StdError + 'static)) -> bool {
         // sqlx reports an unreachable database in the same way, and that may be another pool's.
         pool.size() >= pool.options().get_max_connections()
-            && causes(error).any(|it| matches!(it.downcast_ref(), Some(sqlx::Error::PoolTimedOut)))
+            && causes(error).any(|cause| displays_as(cause, &sqlx::Error::PoolTimedOut))
     }
 
     fn pool_size(&self, pool: &Pool<DB>) -> Option<usize> {

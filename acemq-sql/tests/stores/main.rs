@@ -7,6 +7,13 @@
 )]
 
 mod checkpoints;
+#[cfg(all(
+    feature = "deadpool-postgres-0_15",
+    feature = "diesel-async-0_10",
+    feature = "sea-orm-2",
+    feature = "sqlx-0_8"
+))]
+mod clients;
 #[cfg(all(feature = "conformance", feature = "deadpool-postgres-0_15"))]
 mod drivers;
 mod idempotency;

@@ -93,8 +93,10 @@ impl Shared {
             .collect();
         let mut members = Vec::with_capacity(sources.len());
         for ((received, settler, key), source) in deliveries.iter().zip(&sources) {
-            // A message that has failed before would probably fail the batch.
-            let is_risky = received.envelope.attempt() > 1 || self.timed_out.may_include(received);
+            // A message that has failed before, or whose handler is slow, would fail the batch.
+            let is_risky = received.envelope.attempt() > 1
+                || self.timed_out.may_include(received)
+                || self.cx.slow_types.contains(received);
             let is_rejected =
                 matches!(key, OrderKey::Invalid(_)) || self.skip_list.contains(received, key);
             if settler.is_open() && !is_risky && !is_rejected {

@@ -5,7 +5,6 @@ use std::{fmt, sync::Arc, time::Duration};
 use futures_util::TryFutureExt as _;
 
 use super::{
-    batch_size::MAX_SIZE,
     builder::{ConsumerBuilder, Parts},
     settings::{Batching, Fill},
     start::StartConsumer,
@@ -63,7 +62,17 @@ impl<T, C> ConsumerBuilder<T, C> {
         F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
-        start(self.into_transactional(store, handler), InTurn, Fill::Adaptive)
+        let can_share = store.can_share();
+        let (settings, pipeline) = self.into_transactional(store, handler);
+        if !can_share {
+            tracing::warn!(
+                queue = %settings.queue,
+                "this database cannot share transactions, so each message gets its own; use \
+                 `in_transaction`"
+            );
+            return StartConsumer { settings, processor: Arc::new(pipeline) };
+        }
+        start((settings, pipeline), InTurn, Fill::Adaptive)
     }
 }
 
@@ -155,7 +164,7 @@ where
         Fill::Fixed { size, .. } => settings.prefetch_for_batches(size),
         // A rolling deploy may add sharing, and the replicas must agree on the prefetch.
         Fill::Adaptive if settings.is_ordered() => {}
-        Fill::Adaptive => settings.prefetch_for_batches(MAX_SIZE),
+        Fill::Adaptive => settings.prefetch_for_sharing(),
     }
     let pipeline = Arc::new(pipeline);
     let batches = BatchPipeline { pipeline: Arc::clone(&pipeline), handler: Arc::new(handler) };

@@ -19,6 +19,9 @@ use crate::{
 };
 
 const DEFAULT_PREFETCH: u16 = 20;
+/// Per handler. With the preset of 60 seconds, these messages and their failed batch can time out
+/// in turn within RabbitMQ's consumer timeout of 30 minutes.
+const SHARED_PREFETCH: u16 = 26;
 const MAX_FORWARDING_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) const NO_PREFETCH: &str = "the prefetch is 0; it must be at least 1";
@@ -161,6 +164,14 @@ impl Settings {
         if !self.is_prefetch_set {
             let batches = u16::try_from(self.concurrency).unwrap_or(u16::MAX).saturating_add(1);
             self.prefetch = self.prefetch.max(size.saturating_mul(batches));
+        }
+    }
+
+    /// Raises the default prefetch, so that each handler has enough messages for a batch.
+    pub(super) fn prefetch_for_sharing(&mut self) {
+        if !self.is_prefetch_set {
+            let handlers = u16::try_from(self.concurrency).unwrap_or(u16::MAX);
+            self.prefetch = self.prefetch.max(SHARED_PREFETCH.saturating_mul(handlers));
         }
     }
 

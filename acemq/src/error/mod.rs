@@ -139,6 +139,8 @@ struct Details {
     cause: Option<Arc<dyn std::error::Error + Send + Sync>>,
     /// Whether the message quotes the cause.
     quotes_cause: bool,
+    /// Takes the place of the cause in the source chain.
+    hint: Option<Arc<dyn std::error::Error + Send + Sync>>,
 }
 
 impl Error {
@@ -160,6 +162,7 @@ impl Error {
             conflict: None,
             cause: None,
             quotes_cause: false,
+            hint: None,
         }))
     }
 
@@ -189,6 +192,15 @@ impl Error {
     pub fn with_quoted_source(mut self, source: impl Into<BoxError>) -> Self {
         self.0.quotes_cause = true;
         self.with_source(source)
+    }
+
+    /// Sets the `source` of an error that quotes its cause. A store recognizes the error by it,
+    /// because `anyhow` and `#[error(transparent)]` hide an error's type, but not its source.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_hint(mut self, hint: impl std::error::Error + Send + Sync + 'static) -> Self {
+        self.0.hint = Some(Arc::new(hint));
+        self
     }
 
     /// Clones the error for another waiter.
@@ -352,6 +364,9 @@ impl fmt::Debug for Error {
 
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        if let Some(hint) = &self.0.hint {
+            return Some(&**hint);
+        }
         let cause: &(dyn std::error::Error + 'static) = self.0.cause.as_deref()?;
         if !self.0.quotes_cause {
             return Some(cause);

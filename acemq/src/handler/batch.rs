@@ -2,7 +2,7 @@
 //!
 //! A batch settles only duplicates and messages that were handled successfully. The consumer runs
 //! every other message through [`Pipeline`] by itself, which finds the one at fault, waits out
-//! store outages and applies the retry policy.
+//! store outages and applies the retry policy. A transactional batch leaves its duplicates too.
 
 use std::{collections::HashSet, pin::pin, sync::Arc};
 

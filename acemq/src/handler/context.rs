@@ -13,6 +13,7 @@ use super::{
     deferrals::Deferrals,
     middleware::Middleware,
     pacing::Pacing,
+    slow_types::SlowTypes,
     state::ConsumerState,
 };
 use crate::{
@@ -39,6 +40,7 @@ pub(crate) struct HandlerContext {
     /// The tasks that run handlers.
     pub(crate) tasks: TaskTracker,
     pub(crate) pacing: Pacing,
+    pub(crate) slow_types: SlowTypes,
     /// True while an ordered consumer waits for its handlers in order to unsubscribe, and while a
     /// queue consumer's client is paused.
     pub(crate) unsubscribing: watch::Sender<bool>,
@@ -70,6 +72,7 @@ impl HandlerContext {
             lifecycle: Lifecycle::default(),
             tasks: TaskTracker::new(),
             pacing: Pacing::default(),
+            slow_types: SlowTypes::default(),
             unsubscribing: watch::Sender::new(false),
             store_waiters: AtomicU64::new(0),
             stalled: AtomicU64::new(0),

@@ -28,6 +28,7 @@ mod pacing;
 mod plain;
 pub(crate) mod priority;
 mod sharing;
+mod slow_types;
 mod stages;
 mod state;
 mod store_outage;

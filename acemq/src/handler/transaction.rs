@@ -68,6 +68,16 @@ pub trait TransactionalStore: Send + Sync + 'static {
     /// one.
     fn roll_back(&self, hold: Self::Hold) -> impl Future<Output = ()> + Send;
 
+    /// Like `roll_back`, after a handler's error. Returns whether the connection was lost, which
+    /// the error may not show.
+    #[doc(hidden)]
+    fn recover(&self, hold: Self::Hold) -> impl Future<Output = bool> + Send {
+        async move {
+            self.roll_back(hold).await;
+            false
+        }
+    }
+
     /// Whether a handler or commit error is a deadlock, serialization failure or lost transaction.
     /// If so, the handler may rerun immediately without using an attempt.
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
@@ -162,9 +172,21 @@ pub trait BatchTransactionalStore: TransactionalStore {
         async move { self.begin_batch(&Vec::from_iter(keys.iter().map(TypedKey::key)), wait).await }
     }
 
-    /// Like `begin_batch_typed`, for handlers that use the transaction in turn. It should give up
-    /// contended locks quickly. It should also refuse a handler's own commit, which would confirm
-    /// the keys of messages that have not been handled.
+    /// Whether several handlers can use one of its transactions in turn.
+    #[doc(hidden)]
+    fn can_share(&self) -> bool {
+        true
+    }
+
+    /// The lock wait after which a statement in a shared transaction fails, if the store sets one.
+    /// A handler can catch that error, so no batch commits in which one has taken this long.
+    #[doc(hidden)]
+    fn shared_lock_wait(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Like `begin_batch_typed`, for handlers that use the transaction in turn. It should refuse a
+    /// handler's own commit, which would confirm the keys of messages that have not been handled.
     #[doc(hidden)]
     fn begin_shared(
         &self,
@@ -174,9 +196,8 @@ pub trait BatchTransactionalStore: TransactionalStore {
         self.begin_batch_typed(keys, wait)
     }
 
-    /// Prepares a shared transaction for `commit`, after its last handler. Returns `false` if a
-    /// handler has ended it, so that later writes may have committed by themselves. After an error
-    /// it is rolled back.
+    /// Follows each handler of a shared transaction. Returns `false` if the handler has ended it,
+    /// so that its later writes may have committed by themselves. After an error it is rolled back.
     #[doc(hidden)]
     fn check_shared(
         &self,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{
     attempt::Attempt,
@@ -110,7 +110,13 @@ where
     }
 
     async fn invoke(&self, job: &Job<'_>, open: &mut Open<S>, message: Message<T>) -> Verdict {
-        open.invoke(job, &self.store, &self.handler, message).await
+        let received = message.received();
+        let started = Instant::now();
+        let verdict = open.invoke(job, &self.store, &self.handler, message).await;
+        if matches!(verdict, Verdict::Accepted) {
+            job.cx.slow_types.record_alone(&received, started.elapsed());
+        }
+        verdict
     }
 
     async fn confirm(
@@ -177,7 +183,12 @@ where
 
 impl<S: TransactionalStore> Open<S> {
     pub(super) fn of_batch(claim: BatchClaim<S::Transaction, S::Hold>) -> (Self, Vec<KeyClaim>) {
-        let BatchClaim { transaction, hold, keys } = claim;
+        let BatchClaim { transaction, hold, mut keys } = claim;
+        // A key may be confirmed by a commit that a synchronous standby lacks. Only a single claim
+        // waits for the standby, so duplicates are acknowledged there.
+        for key in keys.iter_mut().filter(|key| **key == KeyClaim::AlreadyConfirmed) {
+            *key = KeyClaim::Undecided;
+        }
         (Self { hold, transaction: Some(transaction), cause: None }, keys)
     }
 
@@ -222,7 +233,8 @@ impl<S: TransactionalStore> Open<S> {
         // A cancelled handler may be in the middle of a statement. Dropping the hold ends the
         // transaction with its connection.
         let Some(cause) = cause else { return Ok(verdict) };
-        let _ = timeout(ROLLBACK_TIMEOUT, store.roll_back(hold)).await;
+        let is_lost = timeout(ROLLBACK_TIMEOUT, store.recover(hold)).await.unwrap_or(false);
+        let cause = if is_lost && cause == Cause::Other { Cause::Conflict } else { cause };
         match verdict {
             Verdict::Failed(reason, delay) => cause.verdict(reason, delay),
             verdict => Ok(verdict),

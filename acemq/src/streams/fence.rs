@@ -39,6 +39,10 @@ impl<S: TransactionalCheckpointStore> TransactionalStore for Fenced<S> {
         self.store.roll_back(hold).await;
     }
 
+    async fn recover(&self, hold: S::Hold) -> bool {
+        self.store.recover(hold).await
+    }
+
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
         self.store.is_conflict(error)
     }

@@ -318,30 +318,13 @@ mod soak {
         generated(5..10, database.url());
     }
 
-    fn sharing_keeps_order(database: &str) {
+    #[tokio::test]
+    async fn killed_shared_transactions_keep_order() {
+        let Some(database) = PostgresDatabase::create().await else { return };
         let Some(broker) = testkit::amqp4_url() else { return };
         let more = ["--ordered", "--every", "700", "--calm", "150"];
-        let Some(numbers) = sharing("failovers", &broker, database, &more) else { return };
+        let Some(numbers) = sharing("failovers", &broker, database.url(), &more) else { return };
         assert_eq!(numbers.of("events in sequence"), numbers.of("events committed"));
-    }
-
-    #[tokio::test]
-    async fn killed_shared_transactions_keep_order_on_postgres() {
-        let Some(database) = PostgresDatabase::create().await else { return };
-        sharing_keeps_order(database.url());
-    }
-
-    #[tokio::test]
-    async fn killed_shared_transactions_keep_order_on_mysql() {
-        let Some(database) = MySqlDatabase::create().await else { return };
-        sharing_keeps_order(database.url());
-    }
-
-    #[tokio::test]
-    async fn killed_shared_transactions_apply_once_on_mysql() {
-        let Some(database) = MySqlDatabase::create().await else { return };
-        let Some(broker) = testkit::amqp_url() else { return };
-        sharing("consumers", &broker, database.url(), &[]);
     }
 
     /// Runs a script on one queue, then on partitions.

@@ -1,20 +1,22 @@
 //! tokio-postgres 0.7 with deadpool-postgres 0.15.
 
-use std::{error::Error as StdError, fmt, io, ops::Deref, ptr};
+use std::{error::Error as StdError, fmt, ops::Deref, ptr};
 
 use acemq::BoxError;
-use deadpool_postgres::{
-    Client, Pool, PoolError, StatementCache, TimeoutType, Transaction,
-    tokio_postgres::{
-        self as postgres,
-        error::DbError,
-        types::{FromSql, ToSql, Type},
-    },
+use deadpool_postgres::{Client, Pool, PoolError, TimeoutType, Transaction};
+use tokio_postgres::{
+    self as postgres,
+    error::DbError,
+    types::{FromSql, ToSql, Type},
 };
 
-use crate::driver::{Driver, Execute, Query, Row};
+use super::DEADPOOL_TIMEOUT;
+use crate::{
+    driver::{Driver, Execute, Query, Row},
+    transaction::fault::displays_as,
+};
 
-/// The text of the errors that mean a lost connection.
+/// The client's errors that mean a lost connection. It exposes their kind only as text.
 const LOST: [&str; 2] = ["connection closed", "error communicating with the server"];
 
 impl Driver for Pool {
@@ -41,7 +43,10 @@ impl Driver for Pool {
     }
 
     fn is_exhausted(&self, error: &(dyn StdError + 'static)) -> bool {
+        let status = self.status();
+        let is_full = status.size >= status.max_size && status.available == 0;
         matches!(error.downcast_ref(), Some(PoolError::Timeout(TimeoutType::Wait)))
+            || (is_full && displays_as(error, &DEADPOOL_TIMEOUT))
     }
 }
 
@@ -70,23 +75,26 @@ impl fmt::Debug for Open {
     }
 }
 
-/// Implements [`Execute`] for a type, given its client and statement cache.
+/// Implements [`Execute`] for a type, given its client.
+///
+/// It prepares no statement, because a pooler or the pool's `DISCARD ALL` would remove it without
+/// telling the cache. A typed query takes one round trip as well.
 macro_rules! execute {
-    ($type:ty, |$it:ident| $session:expr) => {
+    ($type:ty, |$it:ident| $client:expr) => {
         impl Execute for $type {
             async fn run_script(&mut self, sql: &str) -> Result<(), BoxError> {
                 let $it = &*self;
-                Ok($session.client.batch_execute(sql).await?)
+                Ok($client.batch_execute(sql).await?)
             }
 
             async fn run_query(&mut self, query: Query<'_>) -> Result<u64, BoxError> {
                 let $it = &*self;
-                Ok($session.run(query).await?)
+                Ok($client.execute_typed(query.sql, &typed(query)).await?)
             }
 
             async fn fetch_rows(&mut self, query: Query<'_>) -> Result<Vec<Row>, BoxError> {
                 let $it = &*self;
-                $session.fetch(query).await?.iter().map(row).collect()
+                $client.query_typed(query.sql, &typed(query)).await?.iter().map(row).collect()
             }
 
             fn sqlstate(error: &(dyn StdError + 'static)) -> Option<String> {
@@ -96,45 +104,11 @@ macro_rules! execute {
     };
 }
 
-execute!(Open, |it| Session { client: it, cache: Some(&it.statement_cache) });
-execute!(Transaction<'_>, |it| Session { client: it.client(), cache: Some(&it.statement_cache) });
-execute!(postgres::Transaction<'_>, |it| Session { client: it.client(), cache: None });
-
-struct Session<'c> {
-    client: &'c postgres::Client,
-    cache: Option<&'c StatementCache>,
-}
+execute!(Open, |open| open);
+execute!(Transaction<'_>, |transaction| transaction.client());
+execute!(postgres::Transaction<'_>, |transaction| transaction.client());
 
 type Parameter<'q> = &'q (dyn ToSql + Sync);
-
-impl Session<'_> {
-    async fn run(self, query: Query<'_>) -> Result<u64, postgres::Error> {
-        match self.cached(query).await? {
-            Some(statement) => self.client.execute(&statement, &untyped(query)).await,
-            None => self.client.execute_typed(query.sql, &typed(query)).await,
-        }
-    }
-
-    async fn fetch(self, query: Query<'_>) -> Result<Vec<postgres::Row>, postgres::Error> {
-        match self.cached(query).await? {
-            Some(statement) => self.client.query(&statement, &untyped(query)).await,
-            None => self.client.query_typed(query.sql, &typed(query)).await,
-        }
-    }
-
-    async fn cached(
-        &self,
-        query: Query<'_>,
-    ) -> Result<Option<postgres::Statement>, postgres::Error> {
-        let Some(cache) = self.cache.filter(|_| query.is_cacheable) else { return Ok(None) };
-        let types = vec![Type::TEXT; query.values.len()];
-        cache.prepare_typed(self.client, query.sql, &types).await.map(Some)
-    }
-}
-
-fn untyped(query: Query<'_>) -> Vec<Parameter<'_>> {
-    query.values.iter().map(|value| value as Parameter<'_>).collect()
-}
 
 fn typed(query: Query<'_>) -> Vec<(Parameter<'_>, Type)> {
     query.values.iter().map(|value| (value as Parameter<'_>, Type::TEXT)).collect()
@@ -165,8 +139,6 @@ fn sqlstate(error: &(dyn StdError + 'static)) -> Option<String> {
     if let Some(refusal) = error.downcast_ref::<DbError>() {
         return Some(refusal.code().code().to_owned());
     }
-    // By its text, which an `anyhow::Error` does not hide.
-    let is_lost = error.source().is_none_or(|source| source.is::<io::Error>())
-        && LOST.contains(&error.to_string().as_str());
+    let is_lost = error.is::<postgres::Error>() && LOST.contains(&error.to_string().as_str());
     is_lost.then(|| "08006".to_owned())
 }

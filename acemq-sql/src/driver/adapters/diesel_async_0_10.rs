@@ -22,24 +22,32 @@ use diesel_async::{
     pooled_connection::deadpool::{Object, Pool, PoolError},
 };
 
-use crate::driver::{Driver, Execute, Query, Row};
+use super::{DEADPOOL_TIMEOUT, last_debug};
+use crate::{
+    driver::{Driver, Execute, Query, Row},
+    transaction::fault::displays_as,
+};
 
 const RELEASED: &str = "the connection is taken only on release";
 
-/// An `anyhow::Error` hides Diesel's error, which has no source either. Only its `Debug` output
-/// remains: the kind, and for other errors the server's message, which we know only in English.
-const HIDDEN: [(&str, &str); 7] = [
-    ("SerializationFailure,", "40001"),
-    ("ReadOnlyTransaction,", "25006"),
-    ("ClosedConnection,", "08006"),
-    ("UnableToSendCommand,", "08006"),
+/// The fields of Diesel's `DatabaseError` in its `Debug` output, which lacks the SQLSTATE: the kind,
+/// and for other errors the server's message, which we know only in English.
+const HIDDEN: [(&str, &str); 8] = [
+    ("SerializationFailure, \"", "40001"),
+    ("ReadOnlyTransaction, \"", "25006"),
     ("Unknown, \"deadlock detected", "40P01"),
     ("Unknown, \"canceling statement due to lock timeout", "55P03"),
-    ("Unknown, \"terminating connection", "57P01"),
+    ("Unknown, \"could not obtain lock", "55P03"),
+    ("Unknown, \"could not extend file", "53100"),
+    ("Unknown, \"out of memory", "53200"),
+    ("Unknown, \"out of shared memory", "53200"),
 ];
 
 impl Driver for Pool<AsyncPgConnection> {
     type Transaction = Open;
+
+    // A connection that was made from a tokio-postgres client stays open until its statement ends.
+    const CLOSES_ON_DROP: bool = false;
 
     async fn begin_transaction(&self) -> Result<Open, BoxError> {
         let mut open = Open(Some(self.get().await?));
@@ -62,9 +70,11 @@ impl Driver for Pool<AsyncPgConnection> {
     }
 
     fn is_exhausted(&self, error: &(dyn StdError + 'static)) -> bool {
+        let status = self.status();
         // diesel-async does not export the type that tells a wait from a connect.
-        matches!(error.downcast_ref(), Some(PoolError::Timeout(_)))
-            && self.status().size >= self.status().max_size
+        let is_timeout = matches!(error.downcast_ref(), Some(PoolError::Timeout(_)))
+            || (status.available == 0 && displays_as(error, &DEADPOOL_TIMEOUT));
+        is_timeout && status.size >= status.max_size
     }
 }
 
@@ -160,9 +170,9 @@ fn sqlstate(error: &(dyn StdError + 'static)) -> Option<String> {
         Some(Error::DatabaseError(_, details)) => details.sqlstate().map(|code| code.to_string()),
         Some(_) => None,
         None => {
-            let debug = format!("{error:#?}").split_whitespace().collect::<Vec<_>>().join(" ");
-            let fields = debug.strip_prefix("DatabaseError( ")?;
-            HIDDEN.iter().find(|it| fields.starts_with(it.0)).map(|it| it.1.to_owned())
+            let debug = last_debug(error)?;
+            let is_shown = |fields| debug.contains(&format!("DatabaseError( {fields}"));
+            HIDDEN.iter().find(|(fields, _)| is_shown(fields)).map(|(_, code)| (*code).to_owned())
         }
     }
 }

@@ -9,6 +9,7 @@ use sea_orm::{
 };
 use sqlx::{PgPool, Row as _, ValueRef as _};
 
+use super::last_debug;
 use crate::driver::{Driver, Execute, Query, Row};
 
 const NOT_POSTGRES: &str = "the SeaORM connection does not lead to PostgreSQL";
@@ -109,9 +110,22 @@ fn row(found: &QueryResult) -> Result<Row, BoxError> {
 }
 
 fn sqlstate(error: &(dyn StdError + 'static)) -> Option<String> {
-    let RuntimeErr::SqlxError(error) = error.downcast_ref()? else { return None };
+    let Some(RuntimeErr::SqlxError(error)) = error.downcast_ref() else {
+        return nested_code(error);
+    };
     match &**error {
         sqlx::Error::Io(_) | sqlx::Error::Protocol(_) => Some("08006".to_owned()),
         error => Some(error.as_database_error()?.code()?.into_owned()),
     }
+}
+
+/// The SQLSTATE inside the `TransactionError` of SeaORM's `transaction` helper, which has no source.
+fn nested_code(error: &dyn StdError) -> Option<String> {
+    let debug = last_debug(error)?;
+    let (_, nested) = debug.split_once("Transaction( ")?;
+    // The client's own error, or that of a store's statement.
+    let (_, code) = ["PgDatabaseError { severity: Error, code: \"", "Refusal { code: \""]
+        .iter()
+        .find_map(|fields| nested.split_once(fields))?;
+    Some(code.split_once('"')?.0.to_owned())
 }

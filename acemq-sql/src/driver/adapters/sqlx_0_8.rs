@@ -18,10 +18,14 @@ use sqlx_core_0_8::{
     value::ValueRef as _,
 };
 use sqlx_postgres_0_8::{
-    PgArguments, PgConnection, PgPool, PgRow, PgTransactionManager as Manager, Postgres,
+    PgArguments, PgConnection, PgDatabaseError, PgPool, PgRow, PgTransactionManager as Manager,
+    Postgres,
 };
 
-use crate::driver::{Driver, Execute, Query, Row};
+use crate::{
+    driver::{Driver, Execute, Query, Row},
+    transaction::fault::displays_as,
+};
 
 impl Driver for PgPool {
     type Transaction = Open;
@@ -48,7 +52,7 @@ impl Driver for PgPool {
 
     fn is_exhausted(&self, error: &(dyn StdError + 'static)) -> bool {
         // sqlx reports an unreachable database in the same way.
-        matches!(error.downcast_ref(), Some(Error::PoolTimedOut))
+        displays_as(error, &Error::PoolTimedOut)
             && self.size() >= self.options().get_max_connections()
     }
 }
@@ -132,5 +136,6 @@ fn sqlstate(error: &(dyn StdError + 'static)) -> Option<String> {
     if let Some(Error::Io(_) | Error::Protocol(_)) = error.downcast_ref() {
         return Some("08006".to_owned());
     }
-    Some(error.downcast_ref::<Box<dyn DatabaseError>>()?.code()?.into_owned())
+    let refusal = error.downcast_ref::<Box<dyn DatabaseError>>()?;
+    Some(refusal.try_downcast_ref::<PgDatabaseError>()?.code().to_owned())
 }

@@ -14,7 +14,6 @@ use sqlx_core::transaction::TransactionManager as _;
 use uuid::Uuid;
 
 use crate::{
-    link::Link,
     mysql::{MySqlDialect, number, run_all, run_if_in_transaction},
     session::pool_state::on_extra_connection,
     transaction::{
@@ -28,8 +27,6 @@ pub struct Scope {
     /// The quoted name of the lock, while the session holds it.
     lock: Option<String>,
     sets_wait_timeout: bool,
-    /// The quoted XA id of a shared transaction, which also sets the lock wait.
-    xid: Option<String>,
 }
 
 impl TransactionLimits<MySql> for MySqlDialect {
@@ -40,7 +37,26 @@ impl TransactionLimits<MySql> for MySqlDialect {
         _: &MySqlPool,
         timeout: Option<Duration>,
     ) -> sqlx::Result<Scope> {
-        begin_with(connection, timeout, "BEGIN").await
+        let lock = format!("'acemq-{}'", Uuid::new_v4());
+        let idle = timeout.map(|timeout| {
+            format!(
+                "SET @acemq_wait_timeout = @@wait_timeout, \
+             wait_timeout = CAST(LEAST(@@wait_timeout, {}) AS UNSIGNED); ",
+                idle_limit(timeout).as_secs()
+            )
+        });
+        let begin = format!("{}BEGIN", idle.unwrap_or_default());
+        let mut run = async |sql: String| {
+            MySqlTransactionManager::begin(connection, Some(AssertSqlSafe(sql).into_sql_str()))
+                .await
+        };
+        let lock = match run(format!("DO GET_LOCK({lock}, 0); {begin}")).await {
+            Ok(()) => Some(lock),
+            // Galera clusters may refuse named locks. Their statements cannot be cancelled.
+            Err(sqlx::Error::Database(_)) => run(begin).await.map(|()| None)?,
+            Err(error) => return Err(error),
+        };
+        Ok(Scope { lock, sets_wait_timeout: timeout.is_some() })
     }
 
     // Releasing the lock here saves a round trip after the commit.
@@ -60,19 +76,16 @@ impl TransactionLimits<MySql> for MySqlDialect {
         scope: &mut Scope,
     ) -> sqlx::Result<bool> {
         let mut sql = scope.restore_sql();
-        sql.push(match &scope.xid {
-            Some(xid) => format!("XA END {xid}; XA COMMIT {xid} ONE PHASE"),
-            None => "COMMIT".to_owned(),
-        });
+        sql.push("COMMIT".to_owned());
         let is_open = run_if_in_transaction(connection, sql).await?;
         if is_open {
-            *scope = Scope { lock: None, sets_wait_timeout: false, xid: None };
+            *scope = Scope { lock: None, sets_wait_timeout: false };
         }
         Ok(is_open)
     }
 
     fn needs_restore(scope: &Scope) -> bool {
-        scope.sets_wait_timeout || scope.lock.is_some() || scope.xid.is_some()
+        scope.sets_wait_timeout || scope.lock.is_some()
     }
 
     async fn restore(connection: &mut MySqlConnection, scope: &Scope) -> sqlx::Result<()> {
@@ -96,76 +109,15 @@ impl TransactionLimits<MySql> for MySqlDialect {
     }
 }
 
-impl SharedTransactions<MySql> for MySqlDialect {
-    // XA is the guard: it refuses COMMIT, ROLLBACK and implicit commits. One second is the shortest
-    // lock wait on MySQL.
-    async fn begin_shared(
-        connection: &mut MySqlConnection,
-        _: &MySqlPool,
-        timeout: Option<Duration>,
-    ) -> sqlx::Result<Scope> {
-        let xid = format!("'acemq-{}'", Uuid::new_v4());
-        let begin = format!(
-            "SET @acemq_own_lock_wait = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = 1; \
-             XA START {xid}"
-        );
-        let scope = begin_with(connection, timeout, &begin).await?;
-        Ok(Scope { xid: Some(xid), ..scope })
-    }
-
-    async fn remove_guard(_: &mut Link<'_, MySql>) -> sqlx::Result<bool> {
-        Ok(true)
-    }
-
-    async fn before_rollback(
-        connection: &mut MySqlConnection,
-        scope: &mut Scope,
-    ) -> sqlx::Result<()> {
-        let Some(xid) = &scope.xid else { return Ok(()) };
-        match run_all(connection, &[format!("XA END {xid}")]).await {
-            // After a deadlock the server refuses it, and accepts only the rollback.
-            Ok(()) | Err(sqlx::Error::Database(_)) => {}
-            Err(error) => return Err(error),
-        }
-        run_all(connection, &[format!("XA ROLLBACK {xid}")]).await
-    }
-}
-
-/// `begin` ends with the statement that opens the transaction.
-async fn begin_with(
-    connection: &mut MySqlConnection,
-    timeout: Option<Duration>,
-    begin: &str,
-) -> sqlx::Result<Scope> {
-    let lock = format!("'acemq-{}'", Uuid::new_v4());
-    let idle = timeout.map(|timeout| {
-        format!(
-            "SET @acemq_wait_timeout = @@wait_timeout, \
-             wait_timeout = CAST(LEAST(@@wait_timeout, {}) AS UNSIGNED); ",
-            idle_limit(timeout).as_secs()
-        )
-    });
-    let begin = format!("{}{begin}", idle.unwrap_or_default());
-    let mut run = async |sql: String| {
-        MySqlTransactionManager::begin(connection, Some(AssertSqlSafe(sql).into_sql_str())).await
-    };
-    let lock = match run(format!("DO GET_LOCK({lock}, 0); {begin}")).await {
-        Ok(()) => Some(lock),
-        // Galera clusters may refuse named locks. Their statements cannot be cancelled.
-        Err(sqlx::Error::Database(_)) => run(begin).await.map(|()| None)?,
-        Err(error) => return Err(error),
-    };
-    Ok(Scope { lock, sets_wait_timeout: timeout.is_some(), xid: None })
-}
+// Only XA could refuse a handler's commit, and it breaks crash recovery, Galera and change data
+// capture. Under the default isolation level, all handlers would also read the first one's snapshot.
+impl SharedTransactions<MySql> for MySqlDialect {}
 
 impl Scope {
     fn restore_sql(&self) -> Vec<String> {
         let reset = "SET wait_timeout = @acemq_wait_timeout, @acemq_wait_timeout = NULL";
         let reset = self.sets_wait_timeout.then(|| reset.to_owned());
-        let lock_wait =
-            "SET innodb_lock_wait_timeout = @acemq_own_lock_wait, @acemq_own_lock_wait = NULL";
-        let lock_wait = self.xid.is_some().then(|| lock_wait.to_owned());
-        reset.into_iter().chain(lock_wait).chain(self.release_lock()).collect()
+        reset.into_iter().chain(self.release_lock()).collect()
     }
 
     fn release_lock(&self) -> Option<String> {

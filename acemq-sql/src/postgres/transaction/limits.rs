@@ -15,10 +15,7 @@ use crate::{
     session::pool_state::{PoolState, on_extra_connection},
     statement::Statement,
     time::micros,
-    transaction::{
-        limits::{TransactionLimits, idle_limit},
-        sharing::SharedTransactions,
-    },
+    transaction::limits::{TransactionLimits, idle_limit},
 };
 
 const IDLE_TIMEOUT: &str = "idle_in_transaction_session_timeout";
@@ -31,12 +28,8 @@ const CONNECTION_CHECK: (&str, u64) = ("client_connection_check_interval", 250);
 const KEEPALIVE: [(&str, u64); 3] =
     [("tcp_keepalives_idle", 15), ("tcp_keepalives_interval", 5), ("tcp_keepalives_count", 3)];
 
-/// Follows the `BEGIN` of a shared transaction. It leaves a lock cycle long before `deadlock_timeout`
-/// picks a victim. The cursor is the guard: a commit has to run its query, which fails.
-pub(crate) const SHARE: &str = "; SET LOCAL lock_timeout = 5; DECLARE acemq_shared NO SCROLL CURSOR \
-    WITH HOLD FOR SELECT current_setting('a handler must not commit a shared transaction')";
-/// The commit may wait longer, because commits with a `NOTIFY` take turns.
-const UNSHARE: &str = "CLOSE acemq_shared; SET LOCAL lock_timeout = 250";
+/// Without the empty transaction that is chained, the client's own commit would log a warning.
+pub(crate) const COMMIT: &str = "COMMIT AND CHAIN";
 
 /// Whether a statement of this user is running that began between `$1` and `$2` microseconds ago,
 /// give or take a second of latency.
@@ -51,6 +44,8 @@ pub(crate) type Settings = [(String, u64)];
 #[derive(Debug)]
 pub struct Scope {
     checks_connection: bool,
+    /// The statements that commit.
+    pub(super) commit: &'static str,
 }
 
 impl TransactionLimits<Postgres> for PostgresDialect {
@@ -68,9 +63,11 @@ impl TransactionLimits<Postgres> for PostgresDialect {
         Self::in_transaction(connection).await
     }
 
-    // Without the empty transaction that is chained, sqlx's commit would log a warning.
-    async fn commit_if_open(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
-        run_if_in_transaction(&mut Link::Sqlx(connection), "COMMIT AND CHAIN").await
+    async fn commit_if_open(
+        connection: &mut PgConnection,
+        scope: &mut Scope,
+    ) -> sqlx::Result<bool> {
+        run_if_in_transaction(&mut Link::Sqlx(connection), scope.commit).await
     }
 
     async fn cancel(_: &PgPool, scope: &Scope) -> bool {
@@ -89,22 +86,8 @@ impl TransactionLimits<Postgres> for PostgresDialect {
     }
 }
 
-impl SharedTransactions<Postgres> for PostgresDialect {
-    async fn begin_shared(
-        connection: &mut PgConnection,
-        pool: &PgPool,
-        timeout: Option<Duration>,
-    ) -> sqlx::Result<Scope> {
-        begin_with(connection, pool, timeout, SHARE).await
-    }
-
-    async fn remove_guard(link: &mut Link<'_, Postgres>) -> sqlx::Result<bool> {
-        run_if_in_transaction(link, UNSHARE).await
-    }
-}
-
 /// Begins, and runs the statements in `more`, each of which follows a semicolon.
-async fn begin_with(
+pub(super) async fn begin_with(
     connection: &mut PgConnection,
     pool: &PgPool,
     timeout: Option<Duration>,
@@ -124,7 +107,7 @@ async fn begin_with(
     let sql =
         AssertSqlSafe(format!("BEGIN{}{more}", local_settings(settings, timeout))).into_sql_str();
     PgTransactionManager::begin(connection, Some(sql)).await?;
-    Ok(Scope { checks_connection: checks_connection(settings) })
+    Ok(Scope { checks_connection: checks_connection(settings), commit: COMMIT })
 }
 
 /// The statements that follow `BEGIN`, each after a semicolon. They run no query, so the transaction

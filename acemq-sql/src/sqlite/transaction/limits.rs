@@ -17,7 +17,10 @@ use crate::{
     database::Dialect as _,
     link::Link,
     sqlite::SqliteDialect,
-    transaction::{limits::TransactionLimits, sharing::SharedTransactions},
+    transaction::{
+        limits::TransactionLimits,
+        sharing::{NEXT_HANDLER, SharedTransactions},
+    },
 };
 
 /// How many virtual machine instructions run between two checks for cancellation.
@@ -60,10 +63,13 @@ impl TransactionLimits<Sqlite> for SqliteDialect {
 
     async fn commit_if_open(
         connection: &mut SqliteConnection,
-        _: &mut Self::Scope,
+        scope: &mut Self::Scope,
     ) -> sqlx::Result<bool> {
         let is_open = Self::in_transaction(connection).await?;
         if is_open {
+            if scope.has_commit_hook {
+                connection.lock_handle().await?.remove_commit_hook();
+            }
             SqliteTransactionManager::commit(connection).await?;
         }
         Ok(is_open)
@@ -93,8 +99,9 @@ impl TransactionLimits<Sqlite> for SqliteDialect {
 }
 
 impl SharedTransactions<Sqlite> for SqliteDialect {
-    // The hook is the guard. It also refuses the writes that follow a handler's ROLLBACK, which the
-    // missing savepoint reveals.
+    const CAN_SHARE: bool = true;
+
+    // The hook is the guard. It also refuses the writes that follow a handler's ROLLBACK.
     async fn begin_shared(
         connection: &mut SqliteConnection,
         pool: &SqlitePool,
@@ -106,13 +113,7 @@ impl SharedTransactions<Sqlite> for SqliteDialect {
         Ok(Scope { has_commit_hook: true, ..scope })
     }
 
-    async fn remove_guard(link: &mut Link<'_, Sqlite>) -> sqlx::Result<bool> {
-        link.script("RELEASE acemq_shared").await?;
-        match link {
-            Link::Sqlx(connection) => connection.lock_handle().await?.remove_commit_hook(),
-            #[cfg(feature = "_postgres")]
-            Link::Driver(_) => {}
-        }
-        Ok(true)
+    async fn after_handler(link: &mut Link<'_, Sqlite>) -> sqlx::Result<bool> {
+        link.script(NEXT_HANDLER).await.map(|()| true)
     }
 }

@@ -31,8 +31,7 @@ async fn own_transactions_commit_or_roll_back_records() {
     let mut pooled = client.transaction().await.unwrap();
     outbox.add(&mut pooled, &record("dropped")).await.unwrap();
     drop(pooled);
-    let mut plain =
-        deadpool_postgres::tokio_postgres::Client::transaction(&mut client).await.unwrap();
+    let mut plain = tokio_postgres::Client::transaction(&mut client).await.unwrap();
     outbox.add(&mut plain, &record("kept")).await.unwrap();
     assert_eq!(outbox.pending_count().await.unwrap(), 0);
     plain.commit().await.unwrap();

@@ -34,13 +34,6 @@ macro_rules! tests_of {
             step_can_choose_isolation_level
         }
 
-        // One thread, so that the consumer has received a batch before its handler is released.
-        #[tokio::test]
-        async fn waiting_messages_share_guarded_transaction() {
-            let Some(database) = testkit::PostgresDatabase::create().await else { return };
-            crate::drivers::suite::shares_guarded_transaction::<$client>(database.url()).await;
-        }
-
         mod soak {
             use super::*;
 

@@ -1,20 +1,16 @@
 //! The tests of every client.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::time::Duration;
 
 use acemq::{
-    BoxError, ErrorKind, Message, OutboxRecord, TransactionClaim, TransactionalSagaStore,
-    TransactionalStore, consume::Router,
+    BoxError, ErrorKind, OutboxRecord, TransactionClaim, TransactionalSagaStore, TransactionalStore,
 };
 use acemq_sql::{
     PostgresIdempotency, PostgresOutbox, PostgresSagaStore,
     driver::{self, Execute as _, Tx, TxHold, conformance::Case},
 };
 use testkit::{PgBouncer, eventually};
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::timeout;
 
 use super::{Client, POOL_SIZE};
 
@@ -150,59 +146,6 @@ pub(super) async fn step_can_choose_isolation_level<C: Client>(url: &str) {
     let is_limited =
         "SELECT 1 / (current_setting('idle_in_transaction_session_timeout') = '65s')::int";
     C::execute(&mut tx, is_limited).await.unwrap();
-}
-
-pub(super) async fn shares_guarded_transaction<C: Client>(url: &str) {
-    let inbox = inbox(url, &C::connect(url).await.unwrap()).await;
-    let direct = driver::connect(url).await.unwrap();
-    let create = "CREATE TABLE effects (id TEXT, lock_wait TEXT, xid BIGINT)";
-    sqlx::raw_sql(create).execute(&direct).await.unwrap();
-    let (calls, gate) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Semaphore::new(0)));
-    let state = (Arc::clone(&calls), Arc::clone(&gate));
-    let mq = acemq::connect(format!("memory://{}", testkit::unique("shop"))).await.unwrap();
-    // A subscription each, because a slow batch would shrink the next.
-    for orders in [["a", "b", "c"], ["d", "commit", "e"]] {
-        let router = Router::with_state(state.clone()).on("orders", share::<C>);
-        let subscribe = mq.subscribe("orders", router);
-        let consumer = subscribe.in_shared_transaction(inbox.clone()).await.unwrap();
-        mq.send_to_queue("orders", "hold").await.unwrap();
-        let is_held = async || calls.lock().unwrap().last().is_some_and(|it| it == "hold");
-        eventually("the handler is occupied", SOON, is_held).await;
-        for order in orders {
-            mq.send_to_queue("orders", order).await.unwrap();
-        }
-        gate.add_permits(1);
-        eventually("all are settled", SOON, async || {
-            consumer.counters().acknowledged + consumer.counters().rejected == 4
-        })
-        .await;
-        consumer.close().await.unwrap();
-    }
-    assert_eq!(calls.lock().unwrap().join(" "), "hold a b c hold d commit d commit e");
-    let transactions = "SELECT string_agg(id, ' ' ORDER BY id) || ': ' || lock_wait FROM effects \
-        GROUP BY xid, lock_wait ORDER BY xid";
-    let transactions: Vec<String> =
-        sqlx::query_scalar(transactions).fetch_all(&direct).await.unwrap();
-    assert_eq!(transactions, ["a b c: 5ms", "d: 0", "commit: 0", "e: 0"]);
-}
-
-async fn share<C: Client>(
-    (calls, gate): (Arc<Mutex<Vec<String>>>, Arc<Semaphore>),
-    order: Message<String>,
-    tx: &mut Tx<C>,
-) -> Result<(), BoxError> {
-    let order = order.payload();
-    calls.lock().unwrap().push(order.clone());
-    if order == "hold" {
-        gate.acquire().await?.forget();
-        return Ok(());
-    }
-    let values = format!("'{order}', current_setting('lock_timeout'), txid_current()");
-    tx.run_script(&format!("INSERT INTO effects VALUES ({values})")).await?;
-    if order == "commit" {
-        tx.run_script("COMMIT").await?;
-    }
-    Ok(())
 }
 
 async fn sessions(pool: &sqlx::PgPool, condition: &str) -> i64 {

@@ -2,15 +2,15 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU32, Ordering},
     },
     time::Duration,
 };
 
 use acemq::{
-    ConsumerState, IdempotencyStore, Message, Queue, RetryPolicy, TransactionClaim,
-    TransactionalStore,
+    ConsumerState, IdempotencyStore, Message, Queue, RetryPolicy, Saga, StepContext,
+    TransactionClaim, TransactionalStore, consume::Router,
 };
 use sqlx::postgres::PgPoolOptions;
 use testkit::{OwnPostgres, PgBouncer, eventually, unique};
@@ -255,7 +255,8 @@ async fn duplicate_waits_for_synchronous_standby() {
     tokio::select! { () = wait_for_standby(1) => {}, _ = probe => {} }
     // As after a crash of the primary: visible, but not replicated.
     run("SET LOCAL synchronous_commit = local; INSERT INTO acemq_idempotency \
-         VALUES ('k', 'CONFIRMED', NULL, now(), now() + INTERVAL '1 hour')")
+         SELECT unnest('{k, shared/a, shared/b, batch/a, batch/b}'::text[]), \
+         'CONFIRMED', NULL, now(), now() + INTERVAL '1 hour'")
     .await;
 
     let mut claim = std::pin::pin!(store.begin("k", MOMENT));
@@ -263,9 +264,29 @@ async fn duplicate_waits_for_synchronous_standby() {
         _ = &mut claim => panic!("the claim trusted a key that the standby lacks"),
         () = wait_for_standby(2) => {}
     }
+    let mq = acemq::connect(format!("memory://{}", unique("standby"))).await.unwrap();
+    let subscribe = mq.subscribe("shared", Router::new().on("shared", handle));
+    let shared = subscribe.in_shared_transaction(store.clone()).await.unwrap();
+    mq.declare_queue(&Queue::new("batch")).await.unwrap();
+    let batches = mq.consumer::<String>("batch").batch(2, SOON);
+    let batch = batches.start_in_transaction(store.clone(), async |_, tx| Ok(tx)).await.unwrap();
+    for consumer in [&shared, &batch] {
+        consumer.pause().await.unwrap();
+        for id in ["a", "b"] {
+            mq.send_to_queue(consumer.queue(), id).id(id).await.unwrap();
+        }
+        consumer.resume().await.unwrap();
+    }
+    wait_for_standby(4).await;
+    assert_eq!([&shared, &batch].map(|consumer| consumer.counters().acknowledged), [0, 0]);
+
     run("ALTER SYSTEM RESET synchronous_standby_names").await;
     run("SELECT pg_reload_conf()").await;
     assert!(matches!(claim.await.unwrap(), TransactionClaim::AlreadyConfirmed));
+    for consumer in [&shared, &batch] {
+        settled(consumer, 2).await;
+        assert_eq!(consumer.counters().duplicates, 2);
+    }
 }
 
 #[tokio::test]
@@ -299,17 +320,86 @@ async fn shared_transaction_behind_pooler_applies_once_and_leaves_no_cursor() {
         ("a fail b", 1, "a fail a fail b", "a b"),
         ("a commit b", 1, "a commit a commit b", "a b commit"),
     ] {
-        let Some(shop) = Shop::open().await else { return };
-        let Some(pooler) = PgBouncer::in_front_of(&shop.database.url(), &settings).await else {
-            return;
+        let poolers = Mutex::new(Vec::new());
+        let start = async || {
+            let shop = Shop::open().await?;
+            let pooler = PgBouncer::in_front_of(&shop.database.url(), &settings).await?;
+            let pool = PgPoolOptions::new().connect(&pooler.url()).await.unwrap();
+            poolers.lock().unwrap().push((pooler, pool.clone()));
+            Some(Sharing::on(shop, pool).await)
         };
-        let pool = PgPoolOptions::new().connect(&pooler.url()).await.unwrap();
-        let it = Sharing::on(shop, pool.clone()).await;
-        it.batch(orders).await;
-        it.settled(2, rejected).await;
+        let Some(it) = Sharing::in_time(start, orders, (2, rejected)).await else { return };
+        let (_pooler, pool) = poolers.lock().unwrap().pop().unwrap();
         assert_eq!(it.calls(), calls);
         assert_eq!(it.effects().await, effects);
         let cursors = sqlx::raw_sql("SELECT name FROM pg_cursors").fetch_all(&pool).await.unwrap();
         assert_eq!(cursors.len(), 0);
     }
+}
+
+#[tokio::test]
+async fn shared_transaction_gives_up_contended_lock() {
+    let Some(shop) = Shop::open().await else { return };
+    shop.database.execute("CREATE TABLE stock AS SELECT 1 AS id, 0 AS n").await;
+    // Without its own limit, the batch would outlast the test.
+    let pool = shop.database.pool_after("SET lock_timeout = 0").await;
+    let mut other = pool.begin().await.unwrap();
+    sqlx::raw_sql("UPDATE stock SET n = 10").execute(&mut *other).await.unwrap();
+    let it = Sharing::on(shop, pool.clone()).await;
+    it.batch("a stock").await;
+    eventually("the other order applies", SOON, async || it.effects().await == "a").await;
+    other.commit().await.unwrap();
+    it.settled(2, 0).await;
+    assert!(it.calls().ends_with("a stock") && it.calls() != "a stock", "{}", it.calls());
+    assert_eq!(Database::count_in(&pool, "stock WHERE n = 11").await, 1);
+}
+
+#[tokio::test]
+async fn slow_type_stops_sharing_and_quick_type_continues() {
+    type Calls = Arc<AtomicU32>;
+    async fn slow(calls: Calls, _: Message<u8>, _: &mut Transaction) -> sqlx::Result<()> {
+        calls.fetch_add(1, Ordering::SeqCst);
+        tokio::time::sleep(Duration::from_millis(25)).await;
+        Ok(())
+    }
+    async fn quick(_: Calls, _: Message<u8>, tx: &mut Transaction) -> sqlx::Result<()> {
+        execute(tx, "INSERT INTO effects VALUES (txid_current())").await
+    }
+
+    let Some(shop) = Shop::open().await else { return };
+    let calls = Calls::default();
+    let router = Router::with_state(Arc::clone(&calls)).on("slow", slow).on("quick", quick);
+    let subscribe = shop.mq.subscribe("mixed", router);
+    let consumer = subscribe.in_shared_transaction(shop.store.clone()).await.unwrap();
+    let mut rounds = 0;
+    eventually("quick messages share beside slow ones", SOON, async || {
+        consumer.pause().await.unwrap();
+        for name in ["slow", "quick", "quick", "quick"].repeat(5) {
+            shop.mq.send_to_queue("mixed", &0_u8).message_type(name).await.unwrap();
+        }
+        consumer.resume().await.unwrap();
+        rounds += 1;
+        settled(&consumer, rounds * 20).await;
+        let shared = "(SELECT FROM effects GROUP BY id HAVING count(*) > 1) AS shared";
+        rounds >= 4 && shop.database.count(shared).await > 0
+    })
+    .await;
+    assert_eq!(u64::from(calls.load(Ordering::SeqCst)), rounds * 5 + 1);
+}
+
+// promise: ID-29
+#[tokio::test]
+async fn cut_connection_inside_anyhow_error_uses_no_attempt_of_step() {
+    async fn pay(_: (), step: StepContext, tx: &mut Transaction) -> anyhow::Result<()> {
+        let first_run = "SELECT pg_terminate_backend(pg_backend_pid()) WHERE nextval('runs') = 1";
+        let _killed = execute(tx, first_run).await;
+        Ok(execute(tx, &format!("INSERT INTO effects VALUES ('{}')", step.attempt())).await?)
+    }
+
+    let Some(shop) = Shop::open().await else { return };
+    shop.database.execute("CREATE SEQUENCE runs").await;
+    let saga = Saga::durable("order", shop.database.sagas().await).transactional_step("pay", pay);
+    let result = saga.build().unwrap().run("o-1", &()).await.unwrap();
+    assert_eq!(result.completed(), ["pay"]);
+    assert_eq!(shop.database.text("id", "FROM effects").await.unwrap(), "1");
 }

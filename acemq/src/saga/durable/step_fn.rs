@@ -124,7 +124,8 @@ pub(super) trait OpenTransaction<S>: Send {
     where
         Self: 'a;
 
-    fn roll_back<'a>(self: Box<Self>) -> BoxFuture<'a, ()>
+    /// Returns whether the connection was lost.
+    fn roll_back<'a>(self: Box<Self>) -> BoxFuture<'a, bool>
     where
         Self: 'a;
 
@@ -231,14 +232,14 @@ where
         })
     }
 
-    fn roll_back<'a>(self: Box<Self>) -> BoxFuture<'a, ()>
+    fn roll_back<'a>(self: Box<Self>) -> BoxFuture<'a, bool>
     where
         Self: 'a,
     {
         let Self { store, transaction, hold, .. } = *self;
         Box::pin(async move {
             drop(transaction);
-            store.roll_back(hold).await;
+            store.recover(hold).await
         })
     }
 

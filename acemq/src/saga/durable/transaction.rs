@@ -64,6 +64,16 @@ pub trait TransactionalSagaStore: SagaStore {
     /// Rolls back a transaction that the step did not return, and waits for completion.
     fn roll_back(&self, hold: Self::Hold) -> impl Future<Output = ()> + Send;
 
+    /// Like `roll_back`, after a step's error. Returns whether the connection was lost, which the
+    /// error may not show.
+    #[doc(hidden)]
+    fn recover(&self, hold: Self::Hold) -> impl Future<Output = bool> + Send {
+        async move {
+            self.roll_back(hold).await;
+            false
+        }
+    }
+
     /// Whether a step or commit error is a deadlock, a serialization failure or a lost transaction.
     /// If so, the step may be rerun immediately without using up an attempt.
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;

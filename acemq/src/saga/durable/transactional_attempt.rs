@@ -114,15 +114,11 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
                 RunOutcome::Failed(AttemptError { error, in_doubt: false })
             }
             Err(AttemptError { error, in_doubt: was_interrupted }) => {
-                // A rerun would forget the doubt.
-                let is_conflict = !error.is_fatal()
-                    && !error.is_in_doubt()
-                    && transaction.is_conflict(error.cause());
+                let is_conflict = transaction.is_conflict(error.cause());
                 // After a timeout or panic a statement may be running, so it is only dropped.
-                if !was_interrupted {
-                    roll_back(transaction).await;
-                }
-                if is_conflict {
+                let is_lost = !was_interrupted && roll_back(transaction).await;
+                // A rerun would forget the doubt.
+                if (is_conflict || is_lost) && !error.is_fatal() && !error.is_in_doubt() {
                     RunOutcome::Conflict(error)
                 } else {
                     RunOutcome::Failed(AttemptError { error, in_doubt: false })
@@ -201,6 +197,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
     }
 }
 
-async fn roll_back<S>(transaction: Box<dyn OpenTransaction<S> + '_>) {
-    let _ = timeout(ROLLBACK_TIMEOUT, transaction.roll_back()).await;
+/// Returns whether the connection was lost.
+async fn roll_back<S>(transaction: Box<dyn OpenTransaction<S> + '_>) -> bool {
+    timeout(ROLLBACK_TIMEOUT, transaction.roll_back()).await.unwrap_or(false)
 }

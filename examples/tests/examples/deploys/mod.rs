@@ -26,6 +26,7 @@ const UNLESS_APPLIED: &str = "ON CONFLICT DO NOTHING";
 const ON_KNOWN_ACCOUNT: &str = "ON CONFLICT (account) DO UPDATE SET";
 /// What the idempotency keys of one transaction have in common.
 const TRANSACTION: &str = "xmin::text";
+const CAN_SHARE: bool = true;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_event_type_keeps_order_through_a_deploy() {

@@ -21,6 +21,7 @@ const EFFECTS: &str = "
 const UNLESS_APPLIED: &str = "ON DUPLICATE KEY UPDATE cents = cents";
 const ON_KNOWN_ACCOUNT: &str = "ON DUPLICATE KEY UPDATE";
 const TRANSACTION: &str = "recorded_at";
+const CAN_SHARE: bool = false;
 
 mod soak {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -91,7 +91,7 @@ pub(super) async fn deploy_sharing() {
         let before = fleet.shared().await;
         eventually("more entries share a transaction", REPAIRED_WITHIN, async || {
             fleet.write_some().await;
-            fleet.shared().await > before
+            !super::CAN_SHARE || fleet.shared().await > before
         })
         .await;
     }

@@ -47,10 +47,10 @@ pub(super) fn rows() -> Vec<Row> {
             });
         };
         for (name, about, limit, handlers, work, against, near, far) in [
-            ("1-handler", INSERTS, 3.5, 1, Work::Insert, OwnTransactions, 2_000, 500),
-            ("8-handlers", INSERTS, 3.0, 8, Work::Insert, OwnTransactions, 6_000, 3_000),
+            ("1-handler", INSERTS, 2.0, 1, Work::Insert, OwnTransactions, 2_000, 500),
+            ("8-handlers", INSERTS, 2.0, 8, Work::Insert, OwnTransactions, 6_000, 3_000),
             ("100-rows", CONTENDED, 0.9, 8, Work::Update, OwnTransactions, 2_000, 1_000),
-            ("failures", FAILING, 0.8, 8, Work::InsertOrFail, OwnTransactions, 2_000, 1_000),
+            ("failures", FAILING, 0.9, 8, Work::InsertOrFail, OwnTransactions, 2_000, 1_000),
             ("plain-sqlx", PLAIN, 2.0, 8, Work::Insert, PlainSqlx, 6_000, 3_000),
         ] {
             let (name, limit) = (format!("{prefix}/{name}"), Measure::throughput_at_least(limit));

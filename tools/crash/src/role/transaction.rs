@@ -51,6 +51,10 @@ impl<S: TransactionalStore> TransactionalStore for Fused<S> {
         self.inner.roll_back(hold).await;
     }
 
+    async fn recover(&self, hold: S::Hold) -> bool {
+        self.inner.recover(hold).await
+    }
+
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
         self.inner.is_conflict(error)
     }
@@ -65,6 +69,14 @@ impl<S: BatchTransactionalStore> BatchTransactionalStore for Fused<S> {
         let begun = self.inner.begin_batch(keys, wait).await?;
         self.fuse.reached(CrashPoint::AfterClaim, keys.iter().copied());
         Ok(begun)
+    }
+
+    fn can_share(&self) -> bool {
+        self.inner.can_share()
+    }
+
+    fn shared_lock_wait(&self) -> Option<Duration> {
+        self.inner.shared_lock_wait()
     }
 
     async fn begin_shared(

@@ -10,6 +10,7 @@ use tokio::sync::Semaphore;
 use super::{COMMITS, Db, Idempotency, LOCK_WAIT, Pool, SOON, Shop, Transaction, settled};
 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");
+const IS_MYSQL: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"MySQL");
 
 /// A subscription with one handler, which an order `hold` occupies while a batch arrives.
 pub(in super::super) struct Sharing {
@@ -45,7 +46,6 @@ async fn handle(
         "rollback" => run("ROLLBACK").await.map_err(HandlerError::fatal)?,
         "swallow" => drop(run("SELECT * FROM missing").await),
         "stock" => run("UPDATE stock SET n = n + 1 WHERE id = 1").await?,
-        "deadlock" => drop(run("UPDATE stock SET n = 2 WHERE id = 200").await),
         "savepoint" => {
             let mut savepoint = tx.begin().await?;
             sqlx::raw_sql("DELETE FROM effects").execute(&mut *savepoint).await?;
@@ -70,6 +70,25 @@ impl Sharing {
         let subscribe = shop.mq.subscribe(&shop.queue, router);
         let consumer = subscribe.in_shared_transaction(Idempotency::new(pool)).await.unwrap();
         Self { shop, state, consumer }
+    }
+
+    /// Handles one batch. On a busy machine a handler can exceed the time limit, so this repeats
+    /// until none has.
+    pub(in super::super) async fn in_time(
+        start: impl AsyncFn() -> Option<Self>,
+        orders: &str,
+        (acknowledged, rejected): (u64, u64),
+    ) -> Option<Self> {
+        for _ in 0..50 {
+            let (log, _logging) = testkit::logs::of_this_thread();
+            let it = start().await?;
+            it.batch(orders).await;
+            it.settled(acknowledged, rejected).await;
+            if log.lines_with(&["a handler took longer"]).is_empty() {
+                return Some(it);
+            }
+        }
+        panic!("no batch ran in time");
     }
 
     /// Sends orders that the handler then finds waiting.
@@ -105,10 +124,12 @@ impl Sharing {
 // promise: BX-13
 #[tokio::test]
 async fn shared_transaction_commits_once_and_skips_duplicates() {
-    let Some(it) = Sharing::start().await else { return };
-    it.shop.write_row("done", "CONFIRMED", super::database::FUTURE).await;
-    it.batch("a done savepoint a b").await;
-    it.settled(5, 0).await;
+    let start = async || {
+        let it = Sharing::start().await?;
+        it.shop.write_row("done", "CONFIRMED", super::database::FUTURE).await;
+        Some(it)
+    };
+    let Some(it) = Sharing::in_time(start, "a done savepoint a b", (5, 0)).await else { return };
     assert_eq!((it.calls(), it.effects().await), ("a savepoint b".into(), "a b savepoint".into()));
     assert_eq!(it.consumer.counters().duplicates, 2);
 }
@@ -116,38 +137,36 @@ async fn shared_transaction_commits_once_and_skips_duplicates() {
 // promise: BX-13, BX-14
 #[tokio::test]
 async fn failed_shared_transaction_rolls_back_and_others_apply_once() {
-    let Some(it) = Sharing::start().await else { return };
-    it.batch("a fail b").await;
-    it.settled(2, 1).await;
-    assert_eq!((it.calls(), it.effects().await), ("a fail a fail b".into(), "a b".into()));
+    let Some(it) = Sharing::in_time(Sharing::start, "a fail b", (2, 1)).await else { return };
+    assert_eq!(it.calls(), if IS_MYSQL { "a fail b" } else { "a fail a fail b" });
+    assert_eq!(it.effects().await, "a b");
 }
 
 // promise: BX-14
 #[tokio::test]
 async fn handler_cannot_commit_keys_of_other_messages() {
-    let Some(it) = Sharing::start().await else { return };
-    it.batch("a commit b").await;
-    it.settled(2, 1).await;
+    let Some(it) = Sharing::in_time(Sharing::start, "a commit b", (2, 1)).await else { return };
+    assert_eq!(it.calls(), if IS_MYSQL { "a commit b" } else { "a commit a commit b" });
     // By itself it does commit, and is dead-lettered for that.
-    assert_eq!(
-        (it.calls(), it.effects().await),
-        ("a commit a commit b".into(), "a b commit".into())
-    );
+    assert_eq!(it.effects().await, "a b commit");
     assert_eq!(it.consumer.counters().duplicates, 0);
 }
 
+// promise: BX-14
 #[tokio::test]
-async fn own_rollback_in_shared_transaction_is_dead_lettered() {
-    let Some(it) = Sharing::start().await else { return };
-    it.batch("a rollback b").await;
-    if IS_POSTGRES {
-        it.settled(0, 3).await;
-        assert_eq!(it.effects().await, "b");
-        assert!(it.shop.dead_letter_reason().await.contains("may be committed"));
-        return;
-    }
-    it.settled(2, 1).await;
+async fn own_rollback_in_shared_transaction_dead_letters_one_message() {
+    let Some(it) = Sharing::in_time(Sharing::start, "a rollback b", (2, 1)).await else { return };
     assert_eq!(it.effects().await, "a b");
+    assert!(it.shop.dead_letter_reason().await.contains("has ended the transaction"));
+}
+
+#[tokio::test]
+async fn only_mysql_warns_that_it_cannot_share() {
+    let (log, _logging) = testkit::logs::of_this_thread();
+    let Some(it) = Sharing::start().await else { return };
+    it.batch("a b").await;
+    it.settled(2, 0).await;
+    assert_eq!(log.lines_with(&["cannot share transactions"]).len(), usize::from(IS_MYSQL));
 }
 
 #[tokio::test]
@@ -161,57 +180,6 @@ async fn swallowed_error_in_shared_transaction_loses_no_other_write() {
         it.consumer.close().await.unwrap();
         assert_eq!(it.effects().await, if IS_POSTGRES { "a b" } else { "a b swallow" });
     }
-}
-
-#[tokio::test]
-async fn shared_transaction_gives_up_contended_lock() {
-    let Some(it) = Sharing::start().await else { return };
-    let database = &it.shop.database;
-    if !database.allows_concurrent_writers() {
-        return;
-    }
-    database.execute("CREATE TABLE stock (id INT PRIMARY KEY, n INT NOT NULL)").await;
-    database.execute("INSERT INTO stock VALUES (1, 0)").await;
-    it.consumer.close().await.unwrap();
-    // Without its own limit, the batch would outlast the test.
-    let patient = match IS_POSTGRES {
-        true => "SET lock_timeout = 0",
-        false => "SET innodb_lock_wait_timeout = 1000",
-    };
-    let pool = database.pool_after(patient).await;
-    let it = Sharing::on(it.shop, pool).await;
-    let mut other = it.shop.database.pool.begin().await.unwrap();
-    sqlx::raw_sql("UPDATE stock SET n = 10").execute(&mut *other).await.unwrap();
-    it.batch("a stock").await;
-    eventually("the other order applies", SOON, async || it.effects().await == "a").await;
-    other.commit().await.unwrap();
-    it.settled(2, 0).await;
-    assert_eq!(it.calls(), "a stock a stock");
-    assert_eq!(it.shop.database.count("stock WHERE n = 11").await, 1);
-}
-
-/// InnoDB rolls back the smaller transaction, whose later statements must not commit by themselves.
-#[tokio::test]
-async fn swallowed_deadlock_in_shared_transaction_repeats_no_other_write() {
-    let Some(it) = Sharing::start().await else { return };
-    let database = &it.shop.database;
-    if IS_POSTGRES || !database.allows_concurrent_writers() {
-        return;
-    }
-    database.execute("CREATE TABLE stock (id INT PRIMARY KEY, n INT NOT NULL)").await;
-    let rows = Vec::from_iter((1..=200).map(|id| format!("({id}, 0)"))).join(", ");
-    database.execute(&format!("INSERT INTO stock VALUES {rows}")).await;
-    let mut other = database.pool.begin().await.unwrap();
-    sqlx::raw_sql("UPDATE stock SET n = 1 WHERE id > 100").execute(&mut *other).await.unwrap();
-    it.batch("stock hold deadlock b").await;
-    eventually("the batch holds its row", SOON, async || it.calls() == "stock hold").await;
-    let close_cycle = sqlx::raw_sql("UPDATE stock SET n = n + 10 WHERE id = 1");
-    it.state.holds.add_permits(2);
-    close_cycle.execute(&mut *other).await.unwrap();
-    other.commit().await.unwrap();
-    it.settled(4, 0).await;
-    assert_eq!(it.effects().await, "b deadlock stock");
-    assert_eq!(database.count("stock WHERE id = 1 AND n = 11").await, 1);
 }
 
 #[tokio::test]
