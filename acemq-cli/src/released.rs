@@ -60,13 +60,7 @@ fn properties(command: &Command, argument: &Arg) -> BTreeSet<String> {
 #[test]
 fn released_commands_flags_and_variables_still_work() {
     let current = surface();
-    let records = [
-        include_str!("../tests/released/dc9b3bb.txt"),
-        include_str!("../tests/released/f69e564.txt"),
-        include_str!("../tests/released/11e4b77.txt"),
-        include_str!("../tests/released/c7b16ed.txt"),
-    ];
-    for line in records.into_iter().flat_map(str::lines) {
+    for line in include_str!("../tests/released/4076cc45.txt").lines() {
         let (name, released) = line.split_once(": ").unwrap();
         let released: BTreeSet<_> = released.split("; ").map(str::to_owned).collect();
         let now = current.get(name).unwrap_or_else(|| panic!("`{name}` was removed"));

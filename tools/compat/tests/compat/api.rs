@@ -1,8 +1,8 @@
-//! Compares the API of the newest release, which includes that of the older ones, with `docs/api`.
+//! Compares the API of the last two releases, which includes that of the older ones, with `docs/api`.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use crate::{FOURTH, released};
+use crate::{FIFTH, FOURTH, released};
 
 /// The prefix of items with `#[doc(hidden)]`.
 const HIDDEN: &str = "hidden ";
@@ -29,7 +29,7 @@ fn normalize(line: &str) -> String {
         .to_owned()
 }
 
-/// Puts the default in place of the stores' parameter `D`, which released programs leave out.
+/// Puts the default in place of the stores' parameter `D`, which programs before 0.1.2 leave out.
 fn with_default_source(line: &str) -> String {
     if !line.contains("acemq_sql::Sql") {
         return line.to_owned();
@@ -95,10 +95,12 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
         let auto_traits = ["core::marker::Send for ", "core::marker::Sync for "];
         auto_traits.iter().find_map(|it| line.split_once(it)).is_some_and(|it| is_hidden_type(it.1))
     };
+    let hidden: BTreeSet<_> =
+        old.lines().filter_map(|line| line.strip_prefix(HIDDEN)).map(normalize).collect();
     let old: BTreeSet<_> =
         old.lines().filter(|it| !it.starts_with(HIDDEN)).map(normalize).collect();
-    let new = new.lines().map(|it| with_default_source(it.trim_start_matches(HIDDEN)));
-    let new: BTreeSet<_> = new.map(|it| normalize(&it)).collect();
+    let new: BTreeSet<_> =
+        new.lines().map(|line| normalize(line.trim_start_matches(HIDDEN))).collect();
     // Variants, fields and required trait items, each with the item that it belongs to.
     let parent = |line: &str| {
         let member = line.trim_start_matches("#[non_exhaustive] ").split_once(' ')?.1;
@@ -115,8 +117,10 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
         .collect();
     let removed =
         old.difference(&new).filter(|line| !line.starts_with("required ") && !is_unlisted(line));
-    let added =
-        new.difference(&old).filter(|it| parent(it).is_some_and(|it| exhaustive.contains(&*it)));
+    let added = new
+        .difference(&old)
+        .filter(|line| !hidden.contains(*line))
+        .filter(|line| parent(line).is_some_and(|parent| exhaustive.contains(&*parent)));
     removed.map(|line| format!("- {line}")).chain(added.map(|line| format!("+ {line}"))).collect()
 }
 
@@ -124,9 +128,13 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
 fn released_api_has_no_breaking_changes() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
     for file in ["acemq.txt", "acemq-sql.txt"] {
-        let old = fs::read_to_string(released(FOURTH, "api").join(file)).unwrap();
-        let changes = breaking_changes(&old, &fs::read_to_string(current.join(file)).unwrap());
-        assert!(changes.is_empty(), "{file} breaks {FOURTH}:\n{}", changes.join("\n"));
+        let listing = fs::read_to_string(current.join(file)).unwrap();
+        let with_defaults: Vec<_> = listing.lines().map(with_default_source).collect();
+        for (release, new) in [(FOURTH, with_defaults.join("\n")), (FIFTH, listing)] {
+            let old = fs::read_to_string(released(release, "api").join(file)).unwrap();
+            let changes = breaking_changes(&old, &new);
+            assert!(changes.is_empty(), "{file} breaks {release}:\n{}", changes.join("\n"));
+        }
     }
 }
 
@@ -151,5 +159,8 @@ fn only_breaking_changes_are_reported() {
     let retired = old.replace("pub fn", "hidden pub fn");
     assert!(breaking_changes(old, &retired).is_empty());
     assert_eq!(breaking_changes(old, &retired.replace("(u8)", "(u16)")).len(), 1);
+    let with_hidden = format!("{old}hidden required acemq::Store::get");
+    assert_eq!(breaking_changes(old, &with_hidden).len(), 1);
+    assert!(breaking_changes(&with_hidden, &with_hidden).is_empty());
     assert!(breaking_changes(old, &old.replace("acemq::", "acemq::topic::store::")).is_empty());
 }

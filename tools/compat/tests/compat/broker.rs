@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
 use crate::{
-    DEADLINE, FIRST, FOURTH, SECOND, THIRD, released,
+    DEADLINE, FIFTH, FIRST, FOURTH, SECOND, THIRD, released,
     service::{self, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, receive},
     snapshot::Snapshot,
 };
@@ -27,7 +27,8 @@ async fn upgrade(version: BrokerVersion) -> Result<()> {
     // A private broker, because the scheduler's queues have fixed names.
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let Some(broker) = OwnBroker::start_with(options).await else { return Ok(()) };
-    try_join_all([FIRST, SECOND, THIRD, FOURTH].map(|it| upgrade_from(it, &broker))).await.map(drop)
+    let releases = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
+    try_join_all(releases.map(|release| upgrade_from(release, &broker))).await.map(drop)
 }
 
 /// Each release has a virtual host, so that their delays pass at the same time.
@@ -58,15 +59,18 @@ async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
         receive(&mq, "rooms", Json, &vec!["crashed"; copies]).await?;
         import(&mq, &fs::read_to_string(released(release, "export.jsonl"))?, "dead").await?;
     }
-    if [THIRD, FOURTH].contains(&release) {
+    if [THIRD, FOURTH, FIFTH].contains(&release) {
         import(&mq, &fs::read_to_string(released(release, "discarded.jsonl"))?, "discarded")
             .await?;
         assert!(mq.partitions("ledger", 2 * PARTITIONS).await.is_err(), "the count is permanent");
         partitions(&mq, mq.partitions("ledger", PARTITIONS).await?).await?;
     }
-    if release == FOURTH {
+    if [FOURTH, FIFTH].contains(&release) {
         partitions(&mq, service::unlimited_partitions(&mq).await?).await?;
         subscriptions(&mq).await?;
+    }
+    if release == FIFTH {
+        subscription_in_partitions(&mq).await?;
     }
 
     for queue in &snapshot.queues {
@@ -96,6 +100,24 @@ async fn subscriptions(mq: &Client) -> Result<()> {
         consumer.close().await?;
     }
     Ok(())
+}
+
+/// The message that is forwarded now follows the one that the release forwarded.
+async fn subscription_in_partitions(mq: &Client) -> Result<()> {
+    let (sender, handled) = mpsc::channel();
+    let handler = move |message: Message<Order>| {
+        ready(sender.send(message).map_err(|_| HandlerError::fatal("the test has ended")))
+    };
+    let consumer = service::subscribe_in_partitions(mq, handler).await?;
+    eventually("all are handled", DEADLINE, async || consumer.counters().acknowledged == 3).await;
+    let mut orders: Vec<_> = handled.try_iter().collect();
+    orders.sort_by_key(|order| order.envelope().ordering_key() != Some(KEYS[0]));
+    service::assert_orders(&orders, &["placed", "paid", "other"]);
+    // Only the release's choice of partition keeps the key's messages together.
+    let counts = (0..PARTITIONS).filter_map(|number| consumer.partition(number));
+    let counts = counts.map(|partition| partition.counters().acknowledged);
+    assert_eq!(counts.max(), Some(2));
+    Ok(consumer.close().await?)
 }
 
 async fn partitions(mq: &Client, ledger: Partitions) -> Result<()> {

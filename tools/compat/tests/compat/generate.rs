@@ -17,7 +17,8 @@ use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
 use crate::{
     DEADLINE,
     service::{
-        self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, headers, order,
+        self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, TYPES, headers,
+        order,
     },
     snapshot::Snapshot,
 };
@@ -67,6 +68,7 @@ async fn messages() -> Result<()> {
         emit!(mq.send(), id);
     }
 
+    fill_partitions(&broker, &mq).await?;
     crash(&broker, &mq).await?;
 
     let fail = async |message: Message<service::Order>| match message.id() {
@@ -96,6 +98,19 @@ async fn messages() -> Result<()> {
     mq.close().await?;
     let snapshot = serde_json::to_string_pretty(&Snapshot::capture(&broker).await?)?;
     Ok(fs::write(fixture("broker.json")?, snapshot + "\n")?)
+}
+
+/// Leaves two messages in the partitions of a subscription, and one that is not forwarded yet.
+async fn fill_partitions(broker: &OwnBroker, mq: &acemq::Client) -> Result<()> {
+    let replica = acemq::connect(broker.url()).drain_timeout(Duration::from_secs(1)).await?;
+    let consumer = service::subscribe_in_partitions(&replica, |_| pending()).await?;
+    let shipping = mq.publisher("", "shipping");
+    emit!(shipping.send().ordering_key(KEYS[0]), "placed");
+    emit!(shipping.send().ordering_key(KEYS[1]), "other");
+    eventually("both run", DEADLINE, async || consumer.counters().in_flight == 2).await;
+    ensure!(consumer.close().await.is_err(), "the handlers have finished");
+    emit!(shipping.send().ordering_key(KEYS[0]), "paid");
+    Ok(())
 }
 
 /// Leaves a message with a crash count in `rooms`.
@@ -141,11 +156,13 @@ async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Re
     let pool = Pool::<DB>::connect(url).await?;
     let mq = acemq::connect(format!("memory://{name}")).client_name("shop").await?;
     fill_keys_and_checkpoints(&pool).await?;
+    fill_typed_inbox(&pool, &mq).await?;
     fill_outbox_and_registry(&pool, &mq).await?;
     fill_ordered_outbox(&pool, &mq).await?;
     fill_timers(&pool, &mq).await?;
     SqlSagaStore::new(pool.clone()).create_table_if_absent().await?;
     fill_doubts(&pool).await?;
+    service::strand(&pool).await?;
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;
     let output = dump.output()?;
@@ -174,6 +191,17 @@ async fn fill_keys_and_checkpoints<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<(
     checkpoints.create_table_if_absent().await?;
     checkpoints.load_or_insert("events", "audit", 0).await?;
     Ok(checkpoints.save("events", "audit", OFFSET).await?)
+}
+
+/// Each message has its type as its id.
+async fn fill_typed_inbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &acemq::Client) -> Result<()> {
+    service::typed_inbox(pool)?.create_table_if_absent().await?;
+    let consumer = service::subscribe_with_inbox(pool, mq).await?;
+    for message_type in TYPES {
+        mq.send_to_queue("payments", &1).id(message_type).message_type(message_type).await?;
+    }
+    eventually("both are handled", DEADLINE, async || consumer.counters().acknowledged == 2).await;
+    Ok(consumer.close().await?)
 }
 
 async fn fill_outbox_and_registry<DB: SqlDatabase>(

@@ -23,6 +23,7 @@ const FIRST: &str = "dc9b3bb";
 const SECOND: &str = "f69e564";
 const THIRD: &str = "11e4b77";
 const FOURTH: &str = "c7b16ed";
+const FIFTH: &str = "4076cc45";
 
 fn released(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(name)

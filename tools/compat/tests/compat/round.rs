@@ -5,7 +5,7 @@ use std::{env, future::ready, time::Duration};
 
 use acemq::{
     Client, HandlerError, Json, Message, OutboxRelay, RelayOrder, ReplyOutcome, SagaStatus,
-    SchemaFormat, SchemaRegistry as _, StreamCheckpointStore as _,
+    SchemaFormat, SchemaRegistry as _, StreamCheckpointStore as _, pipeline::Pipeline,
 };
 use acemq_sql::{
     SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
@@ -16,7 +16,7 @@ use testkit::eventually;
 
 use crate::{
     DEADLINE,
-    service::{self, DECADES, KEYS, Order, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, order},
+    service::{self, DECADES, KEYS, Order, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TYPES, order},
 };
 
 #[tokio::test]
@@ -50,6 +50,9 @@ async fn queues(round: u32, mq: &Client) -> Result<()> {
         eventually(queue, DEADLINE, async || consumer.counters().acknowledged == left).await;
         consumer.close().await?;
     }
+    let consumer = service::subscribe_in_partitions(mq, |_| ready(Ok(()))).await?;
+    eventually("shipping", DEADLINE, async || consumer.counters().acknowledged == left).await;
+    consumer.close().await?;
     mq.send(&order("left")).await?;
 
     let limited = mq.partitions("ledger", PARTITIONS).await?;
@@ -65,12 +68,10 @@ async fn queues(round: u32, mq: &Client) -> Result<()> {
 
 async fn pipeline(mq: &Client) -> Result<()> {
     let (sender, mut ended) = tokio::sync::mpsc::unbounded_channel();
-    let pipeline = mq
-        .pipeline("fulfilment")
-        .step("reserve", |it: Message<u32>| ready(Ok(Some(it.payload() + 1))))
-        .retry(service::retry())
-        .last("ship", move |it: Message<u32>| {
-            ready(sender.send(*it.payload()).map_err(HandlerError::from))
+    let pipeline = Pipeline::builder(mq, "fulfilment")
+        .step("reserve", async |run: Message<u32>| anyhow::Ok(Some(run.payload() + 1)))
+        .last("ship", move |run: Message<u32>| {
+            ready(sender.send(*run.payload()).map_err(HandlerError::from))
         })
         .start()
         .await?;
@@ -83,6 +84,7 @@ async fn tables<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Re
     let keys = SqlIdempotency::new(pool.clone());
     keys.create_table_if_absent().await?;
     idempotency(round, mq, keys).await?;
+    typed_inbox(round, mq, pool).await?;
     let checkpoints = SqlStreamCheckpoints::new(pool.clone());
     checkpoints.create_table_if_absent().await?;
     ensure!(checkpoints.load_or_insert("events", "audit", round.into()).await? == 0);
@@ -120,6 +122,26 @@ async fn idempotency<DB: SqlDatabase>(
     })
     .await;
     ensure!(ids == [round]);
+    Ok(consumer.close().await?)
+}
+
+/// Each round repeats the messages of the earlier ones, and adds one of each type.
+async fn typed_inbox<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Result<()> {
+    service::typed_inbox(pool)?.create_table_if_absent().await?;
+    let consumer = service::subscribe_with_inbox(pool, mq).await?;
+    for number in 0..=round {
+        for message_type in TYPES {
+            let id = format!("{message_type} {number}");
+            mq.send_to_queue("payments", &1).id(id).message_type(message_type).await?;
+        }
+    }
+    eventually("only the new ones are stored", DEADLINE, async || {
+        let Ok(inbox) = service::typed_inbox(pool) else { return false };
+        let stored = inbox.counts().await.map(|counts| counts.confirmed);
+        let repeats = 2 * u64::from(round);
+        stored.ok() == Some(repeats + 2) && consumer.counters().duplicates == repeats
+    })
+    .await;
     Ok(consumer.close().await?)
 }
 

@@ -5,10 +5,10 @@ use std::{future::ready, path::PathBuf, time::Duration};
 use acemq::{
     ClaimCheck, Client, Consumer, Decode, DurableSaga, Encrypted, Event, FileClaimCheckStore,
     HandlerError, Headers, Json, Keyring, Message, Partitions, Queue, Recurring, RetryPolicy, Saga,
-    SagaStatus, StepContext, consume::Router,
+    SagaStatus, StepContext, consume::Router, partition::PartitionedConsumer,
 };
-use acemq_sql::{SqlDatabase, SqlOutbox, SqlSagaStore};
-use anyhow::{Context as _, Result};
+use acemq_sql::{HandlerTransaction, SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore};
+use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 use sqlx::Pool;
 use tokio::{sync::mpsc, time::timeout};
@@ -28,6 +28,8 @@ pub(crate) const KEYS: [&str; 2] = ["Zoë's \"注文\" 100%", "order-2"];
 pub(crate) const PARTITIONS: u32 = 4;
 /// The queues of the subscriptions, and whether each is ordered.
 pub(crate) const SUBSCRIPTIONS: [(&str, bool); 2] = [("accounts", true), ("billing", false)];
+/// Two message types. The inbox stores the first as it is, and a hash of the second.
+pub(crate) const TYPES: [&str; 2] = ["order.paid", "注文.paid"];
 /// The stored saga instances.
 pub(crate) const TRIPS: [(&str, SagaStatus); 6] = [
     ("completed", SagaStatus::Completed),
@@ -122,6 +124,32 @@ pub(crate) async fn subscribe(
     };
     let subscribe = mq.subscribe(queue, Router::new().on_event(forward));
     Ok((if is_ordered { subscribe.ordered() } else { subscribe }.await?, handled))
+}
+
+/// Subscribes to orders through the partitions of the queue `shipping`.
+pub(crate) async fn subscribe_in_partitions<F>(
+    mq: &Client,
+    handler: impl Fn(Message<Order>) -> F + Clone + Send + Sync + 'static,
+) -> Result<PartitionedConsumer>
+where
+    F: Future<Output = Result<(), HandlerError>> + Send + 'static,
+{
+    Ok(mq.subscribe("shipping", Router::new().on_event(handler)).partitions(PARTITIONS).await?)
+}
+
+/// A second inbox, whose rows have message types.
+pub(crate) fn typed_inbox<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<SqlIdempotency<DB>> {
+    Ok(SqlIdempotency::new(pool.clone()).table("typed_inbox")?.retention(DECADES))
+}
+
+/// Subscribes the queue `payments` to [`TYPES`], exactly once.
+pub(crate) async fn subscribe_with_inbox<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    mq: &Client,
+) -> Result<Consumer> {
+    let handler = async |_: Message<u8>, tx: HandlerTransaction<DB>| Ok::<_, HandlerError>(tx);
+    let router = Router::new().on(TYPES[0], handler).on(TYPES[1], handler);
+    Ok(mq.subscribe("payments", router).in_transaction(typed_inbox(pool)?).await?)
 }
 
 /// Partitions that may spread over replicas.
@@ -234,4 +262,14 @@ pub(crate) fn charge<DB: SqlDatabase>(
         .when_in_doubt(action("void"))
         .compensation_retry(hourly());
     Ok(saga.build()?)
+}
+
+/// Leaves the instance `stranded` of [`charge`], which a release with another input type has tried.
+pub(crate) async fn strand<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
+    ensure!(charge(pool, |_| Ok(()))?.start("stranded", &100).await? == acemq::SagaBegun::New);
+    let changed = Saga::durable("charge", SqlSagaStore::new(pool.clone()));
+    let changed = changed.step("card", |_: bool, _| ready(Ok(()))).build()?;
+    let run = changed.run("stranded", &true).await;
+    ensure!(run.is_err_and(|error| error.kind() == acemq::ErrorKind::Decode));
+    Ok(())
 }

@@ -13,12 +13,12 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqli
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, FIRST, FOURTH, THIRD, released,
-    service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, receive},
+    DEADLINE, FIFTH, FIRST, FOURTH, THIRD, released,
+    service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, TYPES, receive},
 };
 
 /// The releases that have database dumps.
-const RELEASES: [&str; 3] = [FIRST, THIRD, FOURTH];
+const RELEASES: [&str; 4] = [FIRST, THIRD, FOURTH, FIFTH];
 
 #[tokio::test]
 async fn stored_work_finishes_on_sqlite() -> Result<()> {
@@ -70,9 +70,13 @@ where
         ordered_outbox(&pool, &mq).await?;
         timers(&pool, &mq).await?;
     }
-    if release == FOURTH {
+    if [FOURTH, FIFTH].contains(&release) {
         named_timers(&pool, &mq).await?;
         step_in_doubt(&pool).await?;
+    }
+    if release == FIFTH {
+        stranded_saga(&pool).await?;
+        typed_inbox(&pool, &mq).await?;
     }
     sagas(&pool, &mq).await?;
     idempotency(&pool, &mq).await?;
@@ -170,6 +174,39 @@ async fn step_in_doubt<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
     assert_eq!(charge.run("doubtful", &100).await?.compensated(), ["card"]);
     assert_eq!(Vec::from_iter(calls.try_iter()), ["doubtful charge #2", "doubtful void #1"]);
     Ok(())
+}
+
+/// A release that can read the instance runs it from its first attempt, and clears the reason.
+async fn stranded_saga<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
+    let (sender, calls) = mpsc::channel();
+    let charge = service::charge(pool, move |call| Ok(sender.send(call)?))?;
+    let reason = async || {
+        anyhow::Ok(charge.instances().find("stranded").await?.context("no instance")?.stranded)
+    };
+    assert!(reason().await?.is_some_and(|reason| reason.contains("expected a boolean")));
+    assert!(charge.run("stranded", &100).await?.is_complete());
+    assert_eq!(Vec::from_iter(calls.try_iter()), ["stranded charge #1"]);
+    assert_eq!(reason().await?, None);
+    Ok(())
+}
+
+/// A stored id is a duplicate with its own type, and is parked with the other.
+async fn typed_inbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
+    let consumer = service::subscribe_with_inbox(pool, mq).await?;
+    for id in TYPES {
+        for message_type in TYPES {
+            mq.send_to_queue("payments", &1).id(id).message_type(message_type).await?;
+        }
+    }
+    eventually("two are duplicates and two are parked", DEADLINE, async || {
+        let counters = consumer.counters();
+        (counters.duplicates, counters.parked) == (2, 2)
+    })
+    .await;
+    for parked in mq.peek("payments.parked").messages().await? {
+        assert_ne!(parked.envelope().id(), parked.envelope().message_type());
+    }
+    Ok(consumer.close().await?)
 }
 
 async fn sagas<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
