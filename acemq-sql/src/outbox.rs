@@ -58,7 +58,7 @@ pub(crate) const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 ///
 /// [`add`](Self::add) inserts a record in your transaction, so both commit or roll back together.
 /// The relay uses the pool. The table can be one that AceMQ for Ruby created through Rails. It is
-/// validated on first use, for what that operation needs.
+/// validated on first use, for what that operation needs, and later changes are followed.
 ///
 /// The outboxes of AceMQ for Java, Go, Python and .NET can be relayed and administered, but not
 /// added to. Those of Go and Python have no leases: the relay must replace the service's own, and
@@ -304,10 +304,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         self.table.schema_statements()
     }
 
-    /// Creates the table if it does not exist, for development and tests. Safe to call
-    /// concurrently.
+    /// Creates the table if it does not exist, for development and tests. Safe beside running
+    /// replicas: it takes no lock unless something is missing.
     ///
     /// # Errors
+    /// - [`ErrorKind::Timeout`] if adding a missing index would stall the table's writers.
     /// - [`ErrorKind::Refused`] if the database user lacks permission.
     /// - [`ErrorKind::NotFound`] if the database schema is missing.
     /// - [`ErrorKind::Config`] if an existing table is incompatible.
@@ -325,7 +326,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let inserted = self.insert_with(&sql, connection, records).await;
         // An incompatible table explains a failed insert, so that error takes precedence.
         self.adding.sql_on(connection).await?;
-        inserted?;
+        inserted.inspect_err(|_| self.adding.recheck_now())?;
         for record in records {
             self.announce(record);
         }

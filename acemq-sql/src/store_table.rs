@@ -1,9 +1,12 @@
 //! A store's table and its statements, built after the table is validated.
 
+mod inspection;
+mod setup;
+
 use std::{
     fmt,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -11,6 +14,7 @@ use std::{
 use acemq::{Error, ErrorKind, Result};
 use sqlx::Pool;
 
+use self::inspection::Inspection;
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
@@ -21,7 +25,7 @@ use crate::{
 };
 
 /// A store's statements, and the description of their table.
-pub(crate) trait StoreSql<DB: SqlDatabase>: Sized + Send + Sync {
+pub(crate) trait StoreSql<DB: SqlDatabase>: Sized + Send + Sync + 'static {
     const DEFAULT_TABLE: &'static str;
     /// Precedes the table's name in error messages.
     const LABEL: &'static str;
@@ -49,16 +53,10 @@ pub(crate) struct StoreTable<DB: SqlDatabase, S: StoreSql<DB>> {
     has_statement_cache: bool,
     table: Table,
     options: S::Options,
-    /// Set once the table is validated, and shared by all clones.
-    sql: Arc<OnceLock<Inspected<S>>>,
+    /// Shared by all clones.
+    inspection: Arc<Inspection<S>>,
     /// Whether a session of the pool has passed [`check_settings`](Self::check_settings).
     has_checked_settings: Arc<AtomicBool>,
-}
-
-struct Inspected<S> {
-    sql: Arc<S>,
-    /// Named statements would stay behind in a pooler's sessions, and collide there.
-    is_pooled: bool,
 }
 
 impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
@@ -68,26 +66,26 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             pool,
             table: Table::new(S::DEFAULT_TABLE),
             options: S::Options::default(),
-            sql: Arc::default(),
+            inspection: Arc::default(),
             has_checked_settings: Arc::default(),
         }
     }
 
     pub(crate) fn set_name(&mut self, name: &str) -> Result<()> {
         self.table.set_name(name)?;
-        self.sql = Arc::default();
+        self.inspection = Arc::default();
         Ok(())
     }
 
     pub(crate) fn set_schema(&mut self, schema: &str) -> Result<()> {
         self.table.set_schema(schema)?;
-        self.sql = Arc::default();
+        self.inspection = Arc::default();
         Ok(())
     }
 
     pub(crate) fn configure(&mut self, configure: impl FnOnce(&mut S::Options)) {
         configure(&mut self.options);
-        self.sql = Arc::default();
+        self.inspection = Arc::default();
     }
 
     pub(crate) fn pool(&self) -> &Pool<DB> {
@@ -118,35 +116,8 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             has_statement_cache,
             table,
             options,
-            sql: Arc::default(),
+            inspection: Arc::default(),
             has_checked_settings,
-        }
-    }
-
-    pub(crate) async fn create_if_absent(&self) -> Result<()> {
-        let operation = on_all_tables::<DB, S>("create");
-        // First, so that an incompatible table gets none of our indexes.
-        let exists = match self.inspected(&operation).await {
-            Ok(_) => true,
-            Err(error) if error.kind() == ErrorKind::NotFound => false,
-            Err(error) => return Err(error),
-        };
-        let mut session = Session::new(&self.pool);
-        if !exists {
-            // Without autocommit, the pool's other sessions might not see the new table.
-            self.check_settings(&mut session, &operation, false).await?;
-        }
-        let created = session.create(self.schema_statements()).await;
-        // A pool may have one connection.
-        drop(session);
-        match created.map_err(failed(|| self.context(&operation))) {
-            Err(error) if exists && error.kind() == ErrorKind::Refused => {
-                let table = &self.table;
-                tracing::info!(%table, "the table exists; this user cannot add missing indexes");
-                Ok(())
-            }
-            Err(error) => Err(error),
-            Ok(()) => self.inspected(&operation).await.map(drop),
         }
     }
 
@@ -193,25 +164,6 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         session.fetch(statement(&sql).inlined()).await.map_err(failed(|| self.context(operation)))
     }
 
-    /// The statements, if the table has been validated.
-    pub(crate) fn cached_sql(&self) -> Option<Arc<S>> {
-        self.sql.get().map(|inspected| Arc::clone(&inspected.sql))
-    }
-
-    /// Returns the statements, validating the table on first use.
-    pub(crate) async fn sql(&self, connection: &mut DB::Connection) -> Result<Arc<S>> {
-        if let Some(sql) = self.cached_sql() {
-            return Ok(sql);
-        }
-        let layout = self.validate(&mut *connection, &self.table, S::shape).await?;
-        if let Some((suffix, shape)) = S::SECOND_TABLE {
-            self.validate(connection, &self.table.with_suffix(suffix), |_| shape).await?;
-        }
-        let sql = Arc::new(S::new(&self.table, &layout, &self.options));
-        let inspected = self.sql.get_or_init(|| Inspected { sql, is_pooled: layout.is_pooled });
-        Ok(Arc::clone(&inspected.sql))
-    }
-
     /// Like [`sql`](Self::sql), in a transaction. The catalog is read through sqlx, so for a driver
     /// the first use takes a connection from the store's pool.
     pub(crate) async fn sql_on(&self, link: &mut Link<'_, DB>) -> Result<Arc<S>> {
@@ -238,27 +190,9 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         }
     }
 
-    async fn validate(
-        &self,
-        connection: &mut DB::Connection,
-        table: &Table,
-        shape: impl FnOnce(&mut Layout) -> &'static Shape + Send,
-    ) -> Result<Layout> {
-        let found = DialectOf::<DB>::introspect(connection, table).await;
-        let mut layout =
-            found.map_err(failed(|| self.context(&on_all_tables::<DB, S>("inspect"))))?;
-        shape(&mut layout).check(table, layout, &self.schema_statements())
-    }
-
     /// A cached statement, or an inlined one if the pool cannot cache.
     pub(crate) fn statement(&self, sql: &Arc<str>) -> Statement {
         self.plan(Statement::new(sql), Planned::Inlined)
-    }
-
-    /// Applies `fallback` to a cached statement if the pool has no cache or is behind a pooler.
-    pub(crate) fn plan(&self, statement: Statement, fallback: Planned) -> Statement {
-        let is_pooled = self.sql.get().is_some_and(|inspected| inspected.is_pooled);
-        statement.or_uncached(self.has_statement_cache && !is_pooled, fallback)
     }
 
     /// The start of an error message.
@@ -289,7 +223,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> Clone for StoreTable<DB, S> {
             has_statement_cache: self.has_statement_cache,
             table: self.table.clone(),
             options: self.options.clone(),
-            sql: Arc::clone(&self.sql),
+            inspection: Arc::clone(&self.inspection),
             has_checked_settings: Arc::clone(&self.has_checked_settings),
         }
     }
@@ -326,8 +260,10 @@ macro_rules! table_methods {
         }
 
         #[doc = concat!(" Creates ", $objects, " if absent, for development and tests.")]
+        /// Safe beside running replicas: it takes no lock unless something is missing.
         ///
         /// # Errors
+        /// - [`ErrorKind::Timeout`] if adding a missing index would stall the table's writers.
         /// - [`ErrorKind::Refused`] if the database user lacks permission.
         /// - [`ErrorKind::NotFound`] if the database schema is missing.
         /// - [`ErrorKind::Config`] if an existing table is incompatible.

@@ -32,6 +32,12 @@ pub trait Syntax {
         self.table()
     }
 
+    /// A query that returns a row if the index name is taken. It locks no table.
+    fn find_index(&self, name: &str) -> String;
+
+    /// A schema statement that gives up before the writers that queue behind it have waited long.
+    fn briefly(&self, statement: &str) -> String;
+
     /// Whether a text column is in the list `$1`.
     fn in_list(&self, column: &str) -> String;
 

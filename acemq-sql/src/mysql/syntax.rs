@@ -1,6 +1,6 @@
 //! SQL expressions for MySQL and MariaDB.
 
-use super::{NOW, READ_COMMITTED, cast};
+use super::{NOW, READ_COMMITTED, cast, text::literal};
 use crate::{
     statement::Batch,
     syntax::Syntax,
@@ -38,6 +38,24 @@ impl Syntax for MySqlSyntax<'_> {
 
     fn table_by_primary_key(&self) -> String {
         format!("{} FORCE INDEX (PRIMARY)", self.table())
+    }
+
+    fn find_index(&self, name: &str) -> String {
+        format!(
+            "SELECT 1 FROM information_schema.statistics WHERE table_schema = {} \
+             AND table_name = {} AND index_name = {}",
+            self.table.schema().map_or_else(|| "DATABASE()".to_owned(), literal),
+            literal(self.table.name()),
+            literal(name)
+        )
+    }
+
+    // InnoDB builds an index without blocking writers. After an error, the session is closed.
+    fn briefly(&self, statement: &str) -> String {
+        format!(
+            "SET @acemq_lock_wait = @@lock_wait_timeout; SET lock_wait_timeout = 1; {statement}; \
+             SET lock_wait_timeout = @acemq_lock_wait"
+        )
     }
 
     fn in_list(&self, column: &str) -> String {

@@ -56,7 +56,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             return Ok(false);
         }
         let cancel = self.adding.plan(Statement::new(&sql.cancel).text(id), Planned::Uncached);
-        let deleted = connection.run(cancel).await;
+        let deleted = connection.run(cancel).await.inspect_err(|_| self.adding.recheck_now());
         // An incompatible table explains a failed statement, so that error takes precedence.
         self.adding.sql_on(connection).await?;
         let context = || self.table.context(&format!("cancel record {id}"));

@@ -27,13 +27,14 @@ const COLUMNS: &str = "SELECT attname::text, format_type(atttypid, NULL), \
     CASE WHEN atttypid = 'varchar'::regtype AND atttypmod > 4 THEN (atttypmod - 4)::bigint END, \
     CASE WHEN atttypid IN ('timestamp'::regtype, 'timestamptz'::regtype) AND atttypmod >= 0 \
     THEN atttypmod::bigint END \
-    FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped";
+    FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped \
+    ORDER BY attnum";
 
 const KEYS: &str = "SELECT indexrelid::text, indisprimary, attname::text FROM pg_index \
     JOIN pg_attribute ON attrelid = indrelid \
     AND attnum = ANY ((indkey::smallint[])[0:indnkeyatts - 1]) \
     WHERE indrelid = to_regclass($1) AND indisunique AND indisvalid \
-    AND indpred IS NULL AND indexprs IS NULL";
+    AND indpred IS NULL AND indexprs IS NULL ORDER BY indexrelid, attnum";
 
 /// The zone that is set for this user or database, most specific first.
 const STATED_ZONE: &str = "SELECT substr(setting, 10) \

@@ -55,6 +55,21 @@ impl Syntax for PostgresSyntax<'_> {
         self.table.quoted(Self::QUOTE)
     }
 
+    // Index names belong to the schema, and a renamed table keeps its own.
+    fn find_index(&self, name: &str) -> String {
+        format!(
+            "SELECT 1 FROM pg_class WHERE relname = {} AND relnamespace = \
+             (SELECT relnamespace FROM pg_class WHERE oid = to_regclass({}))",
+            literal(name),
+            literal(&self.table())
+        )
+    }
+
+    // Writers also wait while an index is built.
+    fn briefly(&self, statement: &str) -> String {
+        format!("SET LOCAL lock_timeout = '1s'; SET LOCAL statement_timeout = '5s'; {statement}")
+    }
+
     fn in_list(&self, column: &str) -> String {
         format!("{column} = ANY($1)")
     }

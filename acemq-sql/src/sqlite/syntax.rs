@@ -17,6 +17,16 @@ impl Syntax for SqliteSyntax<'_> {
         self.table.quoted(Self::QUOTE)
     }
 
+    fn find_index(&self, name: &str) -> String {
+        let schema = self.table.prefix(Self::QUOTE);
+        format!("SELECT 1 FROM {schema}sqlite_master WHERE name = '{name}' COLLATE NOCASE")
+    }
+
+    // Writers poll for the lock instead of queueing, and the pool's busy timeout bounds the wait.
+    fn briefly(&self, statement: &str) -> String {
+        statement.to_owned()
+    }
+
     fn in_list(&self, column: &str) -> String {
         format!("{column} IN (SELECT value FROM json_each($1))")
     }

@@ -1,7 +1,7 @@
 //! A table's layout, as the database reports it.
 
 /// The category of a column's type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
     Boolean,
     Bytes,
@@ -19,7 +19,7 @@ pub(crate) enum Kind {
 }
 
 /// A column as the database describes it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Column {
     pub(crate) name: String,
     /// The database's name for its type.
@@ -39,7 +39,7 @@ pub(crate) struct Column {
 }
 
 /// A primary key or unique index.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Key {
     pub(crate) name: String,
     pub(crate) is_primary: bool,
@@ -68,7 +68,7 @@ impl Key {
 }
 
 /// A table and the server that it is on.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Hash)]
 pub struct Layout {
     /// Empty if the table does not exist.
     pub(crate) columns: Vec<Column>,
@@ -95,7 +95,7 @@ pub struct Layout {
 }
 
 /// The time zone of a table's timestamps.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Times {
     #[default]
     Zoned,

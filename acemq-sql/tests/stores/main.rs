@@ -14,4 +14,5 @@ mod outbox;
 mod saga;
 mod schemas;
 mod support;
+mod tables;
 mod transaction;

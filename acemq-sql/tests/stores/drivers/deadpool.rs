@@ -38,3 +38,22 @@ async fn own_transactions_commit_or_roll_back_records() {
     plain.commit().await.unwrap();
     assert_eq!(outbox.pending_count().await.unwrap(), 1);
 }
+
+// promise: SU-4
+#[tokio::test]
+async fn add_follows_changed_column() {
+    let Some(database) = PostgresDatabase::create().await else { return };
+    let outbox = outbox(database.url()).await;
+    let pool = Pool::connect(database.url()).await.unwrap();
+    let add = async |id| {
+        let mut client = pool.get().await.unwrap();
+        let mut transaction = client.transaction().await.unwrap();
+        outbox.add(&mut transaction, &record(id)).await.is_ok()
+            && transaction.commit().await.is_ok()
+    };
+    assert!(add("before").await);
+    let alter = "ALTER TABLE acemq_outbox ALTER headers TYPE jsonb USING headers::jsonb";
+    pool.get().await.unwrap().batch_execute(alter).await.unwrap();
+    testkit::eventually("it recovers", super::suite::SOON, async || add("after").await).await;
+    assert_eq!(outbox.pending_count().await.unwrap(), 2);
+}

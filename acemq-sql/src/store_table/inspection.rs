@@ -1,0 +1,170 @@
+//! Builds a store's statements for its table's layout, and again when that layout changes.
+//!
+//! Only the first inspection is part of a call. The later ones run in the background, on the store's
+//! pool. A caller's transaction may be aborted, and on MySQL a read would fix its snapshot.
+
+use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use acemq::{ErrorKind, Result};
+use parking_lot::Mutex;
+use tokio::{runtime::Handle, time::timeout};
+
+use super::{StoreSql, StoreTable, on_all_tables};
+use crate::{
+    database::{Dialect, DialectOf, SqlDatabase},
+    failure::failed,
+    session::Session,
+    statement::{Planned, Statement},
+    table::{Layout, Shape, Table},
+};
+
+/// How often a store that is in use reads its table's layout.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Longer than a pool's default wait for a connection.
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What a store and its clones know of their table.
+pub(super) struct Inspection<S> {
+    /// Set once the table is validated.
+    current: Mutex<Option<Inspected<S>>>,
+    /// Locked while a recheck runs. Holds the last fault that one has logged.
+    recheck: Arc<tokio::sync::Mutex<Option<String>>>,
+}
+
+struct Inspected<S> {
+    sql: Arc<S>,
+    /// Named statements would stay behind in a pooler's sessions, and collide there.
+    is_pooled: bool,
+    /// A hash of the layouts that `sql` was built for.
+    version: u64,
+    /// Whether connections may have prepared statements for an earlier layout.
+    has_changed: bool,
+    recheck_at: Instant,
+}
+
+impl<S> Default for Inspection<S> {
+    fn default() -> Self {
+        Self { current: Mutex::default(), recheck: Arc::default() }
+    }
+}
+
+impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
+    /// The statements, if the table has been validated.
+    pub(crate) fn cached_sql(&self) -> Option<Arc<S>> {
+        self.recheck_if_due();
+        self.inspection.current.lock().as_ref().map(|inspected| Arc::clone(&inspected.sql))
+    }
+
+    /// Returns the statements, validating the table on first use.
+    pub(crate) async fn sql(&self, connection: &mut DB::Connection) -> Result<Arc<S>> {
+        if let Some(sql) = self.cached_sql() {
+            return Ok(sql);
+        }
+        let (layout, version) = self.read_layout(connection).await?;
+        let inspected = self.build(&layout, version);
+        Ok(Arc::clone(&self.inspection.current.lock().get_or_insert(inspected).sql))
+    }
+
+    /// Applies `fallback` to a cached statement if the pool has no cache or is behind a pooler.
+    pub(crate) fn plan(&self, mut statement: Statement, fallback: Planned) -> Statement {
+        let mut can_cache = self.has_statement_cache;
+        if let Some(inspected) = &*self.inspection.current.lock() {
+            can_cache &= !inspected.is_pooled;
+            // PostgreSQL refuses a prepared statement once a result column has another type. An
+            // adapter's client may never evict it, but it caches by text.
+            if inspected.has_changed {
+                statement.sql = format!("{} /* {:x} */", statement.sql, inspected.version).into();
+            }
+        }
+        statement.or_uncached(can_cache, fallback)
+    }
+
+    /// Rechecks the layout after a failure that a change of the table might explain.
+    pub(crate) fn recheck_now(&self) {
+        if let Some(inspected) = &mut *self.inspection.current.lock() {
+            inspected.recheck_at = Instant::now();
+        }
+        self.recheck_if_due();
+    }
+
+    /// Starts a recheck in the background, unless the last one is recent or still running.
+    pub(crate) fn recheck_if_due(&self) {
+        let now = Instant::now();
+        let mut current = self.inspection.current.lock();
+        let Some(inspected) = current.as_mut().filter(|known| known.recheck_at <= now) else {
+            return;
+        };
+        let Ok(runtime) = Handle::try_current() else { return };
+        let Ok(mut logged) = Arc::clone(&self.inspection.recheck).try_lock_owned() else { return };
+        inspected.recheck_at = now + RECHECK_INTERVAL;
+        let table = self.clone();
+        runtime.spawn(async move { timeout(RECHECK_TIMEOUT, table.recheck(&mut logged)).await });
+    }
+
+    /// An incompatible table keeps its statements, because it may be halfway through a migration,
+    /// and they may still work.
+    async fn recheck(&self, logged: &mut Option<String>) {
+        let mut session = Session::new(&self.pool);
+        // The store's own calls report an outage.
+        let Ok(connection) = session.connection().await else { return };
+        match self.read_layout(connection).await {
+            Ok((layout, version)) => {
+                *logged = None;
+                self.follow(&layout, version);
+            }
+            Err(error) if error.kind() == ErrorKind::Config => {
+                if logged.replace(error.to_string()) != *logged {
+                    tracing::warn!(%error, "the table has changed, and a restart would refuse it");
+                }
+            }
+            Err(error) => tracing::debug!(%error, "failed to recheck the table"),
+        }
+    }
+
+    fn follow(&self, layout: &Layout, version: u64) {
+        let mut current = self.inspection.current.lock();
+        if let Some(known) = current.as_mut().filter(|known| known.version != version) {
+            tracing::info!(table = %self.table, "the table has changed; using its new layout");
+            let recheck_at = known.recheck_at;
+            *known = Inspected { has_changed: true, recheck_at, ..self.build(layout, version) };
+        }
+    }
+
+    fn build(&self, layout: &Layout, version: u64) -> Inspected<S> {
+        Inspected {
+            sql: Arc::new(S::new(&self.table, layout, &self.options)),
+            is_pooled: layout.is_pooled,
+            version,
+            has_changed: false,
+            recheck_at: Instant::now() + RECHECK_INTERVAL,
+        }
+    }
+
+    /// Validates the store's tables. Returns the layout of the first, and a hash of all.
+    async fn read_layout(&self, connection: &mut DB::Connection) -> Result<(Layout, u64)> {
+        let mut hasher = DefaultHasher::new();
+        let layout = self.validate(&mut *connection, &self.table, S::shape).await?;
+        layout.hash(&mut hasher);
+        if let Some((suffix, shape)) = S::SECOND_TABLE {
+            let table = self.table.with_suffix(suffix);
+            self.validate(connection, &table, |_| shape).await?.hash(&mut hasher);
+        }
+        Ok((layout, hasher.finish()))
+    }
+
+    async fn validate(
+        &self,
+        connection: &mut DB::Connection,
+        table: &Table,
+        shape: impl FnOnce(&mut Layout) -> &'static Shape + Send,
+    ) -> Result<Layout> {
+        let found = DialectOf::<DB>::introspect(connection, table).await;
+        let mut layout =
+            found.map_err(failed(|| self.context(&on_all_tables::<DB, S>("inspect"))))?;
+        shape(&mut layout).check(table, layout, &self.schema_statements())
+    }
+}

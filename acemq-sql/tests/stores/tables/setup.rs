@@ -1,0 +1,132 @@
+//! `create_table_if_absent` beside other replicas.
+
+use std::{cell::Cell, time::Duration};
+
+use acemq::{ErrorKind, OutboxStore as _, Result};
+use futures_util::future::join_all;
+use sqlx::Transaction;
+use testkit::{logs, unique};
+use tokio::time::timeout;
+
+use super::database::{Checkpoints, Database, Db, Idempotency, Outbox, Pool, Sagas, Schemas};
+use crate::support::record;
+
+const SOON: Duration = Duration::from_secs(60);
+
+const TABLES: [&str; 6] = [
+    "acemq_outbox",
+    "acemq_idempotency",
+    "acemq_saga",
+    "acemq_stream_checkpoint",
+    "acemq_schema_registry",
+    "acemq_schema_registry_seq",
+];
+
+async fn set_up(pool: &Pool) -> Result<()> {
+    Outbox::new(pool.clone()).indexed_by_key().create_table_if_absent().await?;
+    Idempotency::new(pool.clone()).create_table_if_absent().await?;
+    Sagas::new(pool.clone()).create_table_if_absent().await?;
+    Checkpoints::new(pool.clone()).create_table_if_absent().await?;
+    Schemas::new(pool.clone()).create_table_if_absent().await
+}
+
+/// A transaction that holds a writer's lock on each of the tables, like a slow handler.
+async fn writing(pool: &Pool, tables: &[&str]) -> Transaction<'static, Db> {
+    let mut transaction = pool.begin().await.unwrap();
+    for table in tables {
+        let delete = sqlx::AssertSqlSafe(format!("DELETE FROM {table} WHERE 1 = 0"));
+        sqlx::raw_sql(delete).execute(&mut *transaction).await.unwrap();
+    }
+    transaction
+}
+
+// promise: SU-3
+#[tokio::test]
+async fn complete_tables_are_not_locked() {
+    let Some(database) = Database::create().await else { return };
+    let (log, _guard) = logs::of_this_thread();
+    set_up(&database.pool).await.unwrap();
+    let statements = log.lines_with(&["acemq_sql", "creating"]);
+
+    let mut handler = writing(&database.pool, &TABLES).await;
+    let register = sqlx::raw_sql("UPDATE acemq_schema_registry_seq SET last_id = last_id + 1");
+    assert_eq!(register.execute(&mut *handler).await.unwrap().rows_affected(), 1);
+    timeout(SOON, set_up(&database.impatient_pool().await)).await.unwrap().unwrap();
+    assert!(statements.len() > TABLES.len(), "{statements:?}");
+    assert_eq!(log.lines_with(&["acemq_sql", "creating"]), statements);
+    handler.rollback().await.unwrap();
+}
+
+// promise: SU-3
+#[tokio::test]
+async fn missing_index_of_busy_table_is_named_and_blocks_no_writer() {
+    let Some(database) = Database::create().await else { return };
+    let running = database.outbox().await;
+    let pool = match database.allows_concurrent_writers() {
+        true => database.pool_of_one().await,
+        false => database.impatient_pool().await,
+    };
+    let starting = Outbox::new(pool).indexed_by_key();
+    let handler = writing(&database.pool, &["acemq_outbox"]).await;
+
+    let has_ended = Cell::new(false);
+    let create = async {
+        let created = starting.create_table_if_absent().await;
+        has_ended.set(true);
+        created
+    };
+    let other_handlers = async {
+        let mut added = 0;
+        while database.allows_concurrent_writers() && !has_ended.get() {
+            let mut transaction = database.pool.begin().await.unwrap();
+            running.add(&mut transaction, &record(&unique("o"))).await.unwrap();
+            transaction.commit().await.unwrap();
+            added += 1;
+        }
+        added
+    };
+    let both = async { tokio::join!(create, other_handlers) };
+    let (created, added) = timeout(SOON, both).await.unwrap();
+    let error = created.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");
+    assert!(error.to_string().starts_with("cannot create index acemq_outbox_key "), "{error}");
+    assert!(error.to_string().contains("CREATE INDEX"), "{error}");
+    assert_eq!(running.pending_count().await.unwrap(), added);
+
+    handler.rollback().await.unwrap();
+    assert!(!database.describe("acemq_outbox").await.contains("TABLE_key"));
+    starting.create_table_if_absent().await.unwrap();
+    assert!(database.describe("acemq_outbox").await.contains("TABLE_key"));
+}
+
+// promise: SU-3
+#[tokio::test]
+async fn replicas_start_together_on_empty_database() {
+    let Some(database) = Database::create().await else { return };
+    // The first to finish starts a handler, which runs until all have started.
+    let replica = async |_| {
+        let pool = database.pool_of_one().await;
+        set_up(&pool).await.unwrap();
+        writing(&pool, if database.allows_concurrent_writers() { &TABLES } else { &[] }).await
+    };
+    for handler in timeout(SOON, join_all((0..4).map(replica))).await.unwrap() {
+        handler.rollback().await.unwrap();
+    }
+
+    let Some(migrated) = Database::create().await else { return };
+    let pool = &migrated.pool;
+    let statements = [
+        Outbox::new(pool.clone()).indexed_by_key().schema_statements(),
+        Idempotency::new(pool.clone()).schema_statements(),
+        Sagas::new(pool.clone()).schema_statements(),
+        Checkpoints::new(pool.clone()).schema_statements(),
+        Schemas::new(pool.clone()).schema_statements(),
+    ];
+    for statement in statements.concat() {
+        migrated.execute(&statement).await;
+    }
+    for table in TABLES {
+        assert_eq!(database.describe(table).await, migrated.describe(table).await);
+        assert_eq!(database.count(table).await, migrated.count(table).await, "{table}");
+    }
+}
