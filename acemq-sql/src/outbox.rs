@@ -3,6 +3,7 @@
 mod add;
 mod cancel;
 mod claim;
+mod clock;
 mod entries;
 mod inspection;
 mod local_leases;

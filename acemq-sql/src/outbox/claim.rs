@@ -16,7 +16,7 @@ use self::choice::{
     Choice, Destination, MIN_PAGE_ROWS, Sequence, remove_after_gaps, size, sql_limit,
     truncate_to_byte_limit,
 };
-use super::{SqlOutbox, row::in_order, sql::OutboxSql, variant::Lease};
+use super::{SqlOutbox, clock::ClockWatch, row::in_order, sql::OutboxSql, variant::Lease};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed_needing,
@@ -38,6 +38,7 @@ pub(super) struct LastClaim {
     key: Mutex<Option<Destination>>,
     /// A continuation shares this token, by which it recognizes the relay's batches in flight.
     token: Mutex<Option<String>>,
+    pub(super) clock: ClockWatch,
 }
 
 /// An unpublished row, before it is claimed.
@@ -64,6 +65,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                 tracing::warn!(table = %self.table.table(), "{warning}");
             }
         });
+        // So that the first `add` after a quiet night already knows a changed table.
+        self.adding.recheck_if_due();
         self.local_leases.prune();
         // An ordered relay holds the leader lock itself.
         if sql.variant.lease == Lease::None && request.order == RelayOrder::Relaxed {
@@ -80,6 +83,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         };
         if let Some(fault) = fault {
             return Err(Error::new(ErrorKind::Unsupported, format!("{}: {fault}", context())));
+        }
+        if request.order != RelayOrder::Relaxed {
+            let checked =
+                self.last_claim.clock.check(&mut session, &sql, self.table.table(), 0).await;
+            checked.map_err(failed())?;
         }
         // A claim that fails or is dropped may have leased rows, so nothing may continue it.
         let last = self.last_claim.token.lock().take();

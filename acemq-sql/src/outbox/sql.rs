@@ -131,6 +131,8 @@ pub(crate) struct OutboxSql {
     /// `$2` minimum age.
     pub(crate) purge: Option<Batch>,
     pub(crate) holders: Option<Arc<str>>,
+    /// See [`clock::statement`](super::clock::statement).
+    pub(crate) clock: Option<Arc<str>>,
     pub(crate) timers: TimerSql,
 }
 
@@ -312,6 +314,11 @@ impl OutboxSql {
                 format!("{scan}SELECT count(*) FROM ({rows}) AS oldest").into()
             }),
             purge: old("$2").map(|(old, order)| syntax.purge(&old, order)),
+            // Other libraries order their records by the writers' clocks.
+            clock: variant
+                .language
+                .is_none()
+                .then(|| super::clock::statement(syntax, oldest_first)),
             timers: TimerSql::build(syntax, &terms.record, scheduled),
             // Relays claim the oldest rows, so only those are scanned.
             holders: (variant.lease == Lease::Fenced).then(|| {

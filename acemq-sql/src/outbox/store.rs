@@ -14,6 +14,7 @@ use acemq::{
 
 use super::{
     RecordState, SqlOutbox,
+    clock::FUTURE_ROWS,
     row::{attempts, created_at},
 };
 use crate::{
@@ -43,7 +44,12 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
     #[doc(hidden)]
     async fn lead(&self, wait: Duration) -> Result<Option<RelayLock>> {
         // Reports a missing or incompatible table before any relay becomes the leader.
-        drop(self.table.prepared("acquire the relay's leader lock").await?);
+        let (mut session, sql) = self.table.prepared("acquire the relay's leader lock").await?;
+        let clock = &self.last_claim.clock;
+        let checked = clock.check(&mut session, &sql, self.table.table(), FUTURE_ROWS).await;
+        checked.map_err(failed_needing("SELECT", || self.table.context("check the clock")))?;
+        // A pool may have one connection.
+        drop(session);
         DialectOf::<DB>::lead(
             self.table.pool(),
             self.table.table(),

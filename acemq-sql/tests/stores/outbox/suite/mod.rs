@@ -3,6 +3,7 @@
 mod adding;
 mod bodies;
 mod claiming;
+mod clock_steps;
 mod clocks;
 mod delayed;
 mod faults;
