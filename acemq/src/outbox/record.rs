@@ -12,7 +12,7 @@ use super::{due::Due, json};
 use crate::{
     envelope::{self, Envelope, HeaderValue, Headers},
     error::{Error, ErrorKind, Result},
-    telemetry::MessageSpan,
+    telemetry::{MessageSpan, end_trace},
     transport::{Outgoing, Properties},
     util::clock::epoch_millis,
 };
@@ -328,9 +328,10 @@ impl OutboxRecord {
     }
 
     /// The message's age starts when it is due, so that the delay does not count towards
-    /// `give_up_after`.
+    /// `give_up_after`. So does its trace.
     pub(crate) fn delayed(mut self, due: Due, now: SystemTime) -> Self {
         self.headers.insert(envelope::FIRST_SEEN.to_owned(), epoch_millis(due.time(now)).into());
+        end_trace(&mut self.headers);
         Self { due: Some(due), ..self }
     }
 

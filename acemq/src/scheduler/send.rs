@@ -19,6 +19,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     interceptor::Receipt,
     publish::{SendMessage, draft_options},
+    telemetry::end_trace,
     transport::{Outgoing, check_texts},
     util::{BoxFuture, clock::epoch_millis},
 };
@@ -71,6 +72,7 @@ impl<'a> ScheduleMessage<'a> {
                 let why = "it would be due after the year 9999";
                 refused(message, ErrorKind::Encode, why)
             })?;
+            end_trace(message.properties.headers.others_mut());
             let Some(rung) = rung else { return Ok(()) };
             postpone(message, due, rung, client.frame_max())
         })?;

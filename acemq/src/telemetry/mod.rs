@@ -38,6 +38,7 @@ pub(crate) use self::{
     event::SpanEvent,
     gauged::Gauged,
     meters::{Meters, OutboxMeter, PipelineMeter, PublishMeter, RequestMeter},
+    otel::end_trace,
     outcome::{ConsumeOutcome, OutboxOutcome, Outcome, PublishOutcome, RequestOutcome, RunOutcome},
     recorder::is_recording,
     sampled::{SAMPLE_INTERVAL, SAMPLE_LIMIT, SampledGauges},

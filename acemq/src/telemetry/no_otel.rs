@@ -11,6 +11,8 @@ pub(super) fn begin(_: &Span, _: Operation<'_>, _: &Subject<'_>) {}
 
 pub(super) fn inject(_: &Span, _: Operation<'_>, _: &mut Headers) {}
 
+pub(crate) fn end_trace(_: &mut Headers) {}
+
 pub(super) fn link_to(_: &Span, _: &Headers) {}
 
 pub(super) fn set_outbox_lag(_: &Span, _: Duration) {}

@@ -45,7 +45,11 @@ pub(super) fn begin(span: &Span, operation: Operation<'_>, subject: &Subject<'_>
         if operation.follows_message() || traces_differ {
             span.add_link(carried.clone());
         }
-        if operation.follows_message() || !caller.is_valid() {
+        let is_parent = match operation.follows_message() {
+            true => !trace_context::has_ended(subject.headers),
+            false => !caller.is_valid(),
+        };
+        if is_parent {
             span.add_link(caller);
             // Cannot fail: the same call succeeded above.
             let _ = span.set_parent(current.with_remote_span_context(carried));
@@ -116,6 +120,12 @@ pub(super) fn inject(span: &Span, operation: Operation<'_>, headers: &mut Header
         context = current();
     }
     trace_context::write(context.span().span_context(), headers);
+}
+
+/// Makes a delayed message begin a new trace, which links to the sender's. Otherwise a trace would
+/// last as long as the delay, and for ever if the handler delays another message.
+pub(crate) fn end_trace(headers: &mut Headers) {
+    trace_context::end_trace(headers);
 }
 
 pub(super) fn link_to(span: &Span, headers: &Headers) {

@@ -9,6 +9,9 @@ use crate::envelope::{self, Headers};
 
 const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
+/// A copy of a `traceparent` that is to be linked to instead of continued. It stops applying when a
+/// later span writes its own context, so nobody has to remove it.
+const TRACE_LINK: &str = "acemq-trace-link";
 
 /// The `tracestate` length that W3C requires to be propagated. More could overflow the header
 /// frame.
@@ -35,6 +38,19 @@ pub(super) fn read(headers: &Headers) -> Option<SpanContext> {
         state(headers).unwrap_or_default(),
     );
     context.is_valid().then_some(context)
+}
+
+/// Makes the message's next span begin a new trace, with a link to the context in the headers.
+pub(super) fn end_trace(headers: &mut Headers) {
+    if let Some(parent) = headers.get(TRACEPARENT) {
+        headers.insert(TRACE_LINK.to_owned(), parent.clone());
+    }
+}
+
+/// Whether [`end_trace`] was called for the context in the headers.
+pub(super) fn has_ended(headers: &Headers) -> bool {
+    envelope::text(headers, TRACE_LINK)
+        .is_some_and(|link| Some(link) == envelope::text(headers, TRACEPARENT))
 }
 
 fn state(headers: &Headers) -> Option<TraceState> {

@@ -74,9 +74,9 @@ async fn pipeline_step_spans_form_chain() {
 }
 
 // On a shared broker any test's scheduler may move the message.
-// promise: TE-5
+// promise: TE-13
 #[tokio::test(start_paused = true)]
-async fn scheduled_message_continues_scheduling_trace() {
+async fn scheduled_message_begins_trace_linked_to_scheduling_one() {
     on(memory(), async |_, Fixture { mq, queue }, traces| {
         let _consumer = mq.consumer::<u32>(queue).start(recorder().0).await.unwrap();
         let scheduler = mq.scheduler().await.unwrap();
@@ -84,11 +84,13 @@ async fn scheduled_message_continues_scheduling_trace() {
 
         let [publish] = traces.named(&format!("{queue} publish")).await;
         let [process] = traces.named(&format!("{queue} process")).await;
-        assert_chain(&[&publish, &process]);
         let mut hops = traces.ended();
         hops.retain(|span| span.name == "acemq.schedule.due process");
         assert!(hops.len() > 1, "{hops:?}");
-        hops.iter().for_each(|hop| assert_chain(&[&publish, hop]));
+        for later in hops.iter().chain([&process]) {
+            assert_ne!(later.span_context.trace_id(), publish.span_context.trace_id());
+            assert_eq!(links(later), [id(&publish)]);
+        }
     })
     .await;
 }
