@@ -48,17 +48,27 @@ pub(crate) async fn run(pool: Pool<Db>, settings: Settings) -> Result<()> {
     };
 
     let serve = |stop| axum::serve(listener, routes).with_graceful_shutdown(stop);
-    Ok(running.serving(serve).starting(start(shop, settings.report_every)).await?)
+    // The inbox outlasts the outbox, so that a record that is published again is a duplicate.
+    let inbox = SqlIdempotency::new(shop.pool.clone()).retention(2 * WEEK);
+    let jobs = start_jobs(shop.clone(), inbox.clone(), settings.report_every);
+    Ok(running.serving(serve).starting(jobs).starting(start_messaging(shop, inbox)).await?)
 }
 
-/// Starts the background components, and returns their handles.
-async fn start(shop: Shop, report_every: Duration) -> acemq::Result<impl Send> {
-    let Shop { mq, pool, outbox, .. } = &shop;
-    // The inbox outlasts the outbox, so that a record that is published again is a duplicate.
-    let inbox = SqlIdempotency::new(pool.clone()).retention(2 * WEEK);
+/// Starts what needs only the database, and returns the handles. A saga worker belongs here too.
+async fn start_jobs(
+    Shop { mq, outbox, .. }: Shop,
+    inbox: SqlIdempotency<Db>,
+    report_every: Duration,
+) -> acemq::Result<impl Send> {
     let reports = Recurring::every("report", report_every);
-    let reports = reports.start(mq, outbox.clone(), |at| ReportDue { at }).await?;
+    let reports = reports.start(&mq, outbox.clone(), |at| ReportDue { at }).await?;
+    let purges = Maintenance::builder(&mq).outbox(outbox, WEEK).idempotency(inbox).start();
+    Ok((reports, purges))
+}
 
+/// Waits for the broker, starts the consumers and the relay, and returns their handles.
+async fn start_messaging(shop: Shop, inbox: SqlIdempotency<Db>) -> acemq::Result<impl Send> {
+    let Shop { mq, outbox, .. } = &shop;
     // Packing and mail each have a queue, so both get every `OrderPlaced`.
     let router = || Router::with_state(shop.clone());
     let packing = router().on_event(shop::pack);
@@ -71,11 +81,10 @@ async fn start(shop: Shop, report_every: Duration) -> acemq::Result<impl Send> {
     let orders = subscribe("shop.orders", orders).in_shared_transaction(inbox.clone()).await?;
     // Packing and mail stand for outside effects, which would repeat when another message fails.
     let packing = subscribe("shop.packing", packing).in_transaction(inbox.clone()).await?;
-    let mail = subscribe("shop.mail", mail).in_transaction(inbox.clone()).await?;
+    let mail = subscribe("shop.mail", mail).in_transaction(inbox).await?;
 
     // The relay starts once every queue is bound, or one could miss an event. Its lease is how long
     // a killed replica delays the records that it had claimed.
     let relay = OutboxRelay::builder(mq, outbox.clone()).lease(Duration::from_secs(10)).start();
-    let purges = Maintenance::builder(mq).outbox(outbox.clone(), WEEK).idempotency(inbox).start();
-    Ok((reports, packing, mail, orders, relay, purges))
+    Ok((packing, mail, orders, relay))
 }

@@ -116,7 +116,10 @@ impl RunUntilSignal {
     /// outbox then takes requests before the broker is up.
     ///
     /// If `startup` fails, shutdown starts. If shutdown starts first, `startup` is dropped, which
-    /// stops whatever it has started without draining it. Several startups run concurrently.
+    /// stops whatever it has started without draining it.
+    ///
+    /// Several startups run concurrently. Give recurring messages, saga workers and maintenance their
+    /// own: they need no broker, but behind a subscription they would wait for it.
     ///
     /// ```no_run
     /// # async fn handle(_: acemq::Message<String>) -> Result<(), acemq::HandlerError> { Ok(()) }

@@ -2,6 +2,7 @@
 
 mod deployments;
 mod servers;
+mod startup;
 
 #[path = "."]
 mod mariadb {

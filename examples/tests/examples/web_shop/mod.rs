@@ -70,3 +70,20 @@ async fn embedded_service_serves_probes_and_shuts_down_cleanly() {
     // On a busy machine, sqlx warns about slow statements.
     assert!(!log.lines().any(|line| line.contains("WARN") && !line.contains("sqlx")), "{log}");
 }
+
+// promise: HE-13
+#[tokio::test]
+async fn embedded_jobs_run_while_broker_is_unavailable() {
+    // It never answers.
+    let broker = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("amqp://{}", broker.local_addr().expect("its address"));
+    let shop = Replica::start(&["--broker", &url]);
+    eventually("the schedule and the purges run", SOON, async || {
+        let health = shop.get("/health").1;
+        ["recurring message \"report\" is up", "maintenance"].iter().all(|job| health.contains(job))
+    })
+    .await;
+    assert_eq!(shop.place("o-1"), 201);
+    assert!(!shop.get("/health").1.contains("shop.orders"));
+    shop.shut_down().await;
+}
