@@ -68,6 +68,37 @@ async fn relay_behind_pooler_refuses_only_notify() {
     .await;
 }
 
+// promise: SU-3
+#[tokio::test(flavor = "multi_thread")]
+async fn schema_apply_names_index_that_it_cannot_create() {
+    let Some(server) = testkit::OwnPostgres::start().await else { return };
+    let url = server.url();
+    let apply = |url: &str| acemq(["outbox", "schema", "--apply", "--database", url]).ended();
+    apply(&url).done();
+    let owner = sqlx::PgPool::connect(&url).await.unwrap();
+    sqlx::raw_sql("CREATE ROLE shop LOGIN").execute(&owner).await.unwrap();
+    let unprivileged = url.replacen("acemq_test", "shop", 1);
+    let complete = apply(&unprivileged);
+    assert_eq!((complete.code, &*complete.stderr), (Some(0), ""), "{complete:?}");
+
+    sqlx::raw_sql("DROP INDEX acemq_outbox_due").execute(&owner).await.unwrap();
+    let refused = apply(&unprivileged);
+    assert_eq!(refused.code, Some(0), "{refused:?}");
+    assert!(refused.stderr.contains("cannot create index acemq_outbox_due"), "{refused:?}");
+
+    // The trigger stands for a table so large that the build takes a minute.
+    let slow = "CREATE FUNCTION slow() RETURNS event_trigger LANGUAGE plpgsql \
+        AS 'BEGIN PERFORM pg_sleep(60); END'; \
+        CREATE EVENT TRIGGER slow ON ddl_command_end WHEN TAG IN ('CREATE INDEX') \
+        EXECUTE FUNCTION slow()";
+    sqlx::raw_sql(slow).execute(&owner).await.unwrap();
+    let cancelled = apply(&url);
+    assert_ne!(cancelled.code, Some(0), "{cancelled:?}");
+    for part in ["cannot create index acemq_outbox_due", "CONCURRENTLY"] {
+        assert!(cancelled.stderr.contains(part), "{cancelled:?}");
+    }
+}
+
 #[test]
 fn mysql_default_login_without_tls_names_fix() {
     let Some(server) = OwnMySql::start() else { return };
