@@ -21,4 +21,5 @@ mod outbox;
 mod saga;
 mod schemas;
 mod support;
+mod tables;
 mod transaction;
