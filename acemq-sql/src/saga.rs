@@ -3,6 +3,7 @@
 //! Any worker may claim an instance from `due_at` on. That column is the lease expiry of a claimed
 //! instance, the due time of a waiting one, and null for a finished one.
 
+mod joining;
 pub(crate) mod sql;
 mod store;
 mod transactional;
@@ -17,6 +18,7 @@ use self::sql::{SagaSql, SagaSyntax};
 use crate::driver::{self, Driver, Source};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
+    link::Row,
     name::HolderName,
     outbox::SqlOutbox,
     statement::{Parameters, Statement},
@@ -218,36 +220,37 @@ fn next(statement: Statement, next: SagaNext) -> Statement {
 
 /// Reads an instance and its holder's token, in the column order of [`SagaSql`].
 fn read<DB: SqlDatabase>(row: &DB::Row) -> Result<(StoredSaga, Option<String>)> {
-    let key = DialectOf::<DB>::text(row, 0).unwrap_or_default();
+    read_linked(Row::<DB>::Sqlx(row))
+}
+
+/// Like [`read`], for a row from the caller's transaction.
+fn read_linked<DB: SqlDatabase>(row: Row<'_, DB>) -> Result<(StoredSaga, Option<String>)> {
+    let key = row.text(0).unwrap_or_default();
     let unreadable = |what: &str| {
         Error::new(
             ErrorKind::Decode,
             format!("cannot read the row of saga {key}: its {what} is invalid"),
         )
     };
-    let text = |column: usize, name: &str| {
-        DialectOf::<DB>::text(row, column).ok_or_else(|| unreadable(name))
-    };
-    let time = |column: usize, name: &str| {
-        DialectOf::<DB>::read_time(row, column).ok_or_else(|| unreadable(name))
-    };
-    let claims = DialectOf::<DB>::integer(row, 6).unwrap_or_default().max(0);
+    let text = |column: usize, name: &str| row.text(column).ok_or_else(|| unreadable(name));
+    let time = |column: usize, name: &str| row.time(column).ok_or_else(|| unreadable(name));
+    let claims = row.integer(6).unwrap_or_default().max(0);
     let stored = StoredSaga {
         saga: text(1, "saga")?,
         steps: text(2, "steps")?,
         status: SagaStatus::from_stored(&text(3, "status")?).ok_or_else(|| unreadable("status"))?,
         state: text(4, "state")?,
-        version: DialectOf::<DB>::integer(row, 5).unwrap_or_default(),
+        version: row.integer(5).unwrap_or_default(),
         claims: u32::try_from(claims).unwrap_or(u32::MAX),
-        is_held: DialectOf::<DB>::integer(row, 7) == Some(1),
-        due_at: DialectOf::<DB>::read_time(row, 8),
-        deadline_at: DialectOf::<DB>::read_time(row, 9),
+        is_held: row.integer(7) == Some(1),
+        due_at: row.time(8),
+        deadline_at: row.time(9),
         created_at: time(10, "created_at")?,
         updated_at: time(11, "updated_at")?,
         read_at: time(12, "database's time")?,
         key,
     };
-    Ok((stored, DialectOf::<DB>::text(row, HOLDER)))
+    Ok((stored, row.text(HOLDER)))
 }
 
 fn claimed<DB: SqlDatabase>(row: &DB::Row, token: &str) -> Result<ClaimedSaga> {

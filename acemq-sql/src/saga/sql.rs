@@ -18,6 +18,12 @@ pub trait SagaSyntax: Syntax {
         format!("{insert} RETURNING {columns}")
     }
 
+    /// See [`SagaSql::lock`].
+    fn lock_instance(&self, columns: &str) -> String {
+        let t = self.table_by_primary_key();
+        format!("SELECT {columns} FROM {t} WHERE instance = $1 FOR UPDATE")
+    }
+
     /// See [`SagaSql::claim_due`]. `pick` selects the keys of the due instances.
     fn claim_due(&self, pick: String, columns: &str) -> Claim;
 
@@ -56,6 +62,10 @@ pub(crate) struct SagaSql {
     pub(crate) renew: Arc<str>,
     /// Like `write` with the expected version as `$2`, for an instance that is not leased.
     pub(crate) change: Arc<str>,
+    /// `$1` key. Returns the instance, and locks it until the caller's transaction ends.
+    pub(crate) lock: Arc<str>,
+    /// Like `change`, for a locked instance that may be leased.
+    pub(crate) change_locked: Arc<str>,
     /// `$1` key.
     pub(crate) find: Arc<str>,
     /// `$1` saga, `$2` status, `$3` minimum time since the last update, `$4` limit.
@@ -64,6 +74,8 @@ pub(crate) struct SagaSql {
     pub(crate) latest: Arc<str>,
     /// `$1` saga, `$2` status, `$3` the most rows to read.
     pub(crate) count: Arc<str>,
+    /// Like `count`, but reads only this saga's unfinished instances.
+    pub(crate) count_unfinished: Arc<str>,
     /// `$1` status. Returns the names of the sagas that have such instances.
     pub(crate) names: Arc<str>,
     /// `$1` saga, `$2` steps, `$3` limit.
@@ -107,6 +119,13 @@ impl SagaSql {
             "status IN ('COMPLETED', 'COMPENSATED') AND updated_at <= {}",
             syntax.before("$2")
         );
+        // The order keeps the planner on the index, however many rows it expects to match.
+        let steps_beyond = |comparison: &str| {
+            format!(
+                "(SELECT * FROM {t} WHERE saga = $1 AND steps {comparison} $2 \
+                 AND due_at IS NOT NULL ORDER BY steps, due_at LIMIT $3)"
+            )
+        };
         Self {
             insert: format!("{isolation}{}", insert(false)).into(),
             insert_unheld: format!("{isolation}{}", insert(true)).into(),
@@ -120,6 +139,8 @@ impl SagaSql {
                  AND (locked_by IS NULL OR due_at IS NULL OR due_at <= {now})"
             )
             .into(),
+            lock: syntax.lock_instance(&columns).into(),
+            change_locked: format!("{save} WHERE instance = $1 AND version = $2").into(),
             find: format!("{select} instance = $1").into(),
             list: format!(
                 "{select} saga = $1 AND status = $2 AND updated_at <= {} \
@@ -138,11 +159,21 @@ impl SagaSql {
                 S::SCAN
             )
             .into(),
+            count_unfinished: format!(
+                "{}SELECT count(*) FROM (SELECT status FROM {t} WHERE saga = $1 \
+                 AND due_at IS NOT NULL ORDER BY steps, due_at LIMIT $3) AS head WHERE status = $2",
+                S::SCAN
+            )
+            .into(),
             names: format!("SELECT DISTINCT {} FROM {t} WHERE status = $1", syntax.text("saga"))
                 .into(),
             // Two ranges can use the index, which `<>` cannot.
             with_other_steps: format!(
-                "{select} saga = $1 AND (steps < $2 OR steps > $2) AND due_at IS NOT NULL LIMIT $3"
+                "{}SELECT {columns} FROM (SELECT * FROM {} AS below \
+                 UNION ALL SELECT * FROM {} AS above) AS s LIMIT $3",
+                S::SCAN,
+                steps_beyond("<"),
+                steps_beyond(">")
             )
             .into(),
             purge: syntax.delete_batch("instance", &finished, ""),

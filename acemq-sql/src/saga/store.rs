@@ -6,18 +6,17 @@
 use std::{sync::Arc, time::Duration};
 
 use acemq::{
-    ClaimedSaga, Error, ErrorKind, JoinsTransaction, NewSaga, Result, SagaClaim, SagaQuery,
-    SagaStatus, SagaStore, SagaWrite, StoredSaga,
+    ClaimedSaga, Error, ErrorKind, NewSaga, Result, SagaClaim, SagaQuery, SagaStatus, SagaStore,
+    SagaWrite, StoredSaga,
 };
 
-use super::{HOLDER, Prepared, SqlSagaStore, claimed, next, read};
+use super::{Prepared, SqlSagaStore, claimed, next, read};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     failure::failed,
-    link::Link,
     statement::{Claim, Planned, Statement, Value},
     time::micros,
-    transaction::{Guarded, OpenTransaction, OwnedTransaction as _, TransactionSource},
+    transaction::{Guarded, OwnedTransaction as _, TransactionSource},
 };
 
 impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D> {
@@ -167,7 +166,12 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
     async fn count(&self, saga: &str, status: SagaStatus, limit: u64) -> Result<u64> {
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
         let count = |prepared: &Prepared| {
-            Statement::new(&prepared.sql.count).text(saga).text(status.as_str()).integer(limit)
+            // Any number of instances can wait, which must not cost the workers of other sagas.
+            let sql = match status {
+                SagaStatus::Waiting => &prepared.sql.count_unfinished,
+                _ => &prepared.sql.count,
+            };
+            Statement::new(sql).text(saga).text(status.as_str()).integer(limit)
         };
         let rows = self.table.fetch("count sagas", count).await?;
         let count = rows.first().and_then(|row| DialectOf::<DB>::integer(row, 0));
@@ -190,39 +194,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
     }
 }
 
-impl<DB: SqlDatabase, D: TransactionSource<DB>, T: OpenTransaction<DB> + Send> JoinsTransaction<T>
-    for SqlSagaStore<DB, D>
-{
-    async fn insert_in(&self, transaction: &mut T, new: &NewSaga) -> Result<bool> {
-        let connection = &mut transaction.connection();
-        let prepared = self.table.sql_to_write_first(connection).await?;
-        let inserted = self.insert_on(connection, &prepared, new).await;
-        // An incompatible table explains a failed insert, so that error takes precedence.
-        self.table.sql_on(connection).await?;
-        inserted
-    }
-}
-
 impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
-    async fn insert_on(
-        &self,
-        connection: &mut Link<'_, DB>,
-        prepared: &Prepared,
-        new: &NewSaga,
-    ) -> Result<bool> {
-        prepared.check::<DB>(&new.key, &new.state)?;
-        let token = self.name.token();
-        // A lease of zero lets a worker claim the instance once it commits.
-        let insert = self.insert_statement(&prepared.sql.insert_in, new, &token, Duration::ZERO);
-        let insert = self.table.plan(insert, Planned::Uncached);
-        let rows = connection
-            .fetch(insert)
-            .await
-            .map_err(failed(|| self.table.context(&format!("begin saga {}", new.key))))?;
-        Ok(rows.first().and_then(|row| row.text(HOLDER)) == Some(token))
-    }
-
-    fn insert_statement(
+    pub(super) fn insert_statement(
         &self,
         sql: &Arc<str>,
         new: &NewSaga,

@@ -33,6 +33,12 @@ impl SagaSyntax for SqliteSyntax<'_> {
         ]
     }
 
+    // Only a write takes the lock. After a read, it could fail on a stale snapshot.
+    fn lock_instance(&self, columns: &str) -> String {
+        let t = self.table();
+        format!("UPDATE {t} SET version = version WHERE instance = $1 RETURNING {columns}")
+    }
+
     // Reads first, because even an update that matches nothing takes the write lock.
     fn claim_due(&self, pick: String, _: &str) -> Claim {
         Claim::Picked(pick.into())

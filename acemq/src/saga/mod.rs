@@ -58,10 +58,11 @@ pub use self::store::{
 pub use self::{
     builder::{SagaBuilder, SagaStepBuilder},
     durable::{
-        DurableSaga, DurableSagaBuilder, DurableStepBuilder, MemorySagaStore, ReplyOutcome,
-        SagaBegun, SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus, SagaStep,
-        SagaStepStatus, SagaWorker, SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState,
-        StepAttempts, StepContext, TransactionalStep,
+        CancelOutcome, DurableSaga, DurableSagaBuilder, DurableStepBuilder, MemorySagaStore,
+        MessageStep, NotifyOutcome, ReplyOutcome, SagaBegun, SagaFilter, SagaInstance,
+        SagaInstances, SagaResolution, SagaStatus, SagaStep, SagaStepStatus, SagaWorker,
+        SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState, StepAttempts, StepContext,
+        TransactionalStep,
     },
     failure::StepFailure,
     in_process::Saga,

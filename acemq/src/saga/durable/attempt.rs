@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     context::StepContext,
     engine::Step,
-    journal::{AttemptLog, Failure, Journal, NextAction},
+    journal::{AttemptLog, Failure, Journal, NextAction, from_micros, micros},
     lease::{Fencing, LeasedInstance},
     step_fn::{CallOutcome, JsonFn, StepFn},
     store::{SagaNext, SagaStore, SagaWrite},
@@ -79,19 +79,59 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
             );
             return Some(Failure { reason, in_doubt, fatal: true });
         }
-        if is_overdue {
-            let deadline = engine.settings.deadline.unwrap_or_default();
-            let reason = format!("the saga exceeded its deadline of {deadline:?}");
-            return Some(Failure { reason, in_doubt, fatal: true });
+        (is_overdue && !self.is_check()).then(|| self.deadline_failure(in_doubt))
+    }
+
+    fn deadline_failure(&self, in_doubt: bool) -> Failure {
+        let deadline = self.instance.engine.settings.deadline.unwrap_or_default();
+        let reason = format!("the saga exceeded its deadline of {deadline:?}");
+        Failure { reason, in_doubt, fatal: true }
+    }
+
+    /// Whether this checks the condition of a waiting step. It also runs at the deadline, because
+    /// the caller of `notify` has been told that its event came in time.
+    fn is_check(&self) -> bool {
+        !self.action.is_compensation() && self.step().wait_limit.is_some() && !self.has_timed_out()
+    }
+
+    fn has_timed_out(&self) -> bool {
+        let wait = self.instance.journal.steps[self.action.step()].wait.as_ref();
+        wait.is_some_and(|wait| wait.timed_out)
+    }
+
+    /// Suspends the instance after a check that found nothing, or ends its wait if the check began
+    /// after the timeout. Such a check is no attempt, and earlier errors no longer count.
+    pub(super) fn after_fruitless_check(&self, began_at: SystemTime) -> AttemptOutcome {
+        if self.is_overdue(began_at) {
+            return self.fail(self.deadline_failure(false));
         }
-        None
+        let now = self.instance.now();
+        let mut journal = self.instance.journal.clone();
+        let entry = &mut journal.steps[self.action.step()];
+        entry.action = AttemptLog::default();
+        let wait = entry.wait.get_or_insert_default();
+        let limit = self.step().wait_limit.unwrap_or_default();
+        let until = *wait.until.get_or_insert_with(|| micros(began_at + limit));
+        let write = if micros(began_at) < until {
+            let left = from_micros(until).and_then(|until| until.duration_since(now).ok());
+            let delay = self.cap_at_deadline(left.unwrap_or_default(), now);
+            journal.to_write(Some(self.action), SagaNext::After(delay))
+        } else if self.step().on_timeout.is_some() {
+            wait.timed_out = true;
+            self.instance.engine.next_write(&mut journal, now, self.is_stopping())
+        } else {
+            let reason = "the wait timed out".to_owned();
+            return self.fail(Failure { reason, in_doubt: false, fatal: true });
+        };
+        AttemptOutcome::Unsaved(Transition { journal, write })
     }
 
     /// The function to call and its JSON input. `None` if the journal is inconsistent.
     pub(super) fn function_and_input(&self) -> Option<(&'a StepFn<S>, &'a str)> {
         let (journal, index) = (&self.instance.journal, self.action.step());
         if !self.action.is_compensation() {
-            return Some((&self.step().action, journal.input_of(index)?));
+            let on_timeout = self.step().on_timeout.as_ref().filter(|_| self.has_timed_out());
+            return Some((on_timeout.unwrap_or(&self.step().action), journal.input_of(index)?));
         }
         // A compensation receives the step's output. An in-doubt handler or `undo` gets its input.
         let entry = &journal.steps[index];
@@ -148,10 +188,12 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         let (instance, context) = (self.instance, self.context());
         let call = guarded(self.timeout(), async { function(input, context).await });
         let Some(result) = instance.while_renewing(fencing, call).await else {
-            tracing::warn!(
-                saga = %instance.engine.saga, id = %instance.id,
-                "{} was cancelled because the saga's lease expired", self.action.noun()
-            );
+            if !instance.was_revoked() {
+                tracing::warn!(
+                    saga = %instance.engine.saga, id = %instance.id,
+                    "{} was cancelled because the saga's lease expired", self.action.noun()
+                );
+            }
             return Err(AttemptOutcome::LeaseLost);
         };
         let leaves_doubt = instance.engine.leaves_doubt(self.action);
@@ -261,11 +303,13 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
             id: Arc::clone(&self.instance.id),
             step: Arc::clone(&self.step().options.name),
             attempt: self.log().begun,
+            state: Arc::default(),
         }
     }
 
     pub(super) fn timeout(&self) -> Duration {
-        self.cap_at_deadline(self.instance.engine.limits(self.action).timeout, self.instance.now())
+        let limit = self.instance.engine.limits(self.action).timeout;
+        if self.is_check() { limit } else { self.cap_at_deadline(limit, self.instance.now()) }
     }
 
     pub(super) fn injects_rerun(&self) -> bool {

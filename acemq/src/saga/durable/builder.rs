@@ -1,24 +1,21 @@
 //! The builders of a durable saga.
 
-use std::{collections::HashSet, fmt, marker::PhantomData, time::Duration};
+use std::{collections::HashSet, fmt, marker::PhantomData, sync::Arc, time::Duration};
 
-use serde::{Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 
 use super::{
-    context::StepContext,
     engine::{Engine, Settings, Step},
     key,
     saga::DurableSaga,
-    step_fn::{self, StepFn},
+    step_fn::StepFn,
     store::SagaStore,
-    transaction::TransactionalSagaStore,
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
     codec::from_json,
-    error::{HandlerError, Result},
-    outbox::OutboxRecord,
+    error::Result,
     retry::RetryPolicy,
     saga::step::{StepOptions, build_error},
 };
@@ -32,8 +29,8 @@ const DEFAULT_MAX_CRASHES: u32 = 5;
 /// A builder for a durable saga with input `In`, returned by
 /// [`Saga::durable`](crate::Saga::durable).
 #[must_use = "add steps and call `build` to create the saga"]
-pub struct DurableSagaBuilder<In, S> {
-    pub(super) draft: Draft<S>,
+pub struct DurableSagaBuilder<In, S, State = ()> {
+    pub(super) draft: Draft<S, State>,
     input: PhantomData<fn(In)>,
 }
 
@@ -41,10 +38,46 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
     pub(crate) fn new(saga: String, store: S) -> Self {
         let settings =
             Settings { lease: DEFAULT_LEASE, deadline: None, max_crashes: DEFAULT_MAX_CRASHES };
-        let draft = Draft { saga, store, settings, steps: Vec::new() };
+        let draft = Draft { saga, store, settings, steps: Vec::new(), state: Arc::new(()) };
         Self { draft, input: PhantomData }
     }
 
+    /// Shares `state`, such as an HTTP client or an outbox, with every step and compensation. They
+    /// take a [`StepContext<State>`](super::StepContext), and call
+    /// [`state`](super::StepContext::state).
+    ///
+    /// ```
+    /// use acemq::{Saga, saga::{MemorySagaStore, StepContext}};
+    ///
+    /// struct Bank {
+    ///     url: String,
+    /// }
+    ///
+    /// async fn charge(cents: u32, step: StepContext<Bank>) -> anyhow::Result<()> {
+    ///     Ok(println!("POST {}/charges/{}: {cents}", step.state().url, step.key()))
+    /// }
+    ///
+    /// async fn refund(_cents: u32, step: StepContext<Bank>) -> anyhow::Result<()> {
+    ///     Ok(println!("DELETE {}/charges/{}", step.state().url, step.key()))
+    /// }
+    ///
+    /// let payment = Saga::durable("payment", MemorySagaStore::new())
+    ///     .with_state(Bank { url: "https://bank.example".to_owned() })
+    ///     .external_step("charge", charge, refund)
+    ///     .build()?;
+    /// # Ok::<_, acemq::Error>(())
+    /// ```
+    pub fn with_state<State: Send + Sync + 'static>(
+        self,
+        state: State,
+    ) -> DurableSagaBuilder<In, S, State> {
+        let Draft { saga, store, settings, steps, .. } = self.draft;
+        let draft = Draft { saga, store, settings, steps, state: Arc::new(state) };
+        DurableSagaBuilder { draft, input: PhantomData }
+    }
+}
+
+impl<In, S: SagaStore, State> DurableSagaBuilder<In, S, State> {
     /// Sets the lease duration, which is how long a crash delays an instance before another process
     /// takes over. The lease is renewed while a step runs. Default 60 seconds, clamped to between
     /// 50 milliseconds and one day.
@@ -69,61 +102,9 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
         self.draft.settings.max_crashes = crashes;
         self
     }
-
-    /// Adds the first step: an `async fn(In, StepContext) -> Result<N, HandlerError>`, or a closure.
-    /// See [`DurableStepBuilder::step`].
-    pub fn step<N, F, Fut>(
-        self,
-        name: impl Into<String>,
-        function: F,
-    ) -> DurableStepBuilder<In, In, N, S>
-    where
-        In: DeserializeOwned,
-        N: Serialize,
-        F: Fn(In, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = std::result::Result<N, HandlerError>> + Send + 'static,
-    {
-        self.draft.add_step(name.into(), step_fn::local(function))
-    }
-
-    /// See [`DurableStepBuilder::step_in_transaction`].
-    #[doc(hidden)]
-    pub fn step_in_transaction<N, F, Fut>(
-        self,
-        name: impl Into<String>,
-        function: F,
-    ) -> DurableStepBuilder<In, In, N, S>
-    where
-        In: DeserializeOwned + 'static,
-        N: Serialize + Send + 'static,
-        S: TransactionalSagaStore,
-        F: Fn(In, StepContext, S::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = std::result::Result<(N, S::Transaction), HandlerError>>
-            + Send
-            + 'static,
-    {
-        self.draft.add_step(name.into(), step_fn::transactional(function))
-    }
-
-    /// Adds the first step, which sends messages and waits for the reply. See
-    /// [`DurableStepBuilder::step_by_message`].
-    pub fn step_by_message<N, R, F, Fut>(
-        self,
-        name: impl Into<String>,
-        function: F,
-    ) -> DurableStepBuilder<In, In, N, S>
-    where
-        In: DeserializeOwned,
-        N: DeserializeOwned,
-        R: IntoIterator<Item = OutboxRecord>,
-        F: Fn(In, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = std::result::Result<R, HandlerError>> + Send + 'static,
-    {
-        self.draft.add_message_step(name.into(), step_fn::message(function))
-    }
 }
 
-impl<In, S> fmt::Debug for DurableSagaBuilder<In, S> {
+impl<In, S, State> fmt::Debug for DurableSagaBuilder<In, S, State> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DurableSagaBuilder")
             .field("name", &self.draft.saga)
@@ -132,88 +113,16 @@ impl<In, S> fmt::Debug for DurableSagaBuilder<In, S> {
     }
 }
 
-/// Configures the latest step, which maps `Cur` to `N`, of a durable saga with input `In`. Returned
-/// by [`DurableSagaBuilder::step`].
+/// Configures the latest step, which maps `Cur` to `N`, of a durable saga with input `In`, and adds
+/// the next one.
 #[must_use = "call `build` to create the saga"]
-pub struct DurableStepBuilder<In, Cur, N, S> {
-    draft: Draft<S>,
+pub struct DurableStepBuilder<In, Cur, N, S, State = ()> {
+    pub(super) draft: Draft<S, State>,
     pub(super) latest: Step<S>,
     types: PhantomData<fn(In, Cur) -> N>,
 }
 
-impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
-    /// Sets the compensation, which receives this step's output if a later step fails. It runs at
-    /// least once. Steps without a compensation are skipped.
-    ///
-    /// A permanent failure is logged and leaves the instance
-    /// [`Unresolved`](super::SagaStatus::Unresolved). The remaining compensations still run.
-    pub fn compensate_with<F, Fut>(mut self, function: F) -> Self
-    where
-        N: DeserializeOwned,
-        F: Fn(N, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
-    {
-        self.latest.compensation = Some(step_fn::local(function));
-        self
-    }
-
-    /// Like [`transactional_compensation`](Self::transactional_compensation), but the function
-    /// owns and returns the transaction, and is not retried by default.
-    #[doc(hidden)]
-    pub fn compensate_in_transaction<F, Fut>(mut self, function: F) -> Self
-    where
-        N: DeserializeOwned + 'static,
-        S: TransactionalSagaStore,
-        F: Fn(N, StepContext, S::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<((), S::Transaction), HandlerError>> + Send + 'static,
-    {
-        self.latest.compensation = Some(step_fn::transactional(function));
-        self
-    }
-
-    /// Sets a compensation that adds messages to the outbox atomically with the saga's progress.
-    /// The step then counts as compensated, without waiting for a reply.
-    pub fn compensate_by_message<R, F, Fut>(mut self, function: F) -> Self
-    where
-        N: DeserializeOwned,
-        R: IntoIterator<Item = OutboxRecord>,
-        F: Fn(N, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
-    {
-        self.latest.compensation = Some(step_fn::message(function));
-        self
-    }
-
-    /// Sets a compensation for when this step fails with an unknown outcome, after a timeout,
-    /// panic, crash, missing reply or [error in doubt](crate::in_doubt). It receives the step's
-    /// input. See [`SagaStepBuilder::when_in_doubt`](crate::SagaStepBuilder::when_in_doubt).
-    ///
-    /// Without it, an in-doubt step leaves the instance
-    /// [`Unresolved`](super::SagaStatus::Unresolved), unless it is an
-    /// [`external_step`](Self::external_step).
-    pub fn when_in_doubt<F, Fut>(mut self, function: F) -> Self
-    where
-        Cur: DeserializeOwned,
-        F: Fn(Cur, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
-    {
-        self.latest.in_doubt = Some(step_fn::local(function));
-        self
-    }
-
-    /// Compensates an in-doubt step by sending messages. See [`when_in_doubt`](Self::when_in_doubt)
-    /// and [`compensate_by_message`](Self::compensate_by_message).
-    pub fn when_in_doubt_by_message<R, F, Fut>(mut self, function: F) -> Self
-    where
-        Cur: DeserializeOwned,
-        R: IntoIterator<Item = OutboxRecord>,
-        F: Fn(Cur, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
-    {
-        self.latest.in_doubt = Some(step_fn::message(function));
-        self
-    }
-
+impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
     /// Treats every transient error of this step as [`in_doubt`](crate::in_doubt). The doubt is stored
     /// and survives a crash. See
     /// [`SagaStepBuilder::errors_in_doubt`](crate::SagaStepBuilder::errors_in_doubt).
@@ -226,8 +135,8 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
-    /// Sets the step's retry policy. Default: no retries, except for an
-    /// [external](Self::external_step) or [transactional](Self::transactional_step) step.
+    /// Sets the step's retry policy. Default: 10 attempts in about 4 minutes, or one for a
+    /// [message step](Self::message_step).
     ///
     /// Delays are stored as due times, so they survive a crash and hold no lease.
     /// [`give_up_after`](RetryPolicy::give_up_after) counts from the first attempt. A
@@ -238,15 +147,14 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
     }
 
     /// Sets the timeout after which an attempt fails. For a message step, this is the reply
-    /// timeout. Default 30 seconds.
+    /// timeout. For a [waiting step](Self::wait_until), it limits each check. Default 30 seconds.
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.latest.options.limits.timeout = limit;
         self
     }
 
     /// Sets the compensation's [retry policy](Self::retry). When it is exhausted, the step is
-    /// unresolved. Default: no retries, except for an [external](Self::external_step) or
-    /// [transactional](Self::transactional_step) step.
+    /// unresolved. Default: 20 attempts in about 2 hours.
     pub fn compensation_retry(mut self, policy: RetryPolicy) -> Self {
         self.latest.options.compensation_limits.set_retry(policy);
         self
@@ -258,104 +166,29 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
         self
     }
 
-    /// Adds a step: an `async fn(N, StepContext) -> Result<M, HandlerError>` or a closure. Its
-    /// input is the previous step's output. Both are stored as JSON.
-    ///
-    /// It suits a step without effects: it has no retries, and is rerun after a crash. For others,
-    /// use [`external_step`](Self::external_step) or
-    /// [`transactional_step`](Self::transactional_step).
-    ///
-    /// ```compile_fail,E0631
-    /// # use acemq::{HandlerError, Saga, saga::{MemorySagaStore, StepContext}};
-    /// async fn count(words: String, _: StepContext) -> Result<usize, HandlerError> {
-    ///     Ok(words.len())
-    /// }
-    /// async fn print(words: String, _: StepContext) -> Result<(), HandlerError> {
-    ///     Ok(println!("{words}"))
-    /// }
-    /// let store = MemorySagaStore::new();
-    /// let _ = Saga::durable("words", store).step("count", count).step("print", print);
-    /// ```
-    pub fn step<M, F, Fut>(
-        self,
-        name: impl Into<String>,
-        function: F,
-    ) -> DurableStepBuilder<In, N, M, S>
-    where
-        N: DeserializeOwned,
-        M: Serialize,
-        F: Fn(N, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<M, HandlerError>> + Send + 'static,
-    {
-        self.finish_step().add_step(name.into(), step_fn::local(function))
-    }
-
-    /// Like [`transactional_step`](Self::transactional_step), but the function owns and returns the
-    /// transaction, and is not retried by default.
-    #[doc(hidden)]
-    pub fn step_in_transaction<M, F, Fut>(
-        self,
-        name: impl Into<String>,
-        function: F,
-    ) -> DurableStepBuilder<In, N, M, S>
-    where
-        N: DeserializeOwned + 'static,
-        M: Serialize + Send + 'static,
-        S: TransactionalSagaStore,
-        F: Fn(N, StepContext, S::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<(M, S::Transaction), HandlerError>> + Send + 'static,
-    {
-        self.finish_step().add_step(name.into(), step_fn::transactional(function))
-    }
-
-    /// Adds a step performed by another service. The returned messages are added to the store's
-    /// outbox atomically with the saga's progress. The instance then releases its lease and waits
-    /// for an `M` from [`DurableSaga::reply`].
-    ///
-    /// Each message gets the correlation id `<saga>/<id>`, which replies propagate, and the step
-    /// name in the `acemq-saga-step` header. Without a reply within the [`timeout`](Self::timeout),
-    /// the attempt fails in doubt. A retry calls the function again, and a reply to any attempt is
-    /// accepted.
-    pub fn step_by_message<M, R, F, Fut>(
-        self,
-        name: impl Into<String>,
-        function: F,
-    ) -> DurableStepBuilder<In, N, M, S>
-    where
-        N: DeserializeOwned,
-        M: DeserializeOwned,
-        R: IntoIterator<Item = OutboxRecord>,
-        F: Fn(N, StepContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
-    {
-        self.finish_step().add_message_step(name.into(), step_fn::message(function))
-    }
-
     /// Builds the saga, which can run any number of instances.
-    ///
-    /// Logs a warning for each plain step or compensation without a retry policy. Set
-    /// [`RetryPolicy::none`] where that is intended.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] for an empty saga or step name, a saga name with a slash or over 100
-    /// bytes, duplicate step names, a zero timeout or deadline, an invalid retry policy, or a
-    /// message step on a store without an outbox.
+    /// bytes, duplicate step names, a zero timeout or deadline, an invalid retry policy, a message
+    /// step on a store without an outbox, or [`on_timeout`](Self::on_timeout) on a step that does not
+    /// wait.
     pub fn build(self) -> Result<DurableSaga<In, N, S>> {
         let draft = self.finish_step();
         draft.validate()?;
         draft.steps.iter().for_each(|step| warn_without_retries(&draft.saga, step));
-        let Draft { saga, store, settings, steps } = draft;
+        let Draft { saga, store, settings, steps, .. } = draft;
         Ok(DurableSaga::new(Engine::new(saga, store, settings, steps)))
     }
 
-    pub(super) fn finish_step(self) -> Draft<S> {
+    pub(super) fn finish_step(self) -> Draft<S, State> {
         let Self { mut draft, latest, .. } = self;
         draft.steps.push(latest);
         draft
     }
 }
 
-impl<In, Cur, N, S> fmt::Debug for DurableStepBuilder<In, Cur, N, S> {
+impl<In, Cur, N, S, State> fmt::Debug for DurableStepBuilder<In, Cur, N, S, State> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DurableStepBuilder")
             .field("name", &self.draft.saga)
@@ -365,19 +198,20 @@ impl<In, Cur, N, S> fmt::Debug for DurableStepBuilder<In, Cur, N, S> {
 }
 
 /// The settings and steps declared so far.
-pub(super) struct Draft<S> {
+pub(super) struct Draft<S, State> {
     saga: String,
     store: S,
     settings: Settings,
     steps: Vec<Step<S>>,
+    pub(super) state: Arc<State>,
 }
 
-impl<S: SagaStore> Draft<S> {
+impl<S: SagaStore, State> Draft<S, State> {
     pub(super) fn add_step<In, Cur, N>(
         self,
         name: String,
         action: StepFn<S>,
-    ) -> DurableStepBuilder<In, Cur, N, S> {
+    ) -> DurableStepBuilder<In, Cur, N, S, State> {
         let latest = Step {
             options: StepOptions::new(name),
             action,
@@ -385,15 +219,17 @@ impl<S: SagaStore> Draft<S> {
             in_doubt: None,
             undo: None,
             check_reply: None,
+            wait_limit: None,
+            on_timeout: None,
         };
         DurableStepBuilder { draft: self, latest, types: PhantomData }
     }
 
-    fn add_message_step<In, Cur, N: DeserializeOwned>(
+    pub(super) fn add_message_step<In, Cur, N: DeserializeOwned>(
         self,
         name: String,
         action: StepFn<S>,
-    ) -> DurableStepBuilder<In, Cur, N, S> {
+    ) -> DurableStepBuilder<In, Cur, N, S, State> {
         let mut builder = self.add_step(name, action);
         builder.latest.check_reply = Some(|reply| from_json::<N>(reply).map(drop));
         builder
@@ -422,6 +258,18 @@ impl<S: SagaStore> Draft<S> {
                 let reason = format!(
                     "step \"{}\" commits with the saga's progress, so `errors_in_doubt` does not \
                      apply; call other systems from an `external_step` or a plain `step`",
+                    options.name
+                );
+                return Err(build_error(saga, &reason));
+            }
+            if step.wait_limit.is_some_and(|limit| limit.is_zero()) {
+                let reason =
+                    format!("the wait of step \"{}\" must be longer than zero", options.name);
+                return Err(build_error(saga, &reason));
+            }
+            if step.on_timeout.is_some() && step.wait_limit.is_none() {
+                let reason = format!(
+                    "step \"{}\" does not wait; call `on_timeout` directly after `wait_until`",
                     options.name
                 );
                 return Err(build_error(saga, &reason));

@@ -1,20 +1,32 @@
 //! The context passed to a durable step.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
-/// Identifies the instance and attempt for a durable step or compensation.
+/// Identifies the instance and attempt for a durable step or compensation, and gives it the saga's
+/// [state](super::DurableSagaBuilder::with_state).
 ///
 /// Steps run at least once, and a crash can interrupt them at any point. Use [`key`](Self::key) to
 /// make their effects idempotent.
-#[derive(Clone, Debug)]
-pub struct StepContext {
+pub struct StepContext<State = ()> {
     pub(super) saga: Arc<str>,
     pub(super) id: Arc<str>,
     pub(super) step: Arc<str>,
     pub(super) attempt: u32,
+    pub(super) state: Arc<State>,
 }
 
-impl StepContext {
+impl<State> StepContext<State> {
+    pub(super) fn with_state<Other>(self, state: &Arc<Other>) -> StepContext<Other> {
+        let Self { saga, id, step, attempt, .. } = self;
+        StepContext { saga, id, step, attempt, state: Arc::clone(state) }
+    }
+
+    /// The value passed to [`with_state`](super::DurableSagaBuilder::with_state).
+    #[must_use]
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
     /// The saga's name.
     #[must_use]
     pub fn saga(&self) -> &str {
@@ -46,5 +58,29 @@ impl StepContext {
     #[must_use]
     pub fn key(&self) -> String {
         format!("{}/{}/{}", self.saga, self.id, self.step)
+    }
+}
+
+impl<State> Clone for StepContext<State> {
+    fn clone(&self) -> Self {
+        Self {
+            saga: Arc::clone(&self.saga),
+            id: Arc::clone(&self.id),
+            step: Arc::clone(&self.step),
+            attempt: self.attempt,
+            state: Arc::clone(&self.state),
+        }
+    }
+}
+
+// Leaves out the state, which may hold credentials.
+impl<State> fmt::Debug for StepContext<State> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StepContext")
+            .field("saga", &self.saga)
+            .field("id", &self.id)
+            .field("step", &self.step)
+            .field("attempt", &self.attempt)
+            .finish_non_exhaustive()
     }
 }

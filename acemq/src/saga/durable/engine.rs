@@ -8,7 +8,7 @@ use std::{
 use super::{
     claims::Claims,
     journal::{Journal, NextAction, Stage, unreadable_state},
-    key,
+    key::{self, Outline},
     signal::Signal,
     step_fn::StepFn,
     store::{SagaNext, SagaWrite, StoredSaga},
@@ -54,11 +54,19 @@ pub(super) struct Step<S> {
     pub(super) undo: Option<StepFn<S>>,
     /// Checks that a reply has the step's output type. Only message steps have one.
     pub(super) check_reply: Option<fn(&str) -> Result<()>>,
+    /// How long the step waits for `action` to return an output. Only waiting steps have one.
+    pub(super) wait_limit: Option<Duration>,
+    /// Replaces `action` once the wait has timed out.
+    pub(super) on_timeout: Option<StepFn<S>>,
 }
 
 impl<S> Step<S> {
     pub(super) fn name(&self) -> &str {
         &self.options.name
+    }
+
+    pub(super) fn outline(&self) -> Outline<'_> {
+        Outline { name: self.name(), waits: self.wait_limit.is_some() }
     }
 
     pub(super) fn sends_messages(&self) -> bool {
@@ -78,7 +86,7 @@ impl<S> Step<S> {
 
 impl<S> Engine<S> {
     pub(super) fn new(saga: String, store: S, settings: Settings, steps: Vec<Step<S>>) -> Self {
-        let fingerprint = key::fingerprint(steps.iter().map(Step::name));
+        let fingerprint = key::fingerprint(steps.iter().map(Step::outline));
         Self {
             saga: saga.into(),
             steps,

@@ -1,5 +1,7 @@
 //! The gauges of a worker's saga.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use super::{status::SagaStatus, store::SagaStore};
 use crate::telemetry::{SAMPLE_LIMIT, SampledGauges};
 
@@ -7,12 +9,27 @@ use crate::telemetry::{SAMPLE_LIMIT, SampledGauges};
 const STATUSES: [SagaStatus; 4] =
     [SagaStatus::Running, SagaStatus::Waiting, SagaStatus::Compensating, SagaStatus::Unresolved];
 
+/// The waiting instances that a sample reads on average. Any number of them is healthy, so counting
+/// them all each time would keep the database of an idle worker busy.
+const WAITING_PER_SAMPLE: u64 = 1_000;
+
 /// Samples the store until the future is dropped. It never completes.
 pub(super) async fn sample(store: &impl SagaStore, saga: &str) {
+    let waiting = AtomicU64::new(0);
+    let samples_since_count = AtomicU64::new(0);
     let read = || async {
+        let samples = samples_since_count.fetch_add(1, Ordering::Relaxed) + 1;
+        if samples * WAITING_PER_SAMPLE >= waiting.load(Ordering::Relaxed) {
+            let count = store.count(saga, SagaStatus::Waiting, SAMPLE_LIMIT).await?;
+            waiting.store(count, Ordering::Relaxed);
+            samples_since_count.store(0, Ordering::Relaxed);
+        }
         let mut counts = [0.0; STATUSES.len()];
         for (count, status) in counts.iter_mut().zip(STATUSES) {
-            *count = store.count(saga, status, SAMPLE_LIMIT).await? as f64;
+            *count = match status {
+                SagaStatus::Waiting => waiting.load(Ordering::Relaxed),
+                _ => store.count(saga, status, SAMPLE_LIMIT).await?,
+            } as f64;
         }
         Ok(counts)
     };

@@ -3,11 +3,16 @@
 use std::time::SystemTime;
 
 use super::{
+    cancel,
     journal::{AttemptLog, Entry, Journal, Stage, from_micros},
     key,
     status::SagaStatus,
     store::StoredSaga,
     stranded,
+};
+use crate::{
+    error::HandlerError,
+    saga::failure::{StepFailure, StepPhase},
 };
 
 /// A snapshot of a durable saga instance. Times use the store's clock.
@@ -39,6 +44,16 @@ pub struct SagaInstance {
     /// The reason, if the last worker that tried could not decode the input of the next step or
     /// compensation. Workers try again at least once a minute.
     pub stranded: Option<String>,
+    /// When the [current step](Self::current_step) stops waiting for its condition or reply. `None`
+    /// unless the instance is [waiting](SagaStatus::Waiting).
+    pub waits_until: Option<SystemTime>,
+    /// Whether it was [abandoned](super::SagaInstances::abandon). Its status is then
+    /// [`Compensated`](SagaStatus::Compensated), although its compensations did not run.
+    pub is_abandoned: bool,
+    /// Whether [`SagaInstances::cancel`](super::SagaInstances::cancel) would accept it now.
+    pub is_cancellable: bool,
+    /// The index of the failed step, and whether its error was fatal.
+    failed: Option<(usize, bool)>,
 }
 
 /// A step of an instance.
@@ -77,7 +92,7 @@ pub enum SagaStepStatus {
     Resolved,
     /// The compensation failed, or the step is in doubt and has no in-doubt handler.
     Unresolved,
-    /// The step sent its message and is waiting for the reply.
+    /// The step is waiting for its condition, or for the reply to its message.
     Waiting,
 }
 
@@ -103,27 +118,60 @@ pub struct StepAttempts {
 
 impl SagaInstance {
     pub(super) fn from_stored(stored: StoredSaga) -> Self {
-        let (input, steps, fault) = match Journal::of(&stored) {
-            Ok(journal) => {
-                let steps = journal.steps.into_iter().map(SagaStep::from_entry).collect();
-                (journal.input, steps, None)
-            }
-            Err(error) => (String::new(), Vec::new(), Some(error.to_string())),
-        };
-        Self {
+        let mut instance = Self {
+            saga: stored.saga.clone(),
             id: key::id_or_key(&stored.saga, &stored.key).to_owned(),
-            saga: stored.saga,
             status: stored.status,
-            input,
-            steps,
+            input: String::new(),
+            steps: Vec::new(),
             is_held: stored.is_held,
             due_at: stored.due_at,
             deadline_at: stored.deadline_at,
             created_at: stored.created_at,
             updated_at: stored.updated_at,
-            fault,
+            fault: None,
             stranded: stranded::reason(&stored.state),
+            waits_until: None,
+            is_abandoned: false,
+            is_cancellable: false,
+            failed: None,
+        };
+        match Journal::of(&stored) {
+            Ok(journal) => instance.add_progress(&stored, journal),
+            Err(error) => instance.fault = Some(error.to_string()),
         }
+        instance
+    }
+
+    fn add_progress(&mut self, stored: &StoredSaga, journal: Journal) {
+        self.deadline_at = journal.deadline_of(stored);
+        self.waits_until = waits_until(stored, &journal);
+        self.is_abandoned = journal.is_abandoned();
+        self.is_cancellable = cancel::step_at_rest(stored, &journal).is_some();
+        self.failed = journal.failed.map(|step| (step, journal.steps[step].action.fatal));
+        let step = |entry| SagaStep::from_entry(entry, stored.status);
+        self.steps = journal.steps.into_iter().map(step).collect();
+        self.input = journal.input;
+    }
+
+    /// The step that is running, waiting or next to run. `None` once the instance has completed or
+    /// [failed](Self::failure).
+    #[must_use]
+    pub fn current_step(&self) -> Option<&SagaStep> {
+        self.steps.iter().find(|step| step.made.is_none()).filter(|_| self.failed.is_none())
+    }
+
+    /// The failure that started the compensation. After a [`cancel`](super::DurableSaga::cancel), its
+    /// reason is `cancelled: ` and yours. `None` while a step is still being retried.
+    #[must_use]
+    pub fn failure(&self) -> Option<StepFailure> {
+        let (index, is_fatal) = self.failed?;
+        let SagaStep { name, attempts, is_in_doubt, .. } = self.steps.get(index)?;
+        let reason = attempts.failure.clone().unwrap_or_else(|| "no reason given".to_owned());
+        let error =
+            if is_fatal { HandlerError::fatal(reason) } else { HandlerError::transient(reason) };
+        let step = name.as_str().into();
+        Some(StepFailure::new(step, StepPhase::Action, attempts.begun, *is_in_doubt, error))
     }
 
     /// Finds a step by name.
@@ -138,9 +186,23 @@ impl SagaInstance {
     }
 }
 
+fn waits_until(stored: &StoredSaga, journal: &Journal) -> Option<SystemTime> {
+    let step = journal.current_step().filter(|_| stored.status == SagaStatus::Waiting)?;
+    let Some(wait) = &journal.steps[step].wait else {
+        // A message step is due when its reply has timed out.
+        return stored.due_at.filter(|_| !stored.is_held);
+    };
+    wait.until.and_then(from_micros).into_iter().chain(journal.deadline_of(stored)).min()
+}
+
 impl SagaStep {
-    fn from_entry(entry: Entry) -> Self {
+    fn from_entry(entry: Entry, instance: SagaStatus) -> Self {
         let status = match entry.stage {
+            Stage::Pending if entry.awaits_condition() => SagaStepStatus::Waiting,
+            // The worker found no in-doubt handler for it.
+            Stage::Failed if entry.action.in_doubt && instance == SagaStatus::Unresolved => {
+                SagaStepStatus::Unresolved
+            }
             Stage::Pending => SagaStepStatus::Pending,
             Stage::Waiting => SagaStepStatus::Waiting,
             Stage::Done => SagaStepStatus::Done,

@@ -3,6 +3,7 @@
 use std::{fmt, time::Duration};
 
 use super::{
+    cancel,
     instance::SagaInstance,
     journal::{AttemptLog, Journal, Stage},
     key,
@@ -16,7 +17,7 @@ const DEFAULT_LIMIT: usize = 100;
 /// The number of tries at an update that loses to concurrent changes.
 const MAX_UPDATE_TRIES: usize = 5;
 
-/// Lists and resolves a saga's stored instances. It needs only the saga's name, so admin tools can
+/// Lists, cancels and resolves a saga's stored instances. It needs only the saga's name, so admin tools can
 /// use it without the step definitions. Also returned by
 /// [`DurableSaga::instances`](super::DurableSaga::instances).
 ///
@@ -41,19 +42,20 @@ pub struct SagaInstances<'s, S> {
     signal: Option<&'s Signal>,
 }
 
-/// The outcome of resolving a step manually, retrying its compensation or abandoning an instance.
+/// The outcome of a manual change through [`SagaInstances`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "check whether the change was applied"]
 #[non_exhaustive]
 pub enum SagaResolution {
     /// The change was applied.
     Done,
-    /// The instance is still active. Retry after it finishes.
+    /// The instance is still active. Retry after it, or its current attempt, finishes.
     GoesOn,
     /// The instance or step does not exist.
     NotFound,
     /// The step is not unresolved, or it has no failed compensation to retry because it is in doubt
-    /// without an in-doubt handler. Also returned for abandoning a finished instance.
+    /// without an in-doubt handler. Also returned for abandoning a finished instance, and for
+    /// cancelling one that has completed or failed.
     NotUnresolved,
 }
 
@@ -192,10 +194,36 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         Ok(resolution)
     }
 
+    /// Cancels an instance between two attempts: one that waits, is due or is in a retry delay. A
+    /// worker then compensates it. In your own service, use
+    /// [`DurableSaga::cancel`](super::DurableSaga::cancel), which also interrupts a running step.
+    ///
+    /// Returns [`GoesOn`](SagaResolution::GoesOn) while an attempt is running or was interrupted,
+    /// because only the step's definition tells whether it may have an effect. Returns
+    /// [`NotUnresolved`](SagaResolution::NotUnresolved) if the instance has completed or failed.
+    ///
+    /// # Errors
+    /// The errors of [`find`](Self::find), or unreadable state.
+    pub async fn cancel(&self, id: &str, reason: &str) -> Result<SagaResolution> {
+        let cancel = |stored: &StoredSaga, journal: Journal| {
+            if stored.status.is_over() || journal.current_step().is_none() {
+                return Err(SagaResolution::NotUnresolved);
+            }
+            let step = cancel::step_at_rest(stored, &journal).ok_or(SagaResolution::GoesOn)?;
+            Ok(cancel::fail(stored, journal, step, false, reason))
+        };
+        let resolution = self.update(id, None, cancel).await?;
+        if let Some(signal) = self.signal {
+            signal.wake();
+        }
+        Ok(resolution)
+    }
+
     /// Ends an unfinished instance without running anything, for example because no worker has its
     /// list of steps any more. Undo its steps yourself first, including the current one. They are
     /// marked as resolved with `note`, and the instance becomes
-    /// [`Compensated`](SagaStatus::Compensated).
+    /// [`Compensated`](SagaStatus::Compensated) and [abandoned](SagaInstance::is_abandoned). To have
+    /// the steps undone, [`cancel`](Self::cancel) it instead.
     ///
     /// Returns [`GoesOn`](SagaResolution::GoesOn) while a process holds the instance, and
     /// [`NotUnresolved`](SagaResolution::NotUnresolved) if it has finished.
@@ -224,8 +252,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         change: impl Fn(&mut Journal, usize) -> Option<SagaWrite>,
     ) -> Result<SagaResolution> {
         self.update(id, Some(step), |stored, mut journal| {
-            let index = journal.steps.iter().position(|entry| entry.name == step);
-            let index = index.ok_or(SagaResolution::NotFound)?;
+            let index = journal.index_of(step).ok_or(SagaResolution::NotFound)?;
             if stored.is_held || !stored.status.is_over() {
                 return Err(SagaResolution::GoesOn);
             }

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    key::Outline,
     status::SagaStatus,
     store::{SagaNext, SagaWrite, StoredSaga},
 };
@@ -18,6 +19,7 @@ use crate::{
 };
 
 const MAX_REASON_CHARS: usize = 1_000;
+const ABANDONED: &str = "the instance was abandoned";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Journal {
@@ -26,6 +28,14 @@ pub(super) struct Journal {
     /// The index of the failed step. Once it is set, only compensations run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) failed: Option<usize>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    abandoned: bool,
+    /// The W3C trace context of the call that created the instance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) traceparent: Option<String>,
+    /// The time by which a test has brought the deadline forward.
+    #[serde(default, skip_serializing_if = "Duration::is_zero")]
+    pub(super) skipped: Duration,
 }
 
 /// The progress of one step.
@@ -44,6 +54,25 @@ pub(super) struct Entry {
     /// The operator's note on a manual resolution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) note: Option<String>,
+    /// Set from the start, for a step that waits for a condition. Its stage stays `Pending`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) wait: Option<Wait>,
+}
+
+/// The progress of a step that waits for a condition.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Wait {
+    /// When it times out. The first check that finds nothing sets it, so nothing extends it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) until: Option<i64>,
+    /// Makes each notification change the stored text. A task whose check began earlier would
+    /// otherwise be given the next claim, as the row would look untouched.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) notified: u32,
+    /// Whether the last check found nothing, so that the step's output is its default.
+    #[serde(skip_serializing_if = "is_false")]
+    pub(super) timed_out: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,16 +146,24 @@ impl NextAction {
 }
 
 impl Journal {
-    pub(super) fn new<'n>(input: String, steps: impl Iterator<Item = &'n str>) -> Self {
-        let entry = |name: &str| Entry {
-            name: name.to_owned(),
+    pub(super) fn new<'n>(input: String, steps: impl Iterator<Item = Outline<'n>>) -> Self {
+        let entry = |step: Outline<'_>| Entry {
+            name: step.name.to_owned(),
             stage: Stage::Pending,
             made: None,
             action: AttemptLog::default(),
             undo: AttemptLog::default(),
             note: None,
+            wait: step.waits.then(Wait::default),
         };
-        Self { input, steps: steps.map(entry).collect(), failed: None }
+        Self {
+            input,
+            steps: steps.map(entry).collect(),
+            failed: None,
+            abandoned: false,
+            traceparent: None,
+            skipped: Duration::ZERO,
+        }
     }
 
     /// Parses the journal of a stored instance.
@@ -173,6 +210,26 @@ impl Journal {
         self.steps.iter().map(|entry| &*entry.name)
     }
 
+    pub(super) fn index_of(&self, step: &str) -> Option<usize> {
+        self.step_names().position(|name| name == step)
+    }
+
+    /// The step that runs or waits. `None` once the instance has completed or failed.
+    pub(super) fn current_step(&self) -> Option<usize> {
+        self.steps.iter().position(|entry| entry.made.is_none()).filter(|_| self.failed.is_none())
+    }
+
+    pub(super) fn deadline_of(&self, stored: &StoredSaga) -> Option<SystemTime> {
+        stored.deadline_at.map(|deadline| deadline.checked_sub(self.skipped).unwrap_or(UNIX_EPOCH))
+    }
+
+    /// The write of a caller that does not hold the instance, and may not know its steps. A worker
+    /// continues after `delay`, and finds out whether anything needs compensation.
+    pub(super) fn hand_over(&self, delay: Duration) -> SagaWrite {
+        let action = self.next_action(|_, _| true);
+        self.to_write(action, action.map_or(SagaNext::Never, |_| SagaNext::After(delay)))
+    }
+
     /// `None` if the instance is finished. `can_compensate` returns whether a step has a
     /// compensation or in-doubt handler for its stage.
     pub(super) fn next_action(
@@ -180,7 +237,7 @@ impl Journal {
         can_compensate: impl Fn(usize, Stage) -> bool,
     ) -> Option<NextAction> {
         let Some(failed) = self.failed else {
-            let index = self.steps.iter().position(|entry| entry.made.is_none())?;
+            let index = self.current_step()?;
             return Some(match self.steps[index].stage {
                 Stage::Waiting => NextAction::AwaitReply(index),
                 _ => NextAction::Run(index),
@@ -198,6 +255,9 @@ impl Journal {
 
     fn status(&self, action: Option<NextAction>) -> SagaStatus {
         match action {
+            Some(NextAction::Run(step)) if self.steps[step].awaits_condition() => {
+                SagaStatus::Waiting
+            }
             Some(NextAction::Run(_)) => SagaStatus::Running,
             Some(NextAction::AwaitReply(_)) => SagaStatus::Waiting,
             Some(NextAction::Compensate(_)) => SagaStatus::Compensating,
@@ -330,14 +390,12 @@ impl Journal {
 
     /// Fails the current step, and resolves it and every step that may still have an effect.
     pub(super) fn abandon(&mut self, note: &str) {
-        let current = self.steps.iter().position(|entry| entry.made.is_none());
-        if self.failed.is_none()
-            && let Some(step) = current
-        {
+        self.abandoned = true;
+        if let Some(step) = self.current_step() {
             self.failed = Some(step);
             let entry = &mut self.steps[step];
             entry.stage = Stage::Unresolved;
-            entry.action.reason = Some("the instance was abandoned".to_owned());
+            entry.action.reason = Some(ABANDONED.to_owned());
             entry.action.fatal = true;
         }
         for entry in &mut self.steps {
@@ -347,6 +405,12 @@ impl Journal {
                 entry.note = Some(note.to_owned());
             }
         }
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        // Releases up to 0.1.2 stored only the reason.
+        let has_reason = |entry: &Entry| entry.action.reason.as_deref() == Some(ABANDONED);
+        self.abandoned || self.steps.iter().any(has_reason)
     }
 
     /// Records a permanent failure. A failed step starts the compensation of the earlier ones.
@@ -364,6 +428,14 @@ impl Journal {
 }
 
 impl Entry {
+    /// Whether its wait has begun, and its check is not being retried after an error.
+    pub(super) fn awaits_condition(&self) -> bool {
+        let has_begun = |wait: &Wait| wait.until.is_some() && !wait.timed_out;
+        self.stage == Stage::Pending
+            && self.action.failed == 0
+            && self.wait.as_ref().is_some_and(has_begun)
+    }
+
     fn set_compensated(&mut self, now: SystemTime) {
         self.stage = Stage::Undone;
         self.undo.end(now);
@@ -421,7 +493,7 @@ pub(super) fn unreadable_state(stored: &StoredSaga, cause: &str) -> Error {
     Error::new(ErrorKind::Decode, text)
 }
 
-fn micros(time: SystemTime) -> i64 {
+pub(super) fn micros(time: SystemTime) -> i64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
 }

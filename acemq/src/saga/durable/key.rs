@@ -58,13 +58,22 @@ pub(super) fn name_error(saga: &str) -> Option<String> {
     }
 }
 
-/// The SHA-256 of the step names, in hexadecimal. It is stored with every instance.
-pub(super) fn fingerprint<'n>(steps: impl IntoIterator<Item = &'n str>) -> String {
+/// What an instance stores of a step's definition.
+#[derive(Clone, Copy)]
+pub(super) struct Outline<'n> {
+    pub(super) name: &'n str,
+    /// Whether the step waits for a condition.
+    pub(super) waits: bool,
+}
+
+/// The SHA-256 of the steps, in hexadecimal. It is stored with every instance.
+pub(super) fn fingerprint<'n>(steps: impl IntoIterator<Item = Outline<'n>>) -> String {
     let mut hash = Sha256::new();
-    for step in steps {
-        // The length prefix keeps `["a", "b"]` distinct from `["ab"]`.
-        hash.update((step.len() as u64).to_be_bytes());
-        hash.update(step);
+    for Outline { name, waits } in steps {
+        // The length prefix keeps `["a", "b"]` distinct from `["ab"]`. Its top bit keeps a wait from
+        // a worker that has another kind of step by this name, and would misread a notification.
+        hash.update((name.len() as u64 | u64::from(waits) << 63).to_be_bytes());
+        hash.update(name);
     }
     hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -89,9 +98,11 @@ mod tests {
     #[test]
     fn step_lists_have_distinct_fingerprints() {
         let lists: [&[&str]; 5] = [&["a", "b"], &["b", "a"], &["ab"], &["a"], &["a", "b", ""]];
+        let print =
+            |list: &[&str], waits| fingerprint(list.iter().map(|name| Outline { name, waits }));
         let prints: std::collections::BTreeSet<_> =
-            lists.iter().map(|list| fingerprint(list.iter().copied())).collect();
-        assert_eq!(prints.len(), lists.len());
+            lists.iter().flat_map(|list| [print(list, false), print(list, true)]).collect();
+        assert_eq!(prints.len(), 2 * lists.len());
         assert!(prints.iter().all(|print| print.len() == 64));
     }
 }

@@ -69,8 +69,8 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
             engine,
             claim,
             id: key::id_or_key(&engine.saga, &stored.key).into(),
+            deadline_at: journal.deadline_of(&stored),
             journal,
-            deadline_at: stored.deadline_at,
             updated_at: stored.updated_at,
             claimed_at: (stored.read_at, received_at),
         })
@@ -271,7 +271,16 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         error
     }
 
+    /// Whether a lost claim was ended by a cancellation, a notification or a reply. Nothing else ends
+    /// a lease early.
+    pub(super) fn was_revoked(&self) -> bool {
+        self.claim.leased_at().elapsed() < self.engine.settings.lease
+    }
+
     fn warn_taken_over(&self) {
+        if self.was_revoked() {
+            return;
+        }
         tracing::warn!(
             key = self.claim.key(),
             "the lease expired and another process has taken over the saga"

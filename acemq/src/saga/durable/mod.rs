@@ -2,10 +2,12 @@
 //!
 //! An instance is one row: its status, its `journal` and a lease with a fencing token.
 //! [`DurableSaga::run`] or a worker's `poller` claims it, and `runner` takes it through its steps.
-//! Start reading at `Runner::run`.
+//! Start reading at `Runner::run`. `notify`, `cancel` and `route_reply` change the row from the
+//! caller's transaction, as `locked` explains.
 
 mod attempt;
 mod builder;
+mod cancel;
 mod claims;
 mod context;
 mod engine;
@@ -18,11 +20,16 @@ mod instances;
 mod journal;
 mod key;
 mod lease;
+mod locked;
 mod memory;
+mod message_step;
+mod notify;
 mod poller;
 mod presets;
 mod reply;
 mod result;
+mod retired;
+mod route_reply;
 mod runner;
 mod saga;
 mod signal;
@@ -35,15 +42,19 @@ mod testing;
 mod tests;
 mod transaction;
 mod transactional_attempt;
+mod wait_step;
 mod worker;
 mod worker_state;
 
 pub use self::{
     builder::{DurableSagaBuilder, DurableStepBuilder},
+    cancel::CancelOutcome,
     context::StepContext,
     instance::{SagaInstance, SagaStep, SagaStepStatus, StepAttempts},
     instances::{SagaFilter, SagaInstances, SagaResolution},
     memory::MemorySagaStore,
+    message_step::MessageStep,
+    notify::NotifyOutcome,
     presets::TransactionalStep,
     reply::ReplyOutcome,
     saga::{DurableSaga, SagaBegun},

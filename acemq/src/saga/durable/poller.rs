@@ -29,6 +29,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     runtime::{Backoff, GRACE, store_call::bounded_as},
+    telemetry::saga_trace,
 };
 
 const MIN_BACKOFF: Duration = Duration::from_millis(200);
@@ -244,6 +245,9 @@ impl<S: SagaStore> InstanceTask<S> {
     ) -> Result<RunResult> {
         let lifecycle = &self.shared.lifecycle;
         let mut instance = LeasedInstance::open(&self.engine, claimed).await?;
+        if let Some(traceparent) = &instance.journal.traceparent {
+            saga_trace::link_to(traceparent);
+        }
         if let Some(action) = suspect_action(&instance) {
             let keep = SagaNext::Keep(self.engine.settings.lease);
             // Saved with no attempt in progress, so that a crash during the wait is not counted.

@@ -1,6 +1,6 @@
 //! Steps that are safe without further options.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -30,31 +30,34 @@ fn compensation_retry() -> RetryPolicy {
     message = "`{Self}` is not a transactional saga step",
     note = "write `async fn(Input, StepContext, &mut Tx) -> anyhow::Result<Output>`, where `Input` \
             is the previous step's output and `Tx` is the store's transaction",
+    note = "after `with_state(state)`, every step takes a `StepContext<State>`",
     note = "the function must be `Clone`, and its future `Send`"
 )]
-pub trait TransactionalStep<'a, In, Tx: 'a, Out, E>:
-    FnOnce(In, StepContext, &'a mut Tx) -> Self::Future + Clone + Send + Sync + 'static
+pub trait TransactionalStep<'a, In, Tx: 'a, Out, E, State = ()>:
+    FnOnce(In, StepContext<State>, &'a mut Tx) -> Self::Future + Clone + Send + Sync + 'static
 {
     /// The future, which borrows the transaction.
     type Future: Future<Output = Result<Out, E>> + Send;
 }
 
-impl<'a, In, Tx: 'a, Out, E, F, Fut> TransactionalStep<'a, In, Tx, Out, E> for F
+impl<'a, In, Tx: 'a, Out, E, F, Fut, State> TransactionalStep<'a, In, Tx, Out, E, State> for F
 where
-    F: FnOnce(In, StepContext, &'a mut Tx) -> Fut + Clone + Send + Sync + 'static,
+    F: FnOnce(In, StepContext<State>, &'a mut Tx) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Result<Out, E>> + Send,
 {
     type Future = Fut;
 }
 
-impl<In: DeserializeOwned + Send + 'static, S: SagaStore> DurableSagaBuilder<In, S> {
+impl<In: DeserializeOwned + Send + 'static, S: SagaStore, State: Send + Sync + 'static>
+    DurableSagaBuilder<In, S, State>
+{
     /// Adds a first step that calls another system. See [`DurableStepBuilder::external_step`].
     pub fn external_step<N, Fut, Undone, E, UndoError>(
         self,
         name: impl Into<String>,
-        action: impl FnOnce(In, StepContext) -> Fut + Clone + Send + Sync + 'static,
-        undo: impl FnOnce(In, StepContext) -> Undone + Clone + Send + Sync + 'static,
-    ) -> DurableStepBuilder<In, In, N, S>
+        action: impl FnOnce(In, StepContext<State>) -> Fut + Clone + Send + Sync + 'static,
+        undo: impl FnOnce(In, StepContext<State>) -> Undone + Clone + Send + Sync + 'static,
+    ) -> DurableStepBuilder<In, In, N, S, State>
     where
         N: Serialize,
         Fut: Future<Output = Result<N, E>> + Send + 'static,
@@ -62,7 +65,9 @@ impl<In: DeserializeOwned + Send + 'static, S: SagaStore> DurableSagaBuilder<In,
         E: Into<HandlerError>,
         UndoError: Into<HandlerError>,
     {
-        self.draft.add_step(name.into(), external(action)).with_undo(external(undo))
+        let action = external(&self.draft.state, action);
+        let undo = external(&self.draft.state, undo);
+        self.draft.add_step(name.into(), action).with_undo(undo)
     }
 
     /// Adds a first step that runs in a transaction. See
@@ -70,19 +75,20 @@ impl<In: DeserializeOwned + Send + 'static, S: SagaStore> DurableSagaBuilder<In,
     pub fn transactional_step<N, E>(
         self,
         name: impl Into<String>,
-        function: impl for<'a> TransactionalStep<'a, In, S::Transaction, N, E>,
-    ) -> DurableStepBuilder<In, In, N, S>
+        function: impl for<'a> TransactionalStep<'a, In, S::Transaction, N, E, State>,
+    ) -> DurableStepBuilder<In, In, N, S, State>
     where
         S: TransactionalSagaStore,
         N: Serialize + Send + 'static,
         E: Into<HandlerError>,
     {
-        self.draft.add_step(name.into(), transactional(function)).with_retries()
+        let action = transactional(&self.draft.state, function);
+        self.draft.add_step(name.into(), action).with_retries()
     }
 }
 
-impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore>
-    DurableStepBuilder<In, Cur, N, S>
+impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore, State: Send + Sync + 'static>
+    DurableStepBuilder<In, Cur, N, S, State>
 {
     /// Adds a step that calls another system, and the function that undoes it. Both are async
     /// functions or closures that receive the step's input. They can return `anyhow::Result`.
@@ -98,8 +104,8 @@ impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore>
     /// | `undo` | 20 attempts in about 2 hours | [`compensation_retry`](Self::compensation_retry) |
     /// | each attempt | 30 seconds | [`timeout`](Self::timeout), [`compensation_timeout`](Self::compensation_timeout) |
     ///
-    /// To undo a completed step from its output, add [`compensate_with`](Self::compensate_with).
-    /// `undo` then runs only in doubt. It cannot be left out:
+    /// To undo a completed step from its output, add
+    /// [`external_compensation`](Self::external_compensation). `undo` then runs only in doubt. It cannot be left out:
     ///
     /// ```compile_fail,E0061
     /// # use acemq::{Saga, saga::{MemorySagaStore, StepContext}};
@@ -111,9 +117,9 @@ impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore>
     pub fn external_step<M, Fut, Undone, E, UndoError>(
         self,
         name: impl Into<String>,
-        action: impl FnOnce(N, StepContext) -> Fut + Clone + Send + Sync + 'static,
-        undo: impl FnOnce(N, StepContext) -> Undone + Clone + Send + Sync + 'static,
-    ) -> DurableStepBuilder<In, N, M, S>
+        action: impl FnOnce(N, StepContext<State>) -> Fut + Clone + Send + Sync + 'static,
+        undo: impl FnOnce(N, StepContext<State>) -> Undone + Clone + Send + Sync + 'static,
+    ) -> DurableStepBuilder<In, N, M, S, State>
     where
         M: Serialize,
         Fut: Future<Output = Result<M, E>> + Send + 'static,
@@ -121,7 +127,9 @@ impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore>
         E: Into<HandlerError>,
         UndoError: Into<HandlerError>,
     {
-        self.finish_step().add_step(name.into(), external(action)).with_undo(external(undo))
+        let action = external(&self.draft.state, action);
+        let undo = external(&self.draft.state, undo);
+        self.finish_step().add_step(name.into(), action).with_undo(undo)
     }
 
     /// Adds a step that borrows a transaction on the store's database, such as
@@ -138,38 +146,63 @@ impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore>
     pub fn transactional_step<M, E>(
         self,
         name: impl Into<String>,
-        function: impl for<'a> TransactionalStep<'a, N, S::Transaction, M, E>,
-    ) -> DurableStepBuilder<In, N, M, S>
+        function: impl for<'a> TransactionalStep<'a, N, S::Transaction, M, E, State>,
+    ) -> DurableStepBuilder<In, N, M, S, State>
     where
         S: TransactionalSagaStore,
         M: Serialize + Send + 'static,
         E: Into<HandlerError>,
     {
-        self.finish_step().add_step(name.into(), transactional(function)).with_retries()
+        let action = transactional(&self.draft.state, function);
+        self.finish_step().add_step(name.into(), action).with_retries()
     }
 
     /// Sets a compensation that receives this step's output, and commits like a
     /// [`transactional_step`](Self::transactional_step). By default it is retried like the `undo`
     /// of an [`external_step`](Self::external_step).
     pub fn transactional_compensation<E>(
-        mut self,
-        function: impl for<'a> TransactionalStep<'a, N, S::Transaction, (), E>,
+        self,
+        function: impl for<'a> TransactionalStep<'a, N, S::Transaction, (), E, State>,
     ) -> Self
     where
         S: TransactionalSagaStore,
         E: Into<HandlerError>,
     {
-        self.latest.compensation = Some(transactional(function));
-        if !self.latest.options.compensation_limits.is_retry_set {
-            return self.compensation_retry(compensation_retry());
-        }
-        self
+        let compensation = transactional(&self.draft.state, function);
+        self.with_compensation(compensation)
+    }
+
+    /// Sets a compensation that receives this step's output, and calls another system. It can run
+    /// more than once. By default it is retried like the `undo` of an
+    /// [`external_step`](Self::external_step).
+    pub fn external_compensation<Fut, E>(
+        self,
+        function: impl FnOnce(N, StepContext<State>) -> Fut + Clone + Send + Sync + 'static,
+    ) -> Self
+    where
+        Fut: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<HandlerError>,
+    {
+        let compensation = external(&self.draft.state, function);
+        self.with_compensation(compensation)
     }
 }
 
-impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
-    fn with_retries(self) -> Self {
-        self.retry(step_retry()).compensation_retry(compensation_retry())
+impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
+    pub(super) fn with_retries(self) -> Self {
+        self.retry(step_retry()).with_compensation_retries()
+    }
+
+    pub(super) fn with_compensation_retries(self) -> Self {
+        if self.latest.options.compensation_limits.is_retry_set {
+            return self;
+        }
+        self.compensation_retry(compensation_retry())
+    }
+
+    pub(super) fn with_compensation(mut self, compensation: StepFn<S>) -> Self {
+        self.latest.compensation = Some(compensation);
+        self.with_compensation_retries()
     }
 
     fn with_undo(mut self, undo: StepFn<S>) -> Self {
@@ -179,8 +212,9 @@ impl<In, Cur, N, S: SagaStore> DurableStepBuilder<In, Cur, N, S> {
 }
 
 /// Each call consumes a clone, so an async closure can use what it captures without cloning it.
-fn external<S, In, Out, E, Fut>(
-    function: impl FnOnce(In, StepContext) -> Fut + Clone + Send + Sync + 'static,
+fn external<S, State: Send + Sync + 'static, In, Out, E, Fut>(
+    state: &Arc<State>,
+    function: impl FnOnce(In, StepContext<State>) -> Fut + Clone + Send + Sync + 'static,
 ) -> StepFn<S>
 where
     In: DeserializeOwned,
@@ -188,14 +222,15 @@ where
     Fut: Future<Output = Result<Out, E>> + Send + 'static,
     E: Into<HandlerError>,
 {
-    step_fn::local(move |input, step| {
+    step_fn::local(state, move |input, step| {
         let running = function.clone()(input, step);
         async move { running.await.map_err(Into::into) }
     })
 }
 
-fn transactional<S, In, Out, E>(
-    function: impl for<'a> TransactionalStep<'a, In, S::Transaction, Out, E>,
+pub(super) fn transactional<S, State: Send + Sync + 'static, In, Out, E>(
+    state: &Arc<State>,
+    function: impl for<'a> TransactionalStep<'a, In, S::Transaction, Out, E, State>,
 ) -> StepFn<S>
 where
     S: TransactionalSagaStore,
@@ -203,7 +238,7 @@ where
     Out: Serialize + Send + 'static,
     E: Into<HandlerError>,
 {
-    step_fn::transactional(move |input, step, mut transaction| {
+    step_fn::transactional(state, move |input, step, mut transaction| {
         let function = function.clone();
         async move {
             let output = function(input, step, &mut transaction).await.map_err(Into::into)?;

@@ -6,7 +6,7 @@ use super::{
     engine::{Engine, Step},
     journal::{Failure, Journal, NextAction, Stage},
     key,
-    store::{SagaStore, SagaWrite},
+    store::SagaStore,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -20,6 +20,7 @@ const MAX_BACKOFF: Duration = Duration::from_millis(1_280);
 
 /// The outcome of [`DurableSaga::reply`](super::DurableSaga::reply).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 #[non_exhaustive]
 pub enum ReplyOutcome {
     /// The reply was accepted and the instance continues.
@@ -43,6 +44,27 @@ pub(super) enum Reply {
     Failed(String),
 }
 
+impl Reply {
+    pub(super) fn record(
+        &self,
+        journal: &mut Journal,
+        index: usize,
+        has_in_doubt_handler: bool,
+        now: SystemTime,
+    ) {
+        let action = NextAction::Run(index);
+        match self {
+            Self::Output(output) => journal.record_success(action, output.clone(), now),
+            Self::Failed(reason) => {
+                // A failure reply adds no doubt, but the doubt from an earlier timeout remains.
+                let failure = Failure { reason: reason.clone(), in_doubt: false, fatal: true };
+                journal.record_failure(action, failure, now);
+                journal.give_up(action, has_in_doubt_handler);
+            }
+        }
+    }
+}
+
 /// Stores `reply` with optimistic locking, and makes the instance due. It takes no lease.
 pub(super) async fn apply<S: SagaStore>(
     engine: &Engine<S>,
@@ -52,15 +74,7 @@ pub(super) async fn apply<S: SagaStore>(
 ) -> Result<ReplyOutcome> {
     let saga = &*engine.saga;
     let key = key::of(saga, id)?;
-    let index = message_step_index(engine, step)?;
-    if let (Reply::Output(output), Some(check)) = (&reply, engine.steps[index].check_reply) {
-        check(output).map_err(|error| {
-            let text = format!(
-                "cannot reply to the step \"{step}\" of saga {key}: wrong reply type: {error}"
-            );
-            Error::new(ErrorKind::Decode, text)
-        })?;
-    }
+    let index = check(engine, &key, step, &reply)?;
     let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
     for _ in 0..MAX_UPDATE_TRIES {
         let Some(stored) = bounded_as("load a saga", || engine.store.find(&key)).await? else {
@@ -73,7 +87,7 @@ pub(super) async fn apply<S: SagaStore>(
             return Ok(ReplyOutcome::Late);
         }
         engine.check_fingerprint(&stored)?;
-        let journal = engine.read_journal(&stored)?;
+        let mut journal = engine.read_journal(&stored)?;
         let outcome = classify(&journal, index);
         if outcome != ReplyOutcome::Continued {
             log_ignored(saga, id, step, outcome);
@@ -81,7 +95,9 @@ pub(super) async fn apply<S: SagaStore>(
         }
         // A lease holder is recording the reply timeout or resending the message, so wait for it.
         if !stored.is_held {
-            let write = write_for(engine, journal, index, &reply, stored.read_at);
+            let has_handler = engine.steps[index].compensation_at(Stage::Failed).is_some();
+            reply.record(&mut journal, index, has_handler, stored.read_at);
+            let write = engine.next_write(&mut journal, stored.read_at, true);
             if bounded_as("resume a saga", || engine.store.change(&stored, &write)).await? {
                 tracing::debug!(%saga, id, step, "saga reply accepted");
                 engine.signal.instance_changed(&key);
@@ -97,6 +113,20 @@ pub(super) async fn apply<S: SagaStore>(
     Err(Error::new(ErrorKind::Timeout, text))
 }
 
+/// Checks that `step` is a message step whose output has the reply's type, and returns its index.
+pub(super) fn check<S>(engine: &Engine<S>, key: &str, step: &str, reply: &Reply) -> Result<usize> {
+    let index = message_step_index(engine, step)?;
+    if let (Reply::Output(output), Some(check)) = (reply, engine.steps[index].check_reply) {
+        check(output).map_err(|error| {
+            let text = format!(
+                "cannot reply to the step \"{step}\" of saga {key}: wrong reply type: {error}"
+            );
+            Error::new(ErrorKind::Decode, text)
+        })?;
+    }
+    Ok(index)
+}
+
 fn message_step_index<S>(engine: &Engine<S>, name: &str) -> Result<usize> {
     let expects_reply = |step: &Step<S>| step.check_reply.is_some();
     let index = engine.steps.iter().position(|step| step.name() == name && expects_reply(step));
@@ -110,26 +140,6 @@ fn message_step_index<S>(engine: &Engine<S>, name: &str) -> Result<usize> {
         );
         Error::new(ErrorKind::Config, text)
     })
-}
-
-fn write_for<S>(
-    engine: &Engine<S>,
-    mut journal: Journal,
-    index: usize,
-    reply: &Reply,
-    now: SystemTime,
-) -> SagaWrite {
-    let action = NextAction::Run(index);
-    match reply {
-        Reply::Output(output) => journal.record_success(action, output.clone(), now),
-        Reply::Failed(reason) => {
-            // A failure reply adds no doubt, but the doubt from an earlier timeout remains.
-            let failure = Failure { reason: reason.clone(), in_doubt: false, fatal: true };
-            journal.record_failure(action, failure, now);
-            engine.give_up(&mut journal, action);
-        }
-    }
-    engine.next_write(&mut journal, now, true)
 }
 
 fn log_ignored(saga: &str, id: &str, step: &str, outcome: ReplyOutcome) {
@@ -153,7 +163,7 @@ fn log_ignored(saga: &str, id: &str, step: &str, outcome: ReplyOutcome) {
 }
 
 /// The outcome of a reply to the step at `index`.
-fn classify(journal: &Journal, index: usize) -> ReplyOutcome {
+pub(super) fn classify(journal: &Journal, index: usize) -> ReplyOutcome {
     let Some(entry) = journal.steps.get(index) else { return ReplyOutcome::NotAwaited };
     match entry.stage {
         Stage::Waiting => ReplyOutcome::Continued,

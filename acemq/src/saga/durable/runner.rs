@@ -27,7 +27,7 @@ pub(super) struct Runner<'a, S> {
 #[derive(Debug)]
 pub(super) enum RunResult {
     Finished(SagaStatus, Box<Journal>),
-    /// Released until a retry is due, a reply arrives or another worker claims it.
+    /// Released or revoked. A worker claims it when it is due again.
     Suspended,
     /// Another process may hold the instance.
     LeaseLost,
@@ -44,11 +44,12 @@ impl<S: SagaStore> Runner<'_, S> {
             let action = self.instance.next_action();
             let outcome = match action {
                 Some(action) => self.attempt(action).await,
-                // The row was edited by hand, or a compensation was removed from the saga.
+                // A cancelled or refused step left nothing to undo, or a compensation was removed.
                 None => AttemptOutcome::Unsaved(self.final_transition()),
             };
             let Some(Transition { journal, write }) = self.save(action, outcome).await? else {
-                return Ok(RunResult::LeaseLost);
+                let was_revoked = self.instance.was_revoked();
+                return Ok(if was_revoked { RunResult::Suspended } else { RunResult::LeaseLost });
             };
             self.instance.journal = journal;
             match write.next {

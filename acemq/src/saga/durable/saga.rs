@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     claims::Acquired,
-    engine::Engine,
+    engine::{Engine, Step},
     instances::SagaInstances,
     journal::Journal,
     key,
@@ -26,6 +26,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     runtime::store_call::bounded_as,
     saga::result::SagaResult,
+    telemetry::saga_trace,
 };
 
 /// The range of the doubling interval at which `run` polls an instance that it does not hold.
@@ -47,8 +48,11 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///   Use the [`StepContext`] to make it idempotent. A step [in a
 ///   transaction](super::DurableStepBuilder::transactional_step) takes effect exactly once.
 /// - **A step can run in another service.** It sends [a
-///   message](super::DurableStepBuilder::step_by_message), and the [`reply`](Self::reply) resumes
+///   message](super::DurableStepBuilder::message_step), and [the reply](Self::route_reply) resumes
 ///   the instance.
+/// - **A step can [wait](super::DurableStepBuilder::wait_until)** for a webhook or a person, until
+///   you [`notify`](Self::notify) it.
+/// - **You can [`cancel`](Self::cancel) an instance** until it has completed.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -125,7 +129,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
 
     /// Creates an instance and runs it to completion. Workers may take over after a wait or a lost
     /// lease. If the id already exists, this joins that instance, returns its result and ignores
-    /// `input`.
+    /// `input`. For a saga that may wait long, use [`begin`](Self::begin) instead.
     ///
     /// # Errors
     /// - A store error, such as [`ErrorKind::Store`] during an outage. Retrying with the same id is
@@ -243,11 +247,12 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     }
 
     fn on_inserted(&self, is_new: bool) -> SagaBegun {
-        self.engine.signal.instance_inserted();
+        self.engine.signal.may_be_due_soon();
         if is_new { SagaBegun::New } else { SagaBegun::AlreadyThere }
     }
 
-    /// Makes this process's worker poll immediately. Call it after committing a new instance.
+    /// Makes this process's worker poll immediately. Call it after committing a change to an
+    /// instance.
     pub fn wake(&self) {
         self.engine.signal.wake();
     }
@@ -265,6 +270,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
 
     /// Extracts the instance id from a message's correlation id. Returns `None` if the message does
     /// not belong to this saga.
+    #[doc(hidden)]
     #[must_use]
     pub fn id_in<'e>(&self, envelope: &'e Envelope) -> Option<&'e str> {
         key::id_in(&self.engine.saga, envelope.correlation_id())
@@ -273,28 +279,6 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// Completes a waiting message step with `reply` as its output. It is safe to call repeatedly
     /// and from several processes: the first reply wins.
     ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # use acemq::{Client, Message, RetryPolicy, consume::Router, saga::{DurableSaga, MemorySagaStore, ReplyOutcome}};
-    /// # use anyhow::Context as _;
-    /// # type Booking = DurableSaga<String, u32, MemorySagaStore>;
-    /// async fn booked(booking: Booking, room: Message<u32>) -> anyhow::Result<()> {
-    ///     // An error retries the reply, because a newer replica may know its saga.
-    ///     let id = booking.id_in(room.envelope()).context("the reply is for another saga")?;
-    ///     let outcome = booking.reply(id, "hotel", room.payload()).await?;
-    ///     anyhow::ensure!(outcome != ReplyOutcome::NotAwaited, "the saga is not waiting yet");
-    ///     Ok(())
-    /// }
-    ///
-    /// # async fn example(mq: Client, booking: Booking) -> acemq::Result<()> {
-    /// // The retries outlast the lease. They wait in the broker, so any replica can get them.
-    /// let second = Duration::from_secs(1);
-    /// let retry = RetryPolicy::fixed(600, second).wait_in_broker_from(second);
-    /// let router = Router::with_state(booking).on("hotel.booked", booked);
-    /// let consumer = mq.subscribe("hotel.booked", router).retry(retry).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
     /// # Errors
     /// - [`ErrorKind::Timeout`] if the instance stayed leased for a second or two. Give the reply
     ///   consumer a retry policy that outlasts the lease.
@@ -302,6 +286,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// - [`ErrorKind::Decode`] if the reply has the wrong type or the stored state is unreadable.
     /// - [`ErrorKind::Conflict`] if the instance is unfinished and has a different list of steps.
     /// - Any store error.
+    #[doc(hidden)]
     pub async fn reply<R>(&self, id: &str, step: &str, reply: &R) -> Result<ReplyOutcome>
     where
         R: Serialize + ?Sized,
@@ -313,6 +298,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     ///
     /// # Errors
     /// See [`reply`](Self::reply).
+    #[doc(hidden)]
     pub async fn reply_failed(
         &self,
         id: &str,
@@ -331,11 +317,15 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     where
         In: Serialize,
     {
+        let key = key::of(&self.engine.saga, id)?;
+        let mut journal =
+            Journal::new(to_json(input)?, self.engine.steps.iter().map(Step::outline));
+        journal.traceparent = saga_trace::current();
         Ok(NewSaga {
-            key: key::of(&self.engine.saga, id)?,
+            key,
             saga: self.engine.saga.to_string(),
             steps: self.engine.fingerprint.clone(),
-            state: prepare(Journal::new(to_json(input)?, self.steps())).to_json(),
+            state: prepare(journal).to_json(),
             deadline: self.engine.settings.deadline,
         })
     }

@@ -50,7 +50,7 @@ impl Drop for InstanceWatch<'_> {
 struct PollHints {
     /// The earliest due time of the instances that this process released.
     due_at: Option<Instant>,
-    /// The next delay of the backoff that polls for a new, possibly uncommitted instance.
+    /// The next delay of the backoff that polls for a possibly uncommitted write.
     backoff: Option<Duration>,
 }
 
@@ -77,8 +77,8 @@ impl Signal {
         InstanceWatch { signal: self, key, changes }
     }
 
-    /// Makes the workers poll with exponential backoff, because the insert may be uncommitted.
-    pub(super) fn instance_inserted(&self) {
+    /// Makes the workers poll with exponential backoff, because the write may be uncommitted.
+    pub(super) fn may_be_due_soon(&self) {
         self.hints.lock().backoff = Some(MIN_POLL_DELAY);
         self.wake();
     }

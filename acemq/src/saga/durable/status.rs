@@ -6,9 +6,9 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SagaStatus {
-    /// A step failed or the deadline passed, and compensations are running.
+    /// A step failed, the deadline passed or the instance was cancelled, and compensations are running.
     Compensating,
-    /// The saga failed, and its steps were compensated or resolved manually.
+    /// The saga failed or was cancelled, and its steps were compensated or resolved manually.
     Compensated,
     /// All steps succeeded.
     Completed,
@@ -17,7 +17,7 @@ pub enum SagaStatus {
     /// The saga needs manual resolution: a compensation failed, or a step is in doubt and has no
     /// in-doubt handler.
     Unresolved,
-    /// A step sent its message and is waiting for the reply.
+    /// A step is waiting for its condition, or for the reply to its message.
     Waiting,
 }
 

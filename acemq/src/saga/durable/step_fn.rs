@@ -2,6 +2,7 @@
 
 use std::{marker::PhantomData, sync::Arc, time::Duration};
 
+use futures_util::TryFutureExt as _;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -47,37 +48,41 @@ impl<S> StepFn<S> {
     }
 }
 
-pub(super) fn local<S, T, R, F, Fut>(function: F) -> StepFn<S>
+pub(super) fn local<S, State, T, R, F, Fut>(state: &Arc<State>, function: F) -> StepFn<S>
 where
+    State: Send + Sync + 'static,
     T: DeserializeOwned,
     R: Serialize,
-    F: Fn(T, StepContext) -> Fut + Send + Sync + 'static,
+    F: Fn(T, StepContext<State>) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
 {
+    let state = Arc::clone(state);
     let call = move |input: &str, context: StepContext| -> CallFuture<String> {
         let input = match input::decode(input) {
             Ok(input) => input,
             Err(error) => return unreadable_input(error),
         };
-        let running = function(input, context);
-        Box::pin(async move { running.await.map(|output| encode_output(&output)) })
+        let running = function(input, context.with_state(&state));
+        Box::pin(async move { running.await.map(|output| encoded(to_json(&output))) })
     };
     StepFn::Local(Arc::new(call))
 }
 
-pub(super) fn message<S, T, R, F, Fut>(function: F) -> StepFn<S>
+pub(super) fn message<S, State, T, R, F, Fut>(state: &Arc<State>, function: F) -> StepFn<S>
 where
+    State: Send + Sync + 'static,
     T: DeserializeOwned,
     R: IntoIterator<Item = OutboxRecord>,
-    F: Fn(T, StepContext) -> Fut + Send + Sync + 'static,
+    F: Fn(T, StepContext<State>) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
 {
+    let state = Arc::clone(state);
     let call = move |input: &str, context: StepContext| -> CallFuture<Vec<OutboxRecord>> {
         let input = match input::decode(input) {
             Ok(input) => input,
             Err(error) => return unreadable_input(error),
         };
-        let running = function(input, context);
+        let running = function(input, context.with_state(&state));
         Box::pin(async move { Ok(CallOutcome::Output(running.await?.into_iter().collect())) })
     };
     StepFn::Message(Arc::new(call))
@@ -87,8 +92,8 @@ fn unreadable_input<T: Send + 'static>(error: Error) -> CallFuture<T> {
     Box::pin(std::future::ready(Ok(CallOutcome::UnreadableInput(error))))
 }
 
-fn encode_output<R: Serialize>(output: &R) -> CallOutcome<String> {
-    match to_json(output) {
+fn encoded<T>(output: Result<T>) -> CallOutcome<T> {
+    match output {
         Ok(json) => CallOutcome::Output(json),
         Err(error) => CallOutcome::UnwritableOutput(error),
     }
@@ -108,12 +113,13 @@ pub(super) trait TransactionalFn<S>: Send + Sync {
 
 /// An open transaction, with the function to call in it.
 pub(super) trait OpenTransaction<S>: Send {
-    /// Calls the function. The caller applies the timeout.
+    /// Calls the function. The caller applies the timeout. The output is `None` if the condition of
+    /// a waiting step does not hold.
     fn call<'a>(
         &'a mut self,
         input: &'a str,
         context: StepContext,
-    ) -> BoxFuture<'a, Result<CallOutcome<String>, HandlerError>>;
+    ) -> BoxFuture<'a, Result<CallOutcome<Option<String>>, HandlerError>>;
 
     /// Commits the function's writes together with `write`. Returns `false` if the claim was lost.
     fn commit<'a>(
@@ -142,15 +148,36 @@ struct TypedTransaction<'a, F, T, R, S: TransactionalSagaStore> {
     types: PhantomData<fn(T) -> R>,
 }
 
-pub(super) fn transactional<S, T, R, F, Fut>(function: F) -> StepFn<S>
+pub(super) fn transactional<S, State, T, R, F, Fut>(state: &Arc<State>, function: F) -> StepFn<S>
 where
     S: TransactionalSagaStore,
+    State: Send + Sync + 'static,
     T: DeserializeOwned + 'static,
     R: Serialize + Send + 'static,
-    F: Fn(T, StepContext, S::Transaction) -> Fut + Send + Sync + 'static,
+    F: Fn(T, StepContext<State>, S::Transaction) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = Result<(R, S::Transaction), HandlerError>> + Send + 'static,
 {
-    StepFn::Transactional(Arc::new(TypedFn(function, PhantomData)))
+    conditional(state, move |input, context, transaction| {
+        let running = function(input, context, transaction);
+        running.map_ok(|(output, transaction)| (Some(output), transaction))
+    })
+}
+
+/// A transactional function that may have no output yet.
+pub(super) fn conditional<S, State, T, R, F, Fut>(state: &Arc<State>, function: F) -> StepFn<S>
+where
+    S: TransactionalSagaStore,
+    State: Send + Sync + 'static,
+    T: DeserializeOwned + 'static,
+    R: Serialize + Send + 'static,
+    F: Fn(T, StepContext<State>, S::Transaction) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<(Option<R>, S::Transaction), HandlerError>> + Send + 'static,
+{
+    let state = Arc::clone(state);
+    let call = move |input: T, context: StepContext, transaction: S::Transaction| {
+        function(input, context.with_state(&state), transaction)
+    };
+    StepFn::Transactional(Arc::new(TypedFn(call, PhantomData)))
 }
 
 impl<S, T, R, F, Fut> TransactionalFn<S> for TypedFn<F, T, R>
@@ -159,7 +186,7 @@ where
     T: DeserializeOwned + 'static,
     R: Serialize + Send + 'static,
     F: Fn(T, StepContext, S::Transaction) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<(R, S::Transaction), HandlerError>> + Send + 'static,
+    Fut: Future<Output = Result<(Option<R>, S::Transaction), HandlerError>> + Send + 'static,
 {
     fn begin<'a>(
         &'a self,
@@ -190,13 +217,13 @@ where
     T: DeserializeOwned,
     R: Serialize + Send,
     F: Fn(T, StepContext, S::Transaction) -> Fut + Send + Sync,
-    Fut: Future<Output = Result<(R, S::Transaction), HandlerError>> + Send + 'static,
+    Fut: Future<Output = Result<(Option<R>, S::Transaction), HandlerError>> + Send + 'static,
 {
     fn call<'a>(
         &'a mut self,
         input: &'a str,
         context: StepContext,
-    ) -> BoxFuture<'a, Result<CallOutcome<String>, HandlerError>> {
+    ) -> BoxFuture<'a, Result<CallOutcome<Option<String>>, HandlerError>> {
         let input: T = match input::decode(input) {
             Ok(input) => input,
             Err(error) => return unreadable_input(error),
@@ -210,7 +237,7 @@ where
         Box::pin(async move {
             let (output, transaction) = running.await?;
             self.transaction = Some(transaction);
-            Ok(encode_output(&output))
+            Ok(encoded(output.as_ref().map(to_json).transpose()))
         })
     }
 

@@ -1,18 +1,88 @@
-//! Includes a durable saga in a test on the memory broker.
+//! Helpers for applications' tests of durable sagas.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::Instant;
 
 use super::{
+    journal::Journal,
     saga::DurableSaga,
     status::SagaStatus,
-    store::{SagaQuery, SagaStore, StoredSaga},
+    store::{SagaNext, SagaQuery, SagaStore, SagaWrite, StoredSaga},
 };
-use crate::{error::Result, runtime::store_call::bounded_as, transport::MemoryBroker};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    runtime::{Backoff, store_call::bounded_as},
+    transport::MemoryBroker,
+    util::clock::CENTURY,
+};
+
+const MIN_BACKOFF: Duration = Duration::from_millis(5);
+const MAX_BACKOFF: Duration = Duration::from_millis(200);
+
+impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
+    /// Brings the waits, reply timeouts, retry delays and deadlines of this saga's unfinished
+    /// instances `by` closer, and wakes the worker. It is for tests, because pausing tokio's clock does
+    /// not affect a database.
+    ///
+    /// A wait that begins afterwards has its full length, so first let the instances reach theirs,
+    /// for example with [`MemoryBroker::wait_until_idle`].
+    ///
+    /// # Errors
+    /// A store error or unreadable state. [`ErrorKind::Timeout`] if an instance stays leased for as
+    /// long as the saga's [`lease`](super::DurableSagaBuilder::lease).
+    ///
+    /// # Cancellation
+    /// If the future is dropped, only some instances may have been changed.
+    pub async fn fast_forward(&self, by: Duration) -> Result<()> {
+        let engine = &*self.engine;
+        // No instance has an empty fingerprint, so this finds every unfinished one.
+        let list = || engine.store.with_other_steps(&engine.saga, "", usize::MAX);
+        for stored in bounded_as("list sagas", list).await? {
+            self.fast_forward_instance(&stored.key, by.min(CENTURY)).await?;
+        }
+        self.wake();
+        Ok(())
+    }
+
+    async fn fast_forward_instance(&self, key: &str, by: Duration) -> Result<()> {
+        let store = &self.engine.store;
+        let started = Instant::now();
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
+        loop {
+            let Some(stored) = bounded_as("load a saga", || store.find(key)).await? else {
+                return Ok(());
+            };
+            let Some(due_at) = stored.due_at else { return Ok(()) };
+            let left = due_at.duration_since(stored.read_at).unwrap_or_default();
+            let state = skip(Journal::of(&stored)?, by).to_json();
+            let write =
+                SagaWrite::new(stored.status, state, SagaNext::After(left.saturating_sub(by)));
+            if bounded_as("fast-forward a saga", || store.change(&stored, &write)).await? {
+                return Ok(());
+            }
+            if started.elapsed() > self.engine.settings.lease {
+                let text = format!("cannot fast-forward saga {key}: a step is still running");
+                return Err(Error::new(ErrorKind::Timeout, text));
+            }
+            backoff.pause().await;
+        }
+    }
+}
+
+fn skip(mut journal: Journal, by: Duration) -> Journal {
+    journal.skipped = journal.skipped.saturating_add(by);
+    let micros = i64::try_from(by.as_micros()).unwrap_or(i64::MAX);
+    for until in journal.steps.iter_mut().filter_map(|entry| entry.wait.as_mut()?.until.as_mut()) {
+        *until = until.saturating_sub(micros).max(0);
+    }
+    journal
+}
 
 impl MemoryBroker {
     /// Makes [`wait_until_idle`](Self::wait_until_idle) also wait for this saga's steps and
-    /// compensations, including their retry delays. An instance that awaits a reply is idle until
-    /// the reply or its timeout arrives.
+    /// compensations, including their retry delays. An instance that awaits a reply or a
+    /// notification is idle until that or its timeout arrives.
     ///
     /// The saga also becomes subject to [`Faults::reruns`](crate::testing::Faults::reruns).
     pub fn watch_saga<In, Out, S: SagaStore + Clone>(&self, saga: &DurableSaga<In, Out, S>) {

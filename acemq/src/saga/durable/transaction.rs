@@ -2,11 +2,15 @@
 
 use std::{future::Future, time::Duration};
 
-use super::store::{NewSaga, SagaClaim, SagaStore, SagaWrite};
-use crate::{error::Result, handler::CommitError};
+use super::store::{NewSaga, SagaClaim, SagaStore, SagaWrite, StoredSaga};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    handler::CommitError,
+};
 
-/// A saga store that can create an instance in the caller's transaction of type `T`. See
-/// [`DurableSaga::begin`](super::DurableSaga::begin).
+/// A saga store that can create and change instances in the caller's transaction of type `T`. See
+/// [`begin`](super::DurableSaga::begin), [`notify`](super::DurableSaga::notify) and
+/// [`cancel`](super::DurableSaga::cancel).
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot begin a saga in a `{T}`",
     note = "pass an open transaction on the store's database, as `&mut tx` and not `&mut *tx`"
@@ -19,6 +23,38 @@ pub trait JoinsTransaction<T>: SagaStore {
         transaction: &mut T,
         new: &NewSaga,
     ) -> impl Future<Output = Result<bool>> + Send;
+
+    /// Loads the latest version of an instance, and locks it until `transaction` ends. Every claim
+    /// and write of the instance must wait for that lock, or skip it.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unsupported`] by default.
+    fn lock_in(
+        &self,
+        _transaction: &mut T,
+        _key: &str,
+    ) -> impl Future<Output = Result<Option<StoredSaga>>> + Send {
+        async { Err(unsupported()) }
+    }
+
+    /// Like [`SagaStore::change`] for an instance that [`lock_in`](Self::lock_in) returned, but also
+    /// if it is leased. Its holder loses the claim. `write` has no outbox records.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unsupported`] by default.
+    fn change_in(
+        &self,
+        _transaction: &mut T,
+        _locked: &StoredSaga,
+        _write: &SagaWrite,
+    ) -> impl Future<Output = Result<()>> + Send {
+        async { Err(unsupported()) }
+    }
+}
+
+fn unsupported() -> Error {
+    let text = "cannot change a saga in a transaction: not supported by this saga store";
+    Error::new(ErrorKind::Unsupported, text)
 }
 
 /// A saga store that commits a step's writes and the saga's progress in one transaction.

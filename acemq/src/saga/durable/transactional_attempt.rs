@@ -89,6 +89,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
     /// Begins a transaction, calls the function, and commits or rolls back.
     async fn run_once(&self) -> RunOutcome {
         let store = &self.attempt.instance.engine.store;
+        let began_at = self.attempt.instance.now();
         let begin = || self.function.begin(store, self.timeout);
         let mut transaction = match self.budget.retry("begin a transaction", begin).await {
             Ok(transaction) => transaction,
@@ -97,11 +98,15 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         let call = async { transaction.call(self.input, self.attempt.context()).await };
         let result = guarded(self.timeout, call).await;
         match result {
+            Ok(CallOutcome::Output(None)) => {
+                roll_back(transaction).await;
+                RunOutcome::Ended(self.attempt.after_fruitless_check(began_at))
+            }
             Ok(CallOutcome::Output(_)) if self.attempt.injects_rerun() => {
                 roll_back(transaction).await;
                 RunOutcome::Ended(self.attempt.rerun())
             }
-            Ok(CallOutcome::Output(output)) => self.commit(transaction, output).await,
+            Ok(CallOutcome::Output(Some(output))) => self.commit(transaction, output).await,
             Ok(CallOutcome::UnreadableInput(error)) => {
                 let outcome = self.attempt.on_unreadable_input(&error);
                 roll_back(transaction).await;
@@ -156,7 +161,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             // The check below finds out whether this process has the newer token.
             Ok(Ok(false)) => CommitError::Unknown(Error::new(
                 ErrorKind::Store,
-                "cannot commit a step: the lease has expired",
+                "cannot commit a step: the lease has expired or was revoked",
             )),
             Ok(Err(error)) => error,
             Err(error) => CommitError::Unknown(error),
