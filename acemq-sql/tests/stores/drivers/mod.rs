@@ -2,6 +2,7 @@
 
 mod broken;
 mod killing;
+mod saga;
 mod suite;
 
 use acemq::BoxError;
@@ -39,6 +40,12 @@ macro_rules! tests_of {
         async fn waiting_messages_share_guarded_transaction() {
             let Some(database) = testkit::PostgresDatabase::create().await else { return };
             crate::drivers::suite::shares_guarded_transaction::<$client>(database.url()).await;
+        }
+
+        #[tokio::test]
+        async fn saga_is_notified_and_cancelled() {
+            let Some(database) = testkit::PostgresDatabase::create().await else { return };
+            crate::drivers::saga::is_notified_and_cancelled::<$client>(database.url()).await;
         }
 
         mod soak {

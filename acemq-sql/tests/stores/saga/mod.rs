@@ -4,6 +4,8 @@
 mod mariadb {
     use crate::support::mariadb as database;
 
+    const SERIALIZABLE: &str = "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE";
+
     #[path = "mysql_alone.rs"]
     mod alone;
     #[path = "server.rs"]
@@ -15,6 +17,8 @@ mod mariadb {
 #[path = "."]
 mod mysql {
     use crate::support::mysql as database;
+
+    const SERIALIZABLE: &str = "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE";
 
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "mysql_alone.rs"]
@@ -31,6 +35,9 @@ mod mysql {
 mod postgres {
     use crate::support::postgres as database;
 
+    const SERIALIZABLE: &str =
+        "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL SERIALIZABLE";
+
     mod planted_bugs;
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "server.rs"]
@@ -43,6 +50,8 @@ mod postgres {
 #[path = "."]
 mod sqlite {
     use crate::support::sqlite as database;
+
+    const SERIALIZABLE: &str = "SELECT 1";
 
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]

@@ -1,13 +1,18 @@
 //! Saga store tests that apply to every database.
 
 mod beginning;
+mod cancelling;
 mod claiming;
 mod counting;
 mod faults;
+mod hotel;
 mod killing;
 mod messages;
+mod racing;
+mod replies;
 mod tables;
 mod transactions;
+mod waiting;
 
 use std::time::Duration;
 
@@ -17,7 +22,10 @@ use acemq::{
 };
 use testkit::eventually;
 
-use super::database::{self, Database, Db, Outbox, Pool, Sagas};
+use super::{
+    SERIALIZABLE,
+    database::{self, Database, Db, Outbox, Pool, Sagas},
+};
 
 pub(super) const SOON: Duration = Duration::from_secs(30);
 pub(super) const LEASE: Duration = Duration::from_secs(60);

@@ -1,0 +1,235 @@
+//! Confirmations, cancellations and timeouts that race with two workers.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use acemq::{
+    CommitError, Error, ErrorKind, Result, SagaClaim, SagaQuery, SagaWrite, StoredSaga,
+    TransactionalSagaStore,
+    saga::{CancelOutcome, NotifyOutcome},
+};
+use futures_util::future::join_all;
+
+use super::{
+    hotel::{Hotel, TWO_DAYS, Tx, World, add_confirmation, booking},
+    *,
+};
+
+/// Applies every write, but reports every `nth` as lost with its connection.
+struct LosesResponses {
+    store: Sagas,
+    world: World,
+    nth: u32,
+    writes: AtomicU32,
+}
+
+impl LosesResponses {
+    fn new(store: Sagas, world: &World, nth: u32) -> Self {
+        Self { store, world: world.clone(), nth, writes: AtomicU32::new(0) }
+    }
+
+    async fn respond(&self, is_written: bool) -> Result<bool> {
+        if !self.writes.fetch_add(1, Ordering::Relaxed).is_multiple_of(self.nth) {
+            return Ok(is_written);
+        }
+        self.world.pass("response").await.unwrap();
+        Err(Error::new(ErrorKind::Store, "the connection was lost"))
+    }
+}
+
+impl SagaStore for LosesResponses {
+    async fn insert(&self, new: &NewSaga, lease: Duration) -> Result<Option<ClaimedSaga>> {
+        self.store.insert(new, lease).await
+    }
+
+    async fn claim_due(
+        &self,
+        saga: &str,
+        steps: &str,
+        most: usize,
+        lease: Duration,
+    ) -> Result<Vec<ClaimedSaga>> {
+        self.store.claim_due(saga, steps, most, lease).await
+    }
+
+    async fn claim(&self, key: &str, steps: &str, lease: Duration) -> Result<Option<ClaimedSaga>> {
+        self.store.claim(key, steps, lease).await
+    }
+
+    async fn write(&self, claim: &SagaClaim, write: &SagaWrite) -> Result<bool> {
+        self.respond(self.store.write(claim, write).await?).await
+    }
+
+    async fn renew(&self, claim: &SagaClaim, lease: Duration) -> Result<bool> {
+        self.store.renew(claim, lease).await
+    }
+
+    async fn change(&self, read: &StoredSaga, write: &SagaWrite) -> Result<bool> {
+        self.store.change(read, write).await
+    }
+
+    async fn find(&self, key: &str) -> Result<Option<StoredSaga>> {
+        self.store.find(key).await
+    }
+
+    async fn list(&self, query: &SagaQuery) -> Result<Vec<StoredSaga>> {
+        self.store.list(query).await
+    }
+
+    async fn with_other_steps(
+        &self,
+        saga: &str,
+        steps: &str,
+        most: usize,
+    ) -> Result<Vec<StoredSaga>> {
+        self.store.with_other_steps(saga, steps, most).await
+    }
+}
+
+impl TransactionalSagaStore for LosesResponses {
+    type Transaction = Tx;
+    type Hold = <Sagas as TransactionalSagaStore>::Hold;
+
+    async fn open(&self) -> Result<(Tx, Self::Hold)> {
+        self.store.open().await
+    }
+
+    async fn commit(
+        &self,
+        hold: Self::Hold,
+        transaction: Tx,
+        claim: &SagaClaim,
+        write: &SagaWrite,
+    ) -> Result<bool, CommitError> {
+        let is_written = self.store.commit(hold, transaction, claim, write).await?;
+        self.respond(is_written).await.map_err(CommitError::Unknown)
+    }
+
+    async fn roll_back(&self, hold: Self::Hold) {
+        self.store.roll_back(hold).await;
+    }
+
+    fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        self.store.is_conflict(error)
+    }
+
+    fn is_contention(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        self.store.is_contention(error)
+    }
+}
+
+// promise: SG-19
+#[tokio::test]
+async fn cancel_after_commit_with_lost_response_undoes_step_once() {
+    let Some(hotel) = Hotel::open().await else { return };
+    let store = LosesResponses::new(hotel.store.clone(), &hotel.world, 1);
+    hotel.world.pause_at("response");
+    let _ = hotel.saga.start("b-1", &100).await.unwrap();
+    let _worker = booking(store, &hotel.world, LEASE).worker().start();
+    hotel.world.until_paused("response").await;
+    assert_eq!(hotel.cancel("b-1").await, CancelOutcome::Accepted);
+    hotel.world.resume();
+    hotel.saga.fast_forward(LEASE).await.unwrap();
+    hotel.assert_undone().await;
+    assert!(!hotel.world.calls().contains("charge"));
+}
+
+// promise: SG-18
+#[tokio::test]
+async fn notify_after_suspension_with_lost_response_wakes_instance() {
+    let Some(hotel) = Hotel::open().await else { return };
+    let store = LosesResponses::new(hotel.store.clone(), &hotel.world, 1);
+    hotel.world.pause_at("check");
+    let _ = hotel.saga.start("b-1", &100).await.unwrap();
+    let _worker = booking(store, &hotel.world, LEASE).worker().start();
+    hotel.world.until_paused("check").await;
+    hotel.world.pause_at("response");
+    hotel.world.resume();
+    hotel.world.until_paused("response").await;
+    assert_eq!(hotel.confirm("b-1").await, NotifyOutcome::InTime);
+    hotel.world.resume();
+    hotel.assert_whole().await;
+}
+
+/// Whether a booking's confirmation and cancellation were accepted.
+#[derive(Debug, Default)]
+struct Accepted {
+    confirmation: bool,
+    cancellation: bool,
+}
+
+/// Books, and then confirms and cancels at random. A failed transaction is tried again.
+async fn guest(saga: &Numbers, pool: &Pool, id: &str, seed: u64) -> Accepted {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut accepted = Accepted::default();
+    let _ = saga.start(id, &100).await.unwrap();
+    for _ in 0..random.u32(0..4) {
+        // Spreads the calls over the steps.
+        tokio::time::sleep(Duration::from_millis(random.u64(0..300))).await;
+        let cancels = random.u32(0..3) == 0;
+        let call = async || {
+            let mut tx = pool.begin().await?;
+            let is_accepted = if cancels {
+                saga.cancel(&mut tx, id, "at random").await? == CancelOutcome::Accepted
+            } else {
+                add_confirmation(&mut tx, id).await?;
+                saga.notify(&mut tx, id, "confirmed").await? != NotifyOutcome::TooLate
+            };
+            tx.commit().await?;
+            anyhow::Ok(is_accepted)
+        };
+        let flag = if cancels { &mut accepted.cancellation } else { &mut accepted.confirmation };
+        eventually("the call commits", SOON, async || {
+            call().await.map(|is_accepted| *flag |= is_accepted).is_ok()
+        })
+        .await;
+    }
+    accepted
+}
+
+async fn race(hotel: &Hotel, pools: [Pool; 3]) {
+    let [callers, first, second] = pools;
+    let lease = Duration::from_secs(2);
+    let _workers = [first, second].map(|pool| {
+        let store = LosesResponses::new(Sagas::new(pool), &hotel.world, 5);
+        booking(store, &hotel.world, lease).worker().poll(Duration::from_millis(20)).start()
+    });
+    let ids = Vec::from_iter((0..24).map(|number| format!("b-{number}")));
+    let guests = ids.iter().zip(0..).map(|(id, seed)| guest(&hotel.saga, &callers, id, seed));
+    let accepted = join_all(guests).await;
+    // Before any timeout, whose last check would hide a lost notification.
+    for (id, accepted) in ids.iter().zip(&accepted) {
+        let status = match accepted {
+            Accepted { cancellation: true, .. } => SagaStatus::Compensated,
+            Accepted { confirmation: true, .. } => SagaStatus::Completed,
+            _ => SagaStatus::Waiting,
+        };
+        until(&hotel.store, id, status).await;
+    }
+    hotel.saga.fast_forward(TWO_DAYS).await.unwrap();
+    for (id, accepted) in ids.iter().zip(&accepted) {
+        let is_whole = accepted.confirmation && !accepted.cancellation;
+        let status = if is_whole { SagaStatus::Completed } else { SagaStatus::Compensated };
+        until(&hotel.store, id, status).await;
+        let expected: &[&str] = if is_whole { &["hold ticket"] } else { &["", "hold release"] };
+        let effects = hotel.effects(id).await;
+        assert!(expected.contains(&&*effects), "{id}: {effects} after {accepted:?}");
+        assert_eq!(hotel.world.is_charged(id), is_whole, "{id}: {accepted:?}");
+    }
+    assert!(accepted.iter().any(|accepted| accepted.cancellation));
+}
+
+// promises: SG-18, SG-19
+#[tokio::test]
+async fn random_calls_leave_each_booking_whole_or_undone() {
+    let Some(hotel) = Hotel::open().await else { return };
+    let pool = async || hotel.database.another_pool().await;
+    race(&hotel, [pool().await, pool().await, pool().await]).await;
+}
+
+// promises: SG-18, SG-19
+#[tokio::test]
+async fn serializable_calls_and_steps_leave_each_booking_whole_or_undone() {
+    let Some(hotel) = Hotel::with_concurrent_writers().await else { return };
+    let pool = async || hotel.database.pool_after(SERIALIZABLE).await;
+    race(&hotel, [pool().await, pool().await, pool().await]).await;
+}

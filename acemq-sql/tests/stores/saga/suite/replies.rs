@@ -1,0 +1,178 @@
+//! Message steps, and `route_reply`.
+
+use acemq::{
+    Envelope, ErrorKind, Message, OutboxRecord, OutboxRelay, Queue, consume::Router,
+    saga::CancelOutcome,
+};
+use testkit::unique;
+
+use super::{hotel::Tx, *};
+
+fn command(action: &str, parcel: u32) -> anyhow::Result<[OutboxRecord; 1]> {
+    let body = parcel.to_string();
+    Ok([OutboxRecord::new("", "courier", "application/json", body, &Envelope::new(action))?])
+}
+
+async fn book(parcel: u32, _: StepContext) -> anyhow::Result<[OutboxRecord; 1]> {
+    command("book", parcel)
+}
+
+fn delivery(name: &str, store: &Sagas) -> Numbers {
+    Saga::durable(name, store.clone())
+        .message_step("book", book, async |parcel, _| command("unbook", parcel))
+        .build()
+        .unwrap()
+}
+
+struct Shop {
+    database: Database,
+    outbox: Outbox,
+    store: Sagas,
+    saga: Numbers,
+}
+
+impl Shop {
+    async fn open() -> Option<Self> {
+        let database = Database::create().await?;
+        let outbox = database.outbox().await;
+        let store = database.sagas().await.outbox(outbox.clone());
+        let saga = delivery("order", &store);
+        Some(Self { database, outbox, store, saga })
+    }
+
+    /// Starts an instance, and returns the envelope of a reply once it waits for one.
+    async fn ask(&self, id: &str) -> Envelope {
+        let _ = self.saga.start(id, &7).await.unwrap();
+        until(&self.store, id, SagaStatus::Waiting).await;
+        let key = format!("order/{id}");
+        let mut envelopes = self.sent().await.into_iter();
+        envelopes.find(|sent| sent.correlation_id() == key).unwrap().causing("booked")
+    }
+
+    async fn sent(&self) -> Vec<Envelope> {
+        let mut tx = self.database.pool.begin().await.unwrap();
+        let mut envelopes = Vec::new();
+        for record in self.outbox.records(&mut tx).await.unwrap() {
+            envelopes.push(record.to_message::<u32>().await.unwrap().envelope().clone());
+        }
+        envelopes
+    }
+
+    async fn sent_types(&self) -> String {
+        let sent = self.sent().await;
+        let mut types = Vec::from_iter(sent.iter().map(Envelope::message_type));
+        types.sort_unstable();
+        types.join(" ")
+    }
+
+    async fn route(&self, envelope: &Envelope, reply: Result<u32, &str>) -> acemq::Result<()> {
+        let mut tx = self.database.pool.begin().await.unwrap();
+        let routed = self.saga.route_reply(&mut tx, envelope, "book", reply).await;
+        tx.commit().await.unwrap();
+        routed
+    }
+}
+
+// promise: SG-20
+#[tokio::test]
+async fn one_handler_routes_replies_of_renamed_saga() {
+    async fn answered(
+        saga: Numbers,
+        reply: Message<Option<u32>>,
+        tx: &mut Tx,
+    ) -> acemq::Result<()> {
+        let number = reply.payload().ok_or("the courier refused");
+        saga.route_reply(tx, reply.envelope(), "book", number).await
+    }
+    async fn courier(mq: acemq::Client, parcel: Message<u32>) -> acemq::Result<()> {
+        let number = (parcel.payload() % 2 == 0).then_some(parcel.payload() + 100);
+        for _duplicate in 0..2 {
+            mq.send_to_queue("replies", &number).caused_by(parcel.envelope()).await?;
+        }
+        Ok(())
+    }
+    let Some(shop) = Shop::open().await else { return };
+    let mq = acemq::connect(format!("memory://{}", unique("shop"))).await.unwrap();
+    // The consumer knows only the older saga, as in a replica that awaits its deploy.
+    let router = Router::with_state(shop.saga.clone()).on("replies", answered);
+    let inbox = shop.database.idempotency().await;
+    let replies = mq.subscribe("replies", router).in_transaction(inbox).await.unwrap();
+    mq.declare_queue(&Queue::new("courier").dead_letters()).await.unwrap();
+    let _courier = mq.consumer("courier").with_state(mq.clone()).start(courier).await.unwrap();
+    let _relay = OutboxRelay::builder(&mq, shop.outbox.clone()).start();
+    let renamed: Numbers = Saga::durable("order-2", shop.store.clone())
+        .message_step::<u32>("book", book, book)
+        .transactional_step("print", async |number: u32, _: StepContext, _: &mut Tx| {
+            anyhow::Ok(number)
+        })
+        .build()
+        .unwrap();
+    for saga in [&shop.saga, &renamed] {
+        assert_eq!(saga.run("even", &2).await.unwrap().output(), Some(&102));
+        let refused = saga.run("odd", &3).await.unwrap();
+        assert_eq!(refused.failure().unwrap().reason(), "the courier refused");
+        assert!(!refused.needs_attention());
+    }
+    eventually("all are acknowledged", SOON, async || replies.counters().acknowledged == 8).await;
+    assert_eq!(shop.sent_types().await, "book book book book");
+    mq.close().await.unwrap();
+}
+
+// promises: SG-19, SG-20
+#[tokio::test]
+async fn cancel_or_timeout_sends_undo_and_late_reply_is_ignored() {
+    let Some(shop) = Shop::open().await else { return };
+    let _worker = shop.saga.worker().start();
+    let replies = [("o-1", shop.ask("o-1").await), ("o-2", shop.ask("o-2").await)];
+    let mut tx = shop.database.pool.begin().await.unwrap();
+    assert_eq!(shop.saga.cancel(&mut tx, "o-1", "").await.unwrap(), CancelOutcome::Accepted);
+    tx.commit().await.unwrap();
+    shop.saga.fast_forward(LEASE).await.unwrap();
+    for (id, reply) in replies {
+        let before = until(&shop.store, id, SagaStatus::Compensated).await;
+        shop.route(&reply, Ok(1)).await.unwrap();
+        assert_eq!(until(&shop.store, id, SagaStatus::Compensated).await, before);
+    }
+    assert_eq!(shop.sent_types().await, "book book unbook unbook");
+}
+
+#[tokio::test]
+async fn message_compensation_receives_reply() {
+    let Some(mut shop) = Shop::open().await else { return };
+    let refuse = async |_: u32, _: StepContext| Err::<u32, _>(acemq::fatal("no"));
+    shop.saga = Saga::durable("order", shop.store.clone())
+        .message_step("book", book, book)
+        .message_compensation(async |number: u32, _| command(&format!("return-{number}"), 0))
+        .external_step("pay", refuse, nothing)
+        .build()
+        .unwrap();
+    let _worker = shop.saga.worker().start();
+    shop.route(&shop.ask("o-1").await, Ok(55)).await.unwrap();
+    until(&shop.store, "o-1", SagaStatus::Compensated).await;
+    assert_eq!(shop.sent_types().await, "book return-55");
+}
+
+// promise: SG-20
+#[tokio::test]
+async fn reply_that_nothing_would_act_on_is_an_error() {
+    let Some(shop) = Shop::open().await else { return };
+    let _worker = shop.saga.worker().start();
+    let reply = shop.ask("o-1").await;
+    let mut tx = shop.database.pool.begin().await.unwrap();
+    let wrong_type = shop.saga.route_reply(&mut tx, &reply, "book", Ok("text")).await;
+    assert_eq!(wrong_type.unwrap_err().kind(), ErrorKind::Decode);
+    let other = delivery("other", &shop.store);
+    let wrong_step = other.route_reply(&mut tx, &reply, "pay", Ok(1)).await.unwrap_err();
+    tx.rollback().await.unwrap();
+    shop.route(&reply, Err("no van")).await.unwrap();
+    let after_refusal = shop.route(&reply, Ok(1)).await.unwrap_err();
+    let unknown = shop.route(&Envelope::new("booked"), Ok(1)).await.unwrap_err();
+    for (error, kind) in [
+        (wrong_step, ErrorKind::Conflict),
+        (after_refusal, ErrorKind::Conflict),
+        (unknown, ErrorKind::NotFound),
+    ] {
+        assert_eq!(error.kind(), kind, "{error}");
+        assert!(HandlerError::from(anyhow::Error::from(error)).is_fatal());
+    }
+}
