@@ -18,7 +18,11 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::{shared::random_id, snapshot::Selection, stores::Resolution};
+use super::{
+    shared::random_id,
+    snapshot::Selection,
+    stores::{Resolution, SagaChange},
+};
 use crate::{
     commands::dlq::breakdown::Row,
     failure::{Failure, Result},
@@ -85,9 +89,12 @@ impl Task {
             Self::Move(Move { body: None, .. }) => "replay",
             Self::Move(_) => "edit-and-replay",
             Self::Retry { .. } => "retry-outbox",
-            Self::Resolve(Resolution { note: None, .. }) => "retry-compensation",
-            Self::Resolve(Resolution { step: None, .. }) => "abandon-saga",
-            Self::Resolve(_) => "resolve-saga",
+            Self::Resolve(resolution) => match resolution.change {
+                SagaChange::Cancel { .. } => "cancel-saga",
+                SagaChange::Abandon { .. } => "abandon-saga",
+                SagaChange::Resolve { .. } => "resolve-saga",
+                SagaChange::Retry { .. } => "retry-compensation",
+            },
         }
     }
 }

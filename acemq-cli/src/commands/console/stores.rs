@@ -28,17 +28,21 @@ pub(super) struct Stores {
     sagas: Vec<(String, TableArguments)>,
 }
 
-/// How to settle a saga's step.
+/// An operator's change to a saga instance.
 pub(super) struct Resolution {
     pub(super) table: String,
     pub(super) saga: String,
     pub(super) id: String,
-    /// `None` abandons the instance, which needs a note.
-    pub(super) step: Option<String>,
-    /// `None` retries the compensation.
-    pub(super) note: Option<String>,
+    pub(super) change: SagaChange,
     /// The instance's `updated_at` in the preview.
     pub(super) seen: SystemTime,
+}
+
+pub(super) enum SagaChange {
+    Cancel { reason: String },
+    Abandon { note: String },
+    Resolve { step: String, note: String },
+    Retry { step: String },
 }
 
 impl Stores {
@@ -113,7 +117,7 @@ impl Stores {
     }
 
     pub(super) async fn resolve(&self, resolution: &Resolution) -> Result {
-        let Resolution { table, saga, id, step, note, seen } = resolution;
+        let Resolution { table, saga, id, change, seen } = resolution;
         let changed = || {
             Failure::new(Exit::Failed, format!("{saga}/{id} has changed since the preview"))
                 .help("nothing was changed; look at the instance again")
@@ -125,11 +129,15 @@ impl Stores {
         let outcome = on_database!(&self.database, pool => {
             let store = at_table!(SqlSagaStore::new(pool.clone()), place);
             let instances = SagaInstances::of(saga, &store);
-            match (step, note) {
-                (Some(step), Some(note)) => bounded_call(instances.resolve(id, step, note)).await?,
-                (Some(step), None) => bounded_call(instances.retry_compensation(id, step)).await?,
-                (None, Some(note)) => bounded_call(instances.abandon(id, note)).await?,
-                (None, None) => return Err(Failure::usage("abandoning an instance needs a note")),
+            match change {
+                SagaChange::Cancel { reason } => bounded_call(instances.cancel(id, reason)).await?,
+                SagaChange::Abandon { note } => bounded_call(instances.abandon(id, note)).await?,
+                SagaChange::Resolve { step, note } => {
+                    bounded_call(instances.resolve(id, step, note)).await?
+                }
+                SagaChange::Retry { step } => {
+                    bounded_call(instances.retry_compensation(id, step)).await?
+                }
             }
         });
         if outcome == SagaResolution::Done { Ok(()) } else { Err(changed()) }

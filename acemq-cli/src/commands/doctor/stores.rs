@@ -298,7 +298,8 @@ async fn stranded(
     let at_least = if found.len() >= COUNTED { "at least " } else { "" };
     let text = format!("{saga} has {at_least}{} {what}", counted(count, "unfinished instance"));
     let finding = status.of("sagas", text).about(saga).count(count).advise(
-        "check that a worker has their steps, or end them with `acemq saga resolve --abandon`",
+        "check that a worker has their steps; `acemq saga cancel` has it undo them, and \
+         `acemq saga resolve --abandon` ends them without that",
     );
     Ok(Some(finding.command("acemq saga show", &[flags, &["--", &first.key]].concat())))
 }

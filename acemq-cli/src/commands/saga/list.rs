@@ -6,7 +6,7 @@ use acemq::{SagaFilter, SagaInstance, SagaInstances, SagaStatus};
 use acemq_sql::{SqlDatabase, SqlSagaStore};
 use clap::Args;
 
-use super::view::{InstanceView, decisive, name, reason, shortened};
+use super::view::{InstanceView, decisive, instance_status, name, reason, shortened};
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
@@ -138,7 +138,7 @@ impl List {
             let step = decisive(instance);
             table.row([
                 name(instance),
-                instance.status.to_string(),
+                instance_status(instance),
                 age(instance.updated_at),
                 step.map(|step| step.name.clone()).unwrap_or_default(),
                 match matched {

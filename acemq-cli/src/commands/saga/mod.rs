@@ -1,5 +1,6 @@
 //! `acemq saga`: the instances of durable sagas, and the steps that a person has to resolve.
 
+mod cancel;
 mod list;
 mod resolve;
 mod show;
@@ -9,6 +10,7 @@ use acemq::{SagaInstance, SagaInstances, SagaStore};
 use acemq_sql::{SqlDatabase, SqlSagaStore};
 use clap::{Args, Subcommand};
 
+use self::view::{InstanceView, instance_status, name};
 use crate::{
     context::Context,
     database::{at_table, on_database},
@@ -17,7 +19,7 @@ use crate::{
     store::{Migration, Store, StoreArguments},
 };
 
-/// Inspect durable sagas and resolve failed compensations
+/// Inspect and cancel durable sagas, and resolve failed compensations
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, mut_args(|argument| argument.global(true)))]
 pub(crate) struct Saga {
@@ -47,12 +49,14 @@ const EXAMPLES: &str = "\
 Examples:
   acemq saga list --unresolved
   acemq saga show booking/trip-7
+  acemq saga cancel booking/trip-8 --reason 'the guest called' --yes
   acemq saga resolve booking/trip-7 --retry";
 
 #[derive(Debug, Subcommand)]
 enum Action {
     List(list::List),
     Show(show::Show),
+    Cancel(cancel::Cancel),
     Resolve(resolve::Resolve),
     /// Print the SQL that creates the saga table
     #[command(after_help = Migration::examples("saga"))]
@@ -64,6 +68,7 @@ impl Action {
         match self {
             Self::List(list) => list.run(sagas, store).await,
             Self::Show(show) => show.run(sagas, store).await,
+            Self::Cancel(cancel) => cancel.run(sagas, store).await,
             Self::Resolve(resolve) => resolve.run(sagas, store).await,
             Self::Schema(migration) => {
                 migration
@@ -95,5 +100,15 @@ impl InstanceArguments {
         store.bounded_call(SagaInstances::of(saga, sagas).find(id)).await?.ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("saga {saga} has no instance {id}")).help(help)
         })
+    }
+
+    /// Prints what was `done`, and the state that the instance is now in.
+    async fn report(&self, done: &str, sagas: &impl SagaStore, store: &Store<'_>) -> Result {
+        let now = self.find(sagas, store).await?;
+        let output = store.output();
+        if output.is_json() {
+            return output.object(&InstanceView::of(&now));
+        }
+        output.line(format!("{done}; {} is {}", name(&now), instance_status(&now)))
     }
 }

@@ -5,7 +5,8 @@ use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 
 use super::{
     InstanceArguments,
-    view::{InstanceView, decisive, name},
+    cancel::cancel_advice,
+    view::{decisive, instance_status, name},
 };
 use crate::{
     exit::Exit,
@@ -17,7 +18,8 @@ use crate::{
 /// Retry the compensation of an unresolved step, or record a manual fix
 ///
 /// The instance becomes compensated once no step is unresolved. --abandon ends an unfinished
-/// instance, such as one whose steps no worker has any more.
+/// instance without undoing anything, such as one whose steps no worker has any more. To have its
+/// steps undone, use `acemq saga cancel`.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, group = ArgGroup::new("how").required(true))]
 pub(super) struct Resolve {
@@ -58,10 +60,13 @@ impl Resolve {
         };
         if let Some(note) = self.note.as_ref().filter(|_| self.abandon) {
             if instance.status.is_over() {
-                let text = format!("it is {}, not unfinished", instance.status);
+                let text = format!("it is {}, not unfinished", instance_status(&instance));
                 return Err(refused(Failure::new(Exit::Failed, text)));
             }
             if !self.yes {
+                if instance.is_cancellable {
+                    store.advise(cancel_advice(&instance, store));
+                }
                 return Err(unconfirmed(&format!("abandon {name} without compensating its steps")));
             }
             let instances = SagaInstances::of(&*instance.saga, sagas);
@@ -71,7 +76,7 @@ impl Resolve {
                 let text = "a worker is running the instance or has just finished it";
                 return Err(refused(Failure::new(Exit::Failed, text)));
             }
-            return self.report("abandoned the instance", sagas, store).await;
+            return self.instance.report("abandoned the instance", sagas, store).await;
         }
         let step = self.step(&instance).map_err(refused)?;
         let (instances, id) = (SagaInstances::of(&*instance.saga, sagas), &instance.id);
@@ -96,16 +101,7 @@ impl Resolve {
             return Err(refused(Failure::new(Exit::Failed, why)));
         }
         let done = if self.retry { "a worker will compensate" } else { "resolved" };
-        self.report(&format!("{done} step {}", step.name), sagas, store).await
-    }
-
-    async fn report(&self, done: &str, sagas: &impl SagaStore, store: &Store<'_>) -> Result {
-        let now = self.instance.find(sagas, store).await?;
-        let output = store.output();
-        if output.is_json() {
-            return output.object(&InstanceView::of(&now));
-        }
-        output.line(format!("{done}; {} is {}", name(&now), now.status))
+        self.instance.report(&format!("{done} step {}", step.name), sagas, store).await
     }
 
     /// The step to resolve.
@@ -114,8 +110,14 @@ impl Resolve {
             return Err(Failure::new(Exit::Failed, fault));
         }
         if instance.status != SagaStatus::Unresolved {
-            let hint = if instance.status.is_over() { "" } else { "; --abandon ends it" };
-            let text = format!("it is {}, not unresolved{hint}", instance.status);
+            let hint = match instance.status.is_over() {
+                true => "",
+                false if instance.is_cancellable => {
+                    "; `acemq saga cancel` undoes it, and --abandon only ends it"
+                }
+                false => "; --abandon ends it",
+            };
+            let text = format!("it is {}, not unresolved{hint}", instance_status(instance));
             return Err(Failure::new(Exit::Failed, text));
         }
         if let Some(name) = &self.step {

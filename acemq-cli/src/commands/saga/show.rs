@@ -7,7 +7,10 @@ use clap::Args;
 
 use super::{
     InstanceArguments,
-    view::{InstanceView, STRANDED_ADVICE, decisive, name, shortened, status},
+    cancel::cancel_advice,
+    view::{
+        InstanceView, STRANDED_ADVICE, decisive, instance_status, name, shortened, status, wait,
+    },
 };
 use crate::{
     failure::Result,
@@ -48,7 +51,8 @@ fn print(instance: &SagaInstance, output: &Output) -> Result {
     let due = if instance.is_held { "held until" } else { "due" };
     output.fields([
         ("instance", name(instance)),
-        ("status", instance.status.to_string()),
+        ("status", instance_status(instance)),
+        ("waits for", wait(instance).unwrap_or_default()),
         ("begun", when(instance.created_at)),
         ("changed", when(instance.updated_at)),
         (due, instance.due_at.map(when).unwrap_or_default()),
@@ -74,7 +78,11 @@ fn advise(instance: &SagaInstance, store: &Store<'_>) {
     if instance.stranded.is_some() {
         store.advise(STRANDED_ADVICE);
     }
-    if is_overdue || instance.stranded.is_some() {
+    let needs_ending = is_overdue || instance.stranded.is_some();
+    if instance.is_cancellable && (needs_ending || instance.waits_until.is_some()) {
+        store.advise(cancel_advice(instance, store));
+    }
+    if needs_ending {
         let abandon = format!("resolve {} --abandon --note TEXT", quoted(&name(instance)));
         store.advise(format!("to end it after a manual fix: {}", store.command(&abandon)));
     }
@@ -105,7 +113,11 @@ fn trouble(part: &str, attempts: &StepAttempts) -> Option<String> {
     if attempts.failure.is_none() && attempts.crashed == 0 && !attempts.is_under_way {
         return None;
     }
-    let mut text = format!("{part}, {}", counted(attempts.begun.into(), "attempt"));
+    let mut text = part.to_owned();
+    // A step can be cancelled before its first attempt.
+    if attempts.begun > 0 {
+        text += &format!(", {}", counted(attempts.begun.into(), "attempt"));
+    }
     if attempts.crashed > 0 {
         text += &format!(", {} crashed", attempts.crashed);
     }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 
 use crate::{
-    output::{size, timestamp},
+    output::{size, timestamp, when},
     search::Match,
 };
 
@@ -29,13 +29,18 @@ pub(super) fn shortened(text: &str) -> String {
     }
 }
 
+/// Tells an abandoned instance from a compensated one, whose status it has in the table.
+pub(crate) fn instance_status(instance: &SagaInstance) -> String {
+    if instance.is_abandoned { "abandoned".to_owned() } else { instance.status.to_string() }
+}
+
 pub(crate) fn status(step: &SagaStep) -> String {
     format!("{:?}", step.status).to_lowercase()
 }
 
 /// The step that an instance is at, or that keeps it unresolved, or that made it fail.
 pub(crate) fn decisive(instance: &SagaInstance) -> Option<&SagaStep> {
-    let mut steps = instance.steps.iter();
+    let steps = instance.steps.iter();
     let being_undone = steps.clone().rfind(|step| {
         step.compensation.begun > 0
             && matches!(step.status, SagaStepStatus::Done | SagaStepStatus::Failed)
@@ -45,17 +50,23 @@ pub(crate) fn decisive(instance: &SagaInstance) -> Option<&SagaStep> {
         SagaStatus::Unresolved => instance.unresolved().next().or(being_undone).or(failed),
         SagaStatus::Compensating => being_undone.or(failed),
         SagaStatus::Compensated => failed,
-        _ => steps.find(|step| step.status != SagaStepStatus::Done),
+        _ => instance.current_step(),
     }
 }
 
-/// Why an instance is stranded, or else its last failure.
+/// Why an instance is stranded, until when it waits, or else its last failure.
 pub(crate) fn reason(instance: &SagaInstance) -> Option<String> {
     let stranded = instance.stranded.as_ref().map(|reason| format!("stranded: {reason}"));
-    instance.fault.clone().or(stranded).or_else(|| {
+    let waiting = instance.waits_until.map(|until| format!("waits until {}", when(until)));
+    instance.fault.clone().or(stranded).or(waiting).or_else(|| {
         let step = decisive(instance)?;
         step.compensation.failure.as_ref().or(step.attempts.failure.as_ref()).cloned()
     })
+}
+
+/// The step that an instance waits for, and until when.
+pub(crate) fn wait(instance: &SagaInstance) -> Option<String> {
+    Some(format!("{} until {}", instance.current_step()?.name, when(instance.waits_until?)))
 }
 
 /// An instance in JSON. Its input and its steps' outputs are passed through unchanged.
@@ -64,6 +75,10 @@ pub(super) struct InstanceView<'a> {
     saga: &'a str,
     id: &'a str,
     status: String,
+    abandoned: bool,
+    current_step: Option<&'a str>,
+    waits_until: Option<String>,
+    failure: Option<String>,
     held: bool,
     created_at: String,
     updated_at: String,
@@ -103,6 +118,10 @@ impl<'a> InstanceView<'a> {
             saga: &instance.saga,
             id: &instance.id,
             status: instance.status.to_string(),
+            abandoned: instance.is_abandoned,
+            current_step: instance.current_step().map(|step| &*step.name),
+            waits_until: instance.waits_until.map(timestamp),
+            failure: instance.failure().map(|failure| failure.reason()),
             held: instance.is_held,
             created_at: timestamp(instance.created_at),
             updated_at: timestamp(instance.updated_at),

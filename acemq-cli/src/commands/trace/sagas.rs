@@ -112,6 +112,7 @@ fn entry(
     let (key, place) = (name(instance), sources.place(table));
     let database = &sources.names[table.database];
     let step = match instance.status {
+        _ if instance.is_abandoned => Step::new("abandoned", Tone::Unknown, place),
         SagaStatus::Completed => Step::new("completed", Tone::Good, place),
         SagaStatus::Compensated => Step::new("compensated", Tone::Unknown, place),
         SagaStatus::Compensating => Step::new("compensating", Tone::Pending, place),
@@ -122,7 +123,7 @@ fn entry(
         ),
         _ => Step::new("running", Tone::Pending, place),
     };
-    let due = instance.due_at.filter(|_| !instance.is_held);
+    let due = instance.due_at.filter(|_| !instance.is_held && instance.waits_until.is_none());
     let mut step = step
         .at(Some(instance.updated_at))
         .details(decisive(instance).map(|step| format!("at step {}", step.name)))

@@ -10,6 +10,7 @@ mod management;
 mod proxy;
 mod quorum;
 mod running;
+mod saga_cancel;
 mod scene;
 mod stranded;
 mod trace;

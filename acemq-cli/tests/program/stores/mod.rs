@@ -5,6 +5,7 @@ mod idempotency;
 mod outbox;
 mod recovery;
 mod saga;
+mod saga_cancel;
 mod schemas;
 
 use std::{

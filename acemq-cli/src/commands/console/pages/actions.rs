@@ -29,7 +29,7 @@ use crate::{
     commands::console::{
         actions::{self, Action, Move, Order, Target, Task},
         app::App,
-        stores::Resolution,
+        stores::{Resolution, SagaChange},
     },
     failure::Failure,
 };
@@ -152,7 +152,10 @@ fn confirmation(app: &App, action: &Action) -> Markup {
         Task::Retry { .. } => {
             ("Attempts are reset, and a running relay publishes the records.", false)
         }
-        Task::Resolve(Resolution { note: None, .. }) => {
+        Task::Resolve(Resolution { change: SagaChange::Cancel { .. }, .. }) => {
+            ("A worker undoes the instance's steps. It cannot be resumed afterwards.", true)
+        }
+        Task::Resolve(Resolution { change: SagaChange::Retry { .. }, .. }) => {
             ("A worker runs the compensation again.", false)
         }
         Task::Resolve(_) => {

@@ -1,4 +1,4 @@
-//! Saga instances, their steps, and the preview of resolving one.
+//! Saga instances, their steps, and the preview of cancelling or resolving one.
 
 use acemq::{SagaInstance, SagaStatus, SagaStep, StepAttempts};
 use axum::{body::Bytes, http::Uri, response::Redirect};
@@ -16,9 +16,9 @@ use crate::{
             actions::{Preview, Task},
             app::App,
             decode::cut,
-            stores::Resolution,
+            stores::{Resolution, SagaChange},
         },
-        saga::view::{STRANDED_ADVICE, decisive, name, reason, status},
+        saga::view::{STRANDED_ADVICE, decisive, instance_status, name, reason, status, wait},
     },
     failure::Failure,
     output::timestamp,
@@ -42,6 +42,7 @@ struct Which {
 #[derive(Deserialize)]
 struct How {
     note: Option<String>,
+    reason: Option<String>,
 }
 
 fn href(table: &str, instance: &SagaInstance) -> String {
@@ -97,7 +98,10 @@ fn instances(table: &str, found: &[SagaInstance]) -> Markup {
             tbody { @for instance in found.iter().take(LISTED) {
                 @let step = decisive(instance);
                 tr {
-                    td { (anchor(table, instance)) }
+                    td {
+                        (anchor(table, instance))
+                        @if instance.is_abandoned { " " span.badge.abandoned { "abandoned" } }
+                    }
                     td data-label="Step" { @if let Some(step) = step { (step.name) } }
                     td { (cut(&reason(instance).unwrap_or_default(), 200)) }
                     td.muted { (ago(instance.updated_at)) }
@@ -111,7 +115,7 @@ fn instances(table: &str, found: &[SagaInstance]) -> Markup {
 pub(super) async fn show(app: State, uri: Uri) -> Page {
     let Which { table, saga, id, .. } = query(&uri)?;
     let instance = app.stores()?.instance(&table, &saga, &id).await?;
-    let state = instance.status.to_string();
+    let state = instance_status(&instance);
     let content = html! {
         p.crumb { a href="/sagas" { "Sagas" } }
         div.title {
@@ -126,11 +130,14 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
             div { @for it in &instance.steps { (step(&app, &table, &instance, it)) } }
             div {
                 section.card { h2 { "Instance" } dl {
+                    (field("Waits for", wait(&instance)))
+                    (field("Failure", instance.failure().map(|failure| failure.reason())))
                     (field("Begun", Some(ago(instance.created_at))))
                     (field("Changed", Some(ago(instance.updated_at))))
                     (field(if instance.is_held { "Held until" } else { "Due" }, instance.due_at.map(timestamp)))
                     (field("Deadline", instance.deadline_at.map(timestamp)))
                 } }
+                @if app.may_act() && instance.is_cancellable { (cancel(&app, &table, &instance)) }
                 @if app.may_act() && can_abandon(&instance) { (abandon(&app, &table, &instance)) }
                 section.card { h2 { "Input" } (block(&instance.input)) }
             }
@@ -147,6 +154,21 @@ fn is_open(instance: &SagaInstance, step: &SagaStep) -> bool {
 
 fn can_abandon(instance: &SagaInstance) -> bool {
     !instance.status.is_over() && !instance.is_held && instance.fault.is_none()
+}
+
+fn cancel(app: &App, table: &str, instance: &SagaInstance) -> Markup {
+    let which = [("table", table), ("saga", &instance.saga), ("id", &instance.id)];
+    html! {
+        section.card {
+            h2 { "Cancel" }
+            p.muted { "Stops the instance, and has a worker undo its steps." }
+            div.toolbar.resolve { (post(app, &link("/sagas/resolve", &which), html! {
+                input type="text" name="reason" placeholder="Why it is cancelled"
+                    aria-label="Why it is cancelled" required;
+                button.primary { "Cancel instance…" }
+            })) }
+        }
+    }
 }
 
 fn abandon(app: &App, table: &str, instance: &SagaInstance) -> Markup {
@@ -204,23 +226,35 @@ fn attempts(attempts: &StepAttempts) -> Option<Markup> {
 }
 
 pub(super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Page<Redirect> {
-    let (Which { table, saga, id, step }, How { note }) = (query(&uri)?, form(&fields)?);
+    let Which { table, saga, id, step } = query(&uri)?;
+    let How { note, reason } = form(&fields)?;
     if note.as_ref().is_some_and(|note| note.trim().is_empty()) {
         return Err(Failure::usage("the note is empty").help("say how the step was fixed").into());
     }
+    if reason.as_ref().is_some_and(|reason| reason.trim().is_empty()) {
+        return Err(Failure::usage("the reason is empty").help("say why it is cancelled").into());
+    }
     let instance = app.stores()?.instance(&table, &saga, &id).await?;
-    let title = match (&step, &note) {
-        (None, Some(_)) if can_abandon(&instance) => "Abandon 1 instance",
-        (None, _) => return Err(conflict("this instance is running or has finished")),
-        (Some(step), _) if !instance.step(step).is_some_and(|it| is_open(&instance, it)) => {
+    let mut details = vec![("table", table.clone()), ("instance", name(&instance))];
+    for (label, text) in [("step", &step), ("note", &note), ("reason", &reason)] {
+        details.extend(text.clone().map(|text| (label, text)));
+    }
+    let (title, change) = match (step, note, reason) {
+        (None, None, Some(reason)) if instance.is_cancellable => {
+            ("Cancel 1 instance", SagaChange::Cancel { reason })
+        }
+        (None, Some(note), None) if can_abandon(&instance) => {
+            ("Abandon 1 instance", SagaChange::Abandon { note })
+        }
+        (None, ..) => return Err(conflict("this instance is running or has finished")),
+        (Some(step), ..) if !instance.step(&step).is_some_and(|step| is_open(&instance, step)) => {
             return Err(conflict("this step is no longer unresolved"));
         }
-        (Some(_), Some(_)) => "Mark 1 step as resolved",
-        (Some(_), None) => "Retry 1 compensation",
+        (Some(step), Some(note), _) => {
+            ("Mark 1 step as resolved", SagaChange::Resolve { step, note })
+        }
+        (Some(step), None, _) => ("Retry 1 compensation", SagaChange::Retry { step }),
     };
-    let mut details = vec![("table", table.clone()), ("instance", name(&instance))];
-    details.extend(step.clone().map(|step| ("step", step)));
-    details.extend(note.clone().map(|note| ("note", note)));
     let preview = Preview {
         title: title.into(),
         details,
@@ -228,6 +262,6 @@ pub(super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Page<Redirec
         back: href(&table, &instance),
         ..Preview::default()
     };
-    let resolution = Resolution { table, saga, id, step, note, seen: instance.updated_at };
+    let resolution = Resolution { table, saga, id, change, seen: instance.updated_at };
     propose(&app, Task::Resolve(resolution), preview)
 }
