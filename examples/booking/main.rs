@@ -1,131 +1,112 @@
-//! Books trips (a flight, a hotel and a payment) with durable sagas that survive a crash.
+//! A booking service whose saga waits for people and webhooks, and can be cancelled.
+//!
+//! A booking holds rooms and charges a card. From 1,000.00 on, a manager must approve it. The hotel
+//! then confirms each room by webhook, and the guest gets a ticket. A refusal, a timeout or the guest's
+//! cancellation refunds the card and releases the rooms.
+//!
+//! | File | Contains |
+//! |---|---|
+//! | `saga.rs` | the steps |
+//! | `http.rs` | the routes that begin, notify and cancel the saga |
+//! | `bank.rs` | a simulated bank |
 //!
 //! ```text
 //! cargo run --example booking
-//! # kill -9 it and run it again: the sagas resume
+//! curl -X PUT localhost:3000/bookings/b-1 --json '{"rooms": 1, "cents": 120000, "card": "visa"}'
+//! curl localhost:3000/bookings/b-1
+//! curl -X POST localhost:3000/bookings/b-1/approval
+//! curl localhost:3000/webhooks/hotel --json '{"booking": "b-1", "room": 1, "is_confirmed": true}'
+//! curl -X POST localhost:3000/bookings/b-1/cancellation
 //! ```
 //!
-//! Each saga starts in the transaction that saves its trip. Bookings use the step's idempotency
-//! key, so a retry does not book twice. The payment is written in the saga's own transaction,
-//! exactly once. Every third card is declined, which cancels the hotel and the flight. Finally the
-//! program checks each outcome against the records of the airline, the hotel and the bank.
+//! Any number of replicas can share the directory. Kill one at any time: the bookings resume.
 
-mod world;
+mod bank;
+mod http;
+mod saga;
 
-use std::time::Duration;
-
-use acemq::{
-    Saga,
-    saga::{DurableSaga, SagaFilter, SagaStatus, StepContext},
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
 };
-use acemq_sql::{SqliteSagaStore, SqliteTx};
-use anyhow::{Result, ensure};
+
+use acemq_sql::SqliteSagaStore;
+use anyhow::{Context as _, Result};
 use clap::Parser;
-use serde::{Deserialize, Serialize};
+use sqlx::{
+    SqlitePool,
+    sqlite::{SqliteConnectOptions, SqliteJournalMode},
+};
+use tokio::net::TcpListener;
 
-use self::world::World;
+use self::bank::Bank;
 
-/// Books trips, and resumes those of an earlier run.
+const TABLES: &str = "
+    CREATE TABLE IF NOT EXISTS bookings (
+        id TEXT PRIMARY KEY, saga TEXT NOT NULL, is_approved BOOLEAN NOT NULL DEFAULT FALSE);
+    CREATE TABLE IF NOT EXISTS holds (booking TEXT NOT NULL, rooms INTEGER NOT NULL);
+    CREATE TABLE IF NOT EXISTS answers (
+        booking TEXT, room INTEGER, is_confirmed BOOLEAN NOT NULL, PRIMARY KEY (booking, room));
+    CREATE TABLE IF NOT EXISTS points (booking TEXT NOT NULL, points INTEGER NOT NULL);
+    CREATE TABLE IF NOT EXISTS tickets (booking TEXT NOT NULL)";
+
+/// Takes bookings over HTTP.
 #[derive(Parser)]
-struct Arguments {
-    /// sqlite://FILE, created if missing.
-    #[arg(long, default_value = "sqlite://booking.sqlite")]
-    database: String,
-    /// The number of trips.
-    #[arg(long, default_value_t = 6)]
-    trips: u32,
-    /// Pause at this point, to be killed there: "flight", "flight is booked", …
+struct Settings {
+    /// The directory of booking.sqlite and bank.sqlite, which are created if missing.
+    #[arg(long, default_value = ".")]
+    directory: PathBuf,
+    #[arg(long, default_value = "127.0.0.1:3000")]
+    listen: SocketAddr,
+    /// The time for the approval, and again for the confirmations.
+    #[arg(long, default_value = "48h", value_parser = humantime::parse_duration)]
+    answer_within: Duration,
+    /// The delay until a booking resumes after a crash.
+    #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
+    lease: Duration,
+    /// Run as the next release, whose new bookings have one more step.
     #[arg(long)]
-    linger: Option<String>,
-    /// Make the hotel refuse cancellations.
-    #[arg(long)]
-    stubborn_hotel: bool,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-struct Trip {
-    number: u32,
-}
-
-type Booking = DurableSaga<Trip, Trip, SqliteSagaStore>;
-
-fn booking(world: &World, store: SqliteSagaStore) -> acemq::Result<Booking> {
-    let book = |what: &'static str| {
-        let world = world.clone();
-        async move |trip: Trip, step: StepContext| {
-            world.book(what, &step.key()).await.map(|()| trip)
-        }
-    };
-    // It also runs after a failed call, which may have booked nevertheless.
-    let cancel = |what: &'static str| {
-        let world = world.clone();
-        async move |_: Trip, step: StepContext| world.cancel(what, &step.key()).await
-    };
-    let bank = world.clone();
-    let pay = async move |trip: Trip, step: StepContext, transaction: &mut SqliteTx| {
-        ensure!(!trip.number.is_multiple_of(3), acemq::fatal("the card was declined"));
-        bank.pay(transaction, &step.key()).await?; // commits with the saga's progress
-        Ok(trip)
-    };
-    Saga::durable("booking", store)
-        .lease(Duration::from_secs(1)) // after a crash, trips resume when this expires
-        .external_step("flight", book("flight"), cancel("flight"))
-        .external_step("hotel", book("hotel"), cancel("hotel"))
-        .transactional_step("payment", pay)
-        .build()
+    loyalty_points: bool,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_env_filter("acemq=warn").init();
-    let Arguments { database, trips, linger, stubborn_hotel } = Arguments::parse();
-    let world = World::open(&database, linger, stubborn_hotel).await?;
-    let store = SqliteSagaStore::new(world.pool().clone());
+    let settings = Settings::parse();
+    let pool = open(&settings.directory.join("booking.sqlite"), TABLES).await?;
+    let bank = Bank(open(&settings.directory.join("bank.sqlite"), bank::TABLES).await?);
+    let store = SqliteSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;
-    let booking = booking(&world, store)?;
 
-    for number in 1..=trips {
-        let mut transaction = world.pool().begin().await?;
-        world::insert_trip(&mut transaction, number).await?;
-        let _ = booking.begin(&mut transaction, &number.to_string(), &Trip { number }).await?;
-        transaction.commit().await?;
+    // An instance is tied to its steps, so a release keeps the older sagas until their bookings end.
+    let mut older = Vec::new();
+    let mut current = saga::booking(&store, &bank, &settings)?;
+    if settings.loyalty_points {
+        older.push(current);
+        current = saga::booking_with_points(&store, &bank, &settings)?;
     }
-    let worker = booking.worker().poll(Duration::from_millis(50)).start();
-    while !booking.instances().list(&SagaFilter::new().going_on()).await?.is_empty() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
+    let workers = Vec::from_iter(older.iter().chain([&current]).map(|saga| saga.worker().start()));
+
+    let listener = TcpListener::bind(settings.listen).await.context("listen")?;
+    println!("listening on {}", listener.local_addr()?);
+    let interrupted = async { _ = tokio::signal::ctrl_c().await };
+    let routes = http::routes(http::Service { pool, current, older });
+    axum::serve(listener, routes).with_graceful_shutdown(interrupted).await?;
+    for worker in workers {
+        worker.close().await?;
     }
-    worker.close().await?;
-    report(&booking, &world).await
+    Ok(())
 }
 
-/// Prints the outcomes and checks them against each party's records.
-async fn report(booking: &Booking, world: &World) -> Result<()> {
-    let mut counts = [0; 3];
-    for trip in booking.instances().list(&SagaFilter::new().limit(usize::MAX)).await? {
-        let place = match trip.status {
-            SagaStatus::Completed => 0,
-            SagaStatus::Compensated => 1,
-            _ => 2,
-        };
-        counts[place] += 1;
-        for step in trip.unresolved() {
-            let reason = step.compensation.failure.as_deref().unwrap_or("it is in doubt");
-            println!("trip {} needs attention: {}: {reason}", trip.id, step.name);
-        }
-        let [flight, hotel, payment] = world.records(&trip.id).await?;
-        let is_right = match trip.status {
-            SagaStatus::Completed => flight && hotel && payment,
-            SagaStatus::Compensated => !flight && !hotel && !payment,
-            _ => !payment,
-        };
-        ensure!(
-            is_right,
-            "the records of trip {} are wrong: {:?}",
-            trip.id,
-            [flight, hotel, payment]
-        );
-    }
-    let [completed, compensated, unresolved] = counts;
-    println!("{completed} booked, {compensated} undone, {unresolved} unresolved");
-    Ok(())
+async fn open(file: &Path, tables: &'static str) -> Result<SqlitePool> {
+    let options = SqliteConnectOptions::new()
+        .filename(file)
+        .create_if_missing(true)
+        .journal_mode(SqliteJournalMode::Wal)
+        .busy_timeout(Duration::from_secs(20));
+    let pool = SqlitePool::connect_with(options).await;
+    let pool = pool.with_context(|| format!("open {}", file.display()))?;
+    sqlx::raw_sql(tables).execute(&pool).await?;
+    Ok(pool)
 }
