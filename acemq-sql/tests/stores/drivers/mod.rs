@@ -42,12 +42,6 @@ macro_rules! tests_of {
             crate::drivers::suite::shares_guarded_transaction::<$client>(database.url()).await;
         }
 
-        #[tokio::test]
-        async fn saga_is_notified_and_cancelled() {
-            let Some(database) = testkit::PostgresDatabase::create().await else { return };
-            crate::drivers::saga::is_notified_and_cancelled::<$client>(database.url()).await;
-        }
-
         mod soak {
             use super::*;
 
@@ -57,6 +51,12 @@ macro_rules! tests_of {
             async fn killed_processes_apply_each_effect_once() {
                 crate::drivers::killing::run::<$client>().await;
             }
+        }
+
+        #[tokio::test]
+        async fn saga_is_notified_and_cancelled() {
+            let Some(database) = testkit::PostgresDatabase::create().await else { return };
+            crate::drivers::saga::is_notified_and_cancelled::<$client>(database.url()).await;
         }
     };
     ($client:ty: $($test:ident),+) => {$(
