@@ -3,6 +3,7 @@
 //! The guide's chapters have whole programs, which run as doctests.
 
 mod clients;
+mod recipes;
 
 use std::time::Duration;
 
@@ -168,59 +169,31 @@ example!(process_manager, "how_to_joining_events", 1, |mq| {
 });
 
 example!(saga_replies, "how_to_saga_steps", 1, |mq| {
-    use acemq::{Envelope, OutboxStore};
+    use acemq::OutboxStore;
     let (pool, outbox) = database().await?;
-    let store = SqliteSagaStore::new(pool);
+    let store = SqliteSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;
+    let inbox = SqliteIdempotency::new(pool);
+    inbox.create_table_if_absent().await?;
     let city = "Lima".to_owned();
-    let version = |name| delivery(name, &mq, store.clone(), outbox.clone());
-    let trip = version("trip")?;
-    let reply = async |correlation: &str, number: Option<u32>, expected: &str| {
-        let envelope = Envelope::new("booked").with_correlation_id(correlation);
-        let ack =
-            on_reply(vec![trip.clone()], Message::for_test(number).with_envelope(envelope)).await;
-        ensure!(format!("{ack:?}").contains(expected), "expected {expected}, got {ack:?}");
-        Ok(())
-    };
-
-    for id in ["t-1", "t-2"] {
-        ensure!(trip.start(id, &city).await? == acemq::SagaBegun::New);
+    let old = delivery("trip", &mq, store.clone(), outbox.clone())?;
+    let renamed = delivery("trip-v2", &mq, store, outbox.clone())?;
+    let _workers = [&old, &renamed].map(|saga| saga.worker().owned_by(&mq).start());
+    for saga in [&old, &renamed] {
+        ensure!(saga.start("t-1", &city).await? == acemq::SagaBegun::New);
     }
-    reply("trip/t-1", Some(101), "has not asked").await?;
-    let _worker = trip.worker().owned_by(&mq).start();
     let sent = async || matches!(outbox.pending_count().await, Ok(2));
     eventually("both couriers are requested", DEADLINE, sent).await;
 
-    mq.declare_queue(&Queue::new("courier.answered").dead_letters()).await?;
-    mq.send_to_queue("courier.answered", &101).correlation_id("trip/t-1").await?;
-    let old_replica = start(&mq, vec![trip.clone()]).await?;
-    acknowledges(&old_replica, 1).await;
-    reply("trip/t-1", Some(102), "Accept").await?;
-    ensure!(trip.run("t-1", &city).await?.output() == Some(&101));
-
-    reply("trip/t-2", None, "Accept").await?;
-    reply("trip/t-2", None, "Accept").await?;
-    reply("trip/t-2", Some(103), "a step that has failed").await?;
-    reply("trip/t-3", Some(104), "Unknown").await?;
-    reply("other", Some(105), "names no saga").await?;
-
-    // A rolling deploy renames the saga. The replies must arrive within their timeout of 30 s.
-    let renamed = version("trip-v2")?;
-    let _new_replica = start(&mq, vec![renamed.clone(), trip]).await?;
-    let _worker = renamed.worker().owned_by(&mq).start();
-    let ids = ["a", "b", "c", "d"];
-    for id in ids {
-        ensure!(renamed.start(id, &city).await? == acemq::SagaBegun::New);
+    // Only a replica of the old release consumes the replies.
+    let replies = start(&mq, old.clone(), inbox).await?;
+    for (key, number) in [("trip/t-1", None), ("trip-v2/t-1", Some(7)), ("trip/t-2", Some(8))] {
+        mq.send_to_queue("courier.answered", &number).correlation_id(key).await?;
     }
-    let sent = async || matches!(outbox.pending_count().await, Ok(6));
-    eventually("the new couriers are requested", DEADLINE, sent).await;
-    for id in ids {
-        mq.send_to_queue("courier.answered", &7).correlation_id(format!("trip-v2/{id}")).await?;
-    }
-    for id in ids {
-        ensure!(renamed.run(id, &city).await?.output() == Some(&7), "{id} timed out");
-    }
-    ensure!(old_replica.counters().retried > 0, "the old replica got no reply");
+    holds(&mq, "courier.answered.dlq", 1).await;
+    ensure!(old.run("t-1", &city).await?.failed_at() == Some("book"));
+    ensure!(renamed.run("t-1", &city).await?.output() == Some(&7));
+    ensure!(replies.counters().retried == 0);
 });
 
 /// Subscribes to an event and sends it. Returns it as it arrived.

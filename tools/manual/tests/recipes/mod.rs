@@ -1,0 +1,122 @@
+//! Runs the workflow recipes, on PostgreSQL and the in-memory broker.
+
+use acemq::{Client, OutboxRelay, consume::Router, testing::MemoryBroker};
+use acemq_sql::{PostgresIdempotency, PostgresOutbox};
+use anyhow::{Result, ensure};
+use sqlx::PgPool;
+use testkit::PostgresDatabase;
+
+use crate::DEADLINE;
+
+struct Service {
+    broker: MemoryBroker,
+    mq: Client,
+    pool: PgPool,
+    inbox: PostgresIdempotency,
+    outbox: PostgresOutbox,
+}
+
+async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<()> {
+    let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
+    let pool = PgPool::connect(database.url()).await?;
+    let tables = include_str!(concat!(env!("OUT_DIR"), "/how_to_workflow_recipes-1.sql"));
+    sqlx::raw_sql(tables).execute(&pool).await?;
+    let inbox = PostgresIdempotency::new(pool.clone());
+    inbox.create_table_if_absent().await?;
+    let outbox = PostgresOutbox::new(pool.clone());
+    outbox.create_table_if_absent().await?;
+    let broker = MemoryBroker::new();
+    broker.watch_outbox(outbox.clone());
+    let mq = acemq::connect(broker.url()).await?;
+    let service = Service { broker, mq, pool, inbox, outbox };
+    test(&service).await?;
+    Ok(service.mq.close().await?)
+}
+
+mod fan_out {
+    use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
+
+    manual::block!("how_to_workflow_recipes", 1);
+
+    #[tokio::test]
+    async fn report_completes_with_its_last_page() -> anyhow::Result<()> {
+        with_service(async |Service { broker, mq, pool, inbox, outbox }| {
+            let store = PostgresSagaStore::new(pool.clone());
+            store.create_table_if_absent().await?;
+            let saga = report(mq, outbox, store)?;
+            broker.watch_saga(&saga);
+            let _worker = saga.worker().owned_by(mq).start();
+            for id in ["kept", "cancelled"] {
+                let _ = saga.start(id, &20).await?;
+                crate::eventually("it waits", DEADLINE, async || {
+                    matches!(saga.instances().find(id).await, Ok(Some(found)) if found.waits_until.is_some())
+                })
+                .await;
+            }
+            ensure!(saga.instances().cancel("cancelled", "").await? == acemq::SagaResolution::Done);
+            let pages = mq.subscribe("pages", Router::with_state(saga.clone()).on_event(render));
+            let _pages = pages.concurrency(4).in_transaction(inbox.clone()).await?;
+            let _relay = OutboxRelay::builder(mq, outbox.clone()).start();
+            ensure!(tokio::time::timeout(DEADLINE, saga.run("kept", &20)).await??.is_complete());
+            broker.wait_until_idle(DEADLINE).await?;
+            let reports: Vec<String> =
+                sqlx::query_scalar("SELECT report FROM pages").fetch_all(pool).await?;
+            ensure!(reports == ["kept"; 20], "{reports:?}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+mod debounce {
+    use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
+
+    manual::block!("how_to_workflow_recipes", 2);
+
+    #[tokio::test]
+    async fn each_burst_of_concurrent_changes_is_indexed_once() -> anyhow::Result<()> {
+        with_service(async |Service { broker, mq, pool, inbox, outbox }| {
+            sqlx::query("INSERT INTO products (id) VALUES ('p-1')").execute(pool).await?;
+            let router = Router::with_state((mq.clone(), outbox.clone()));
+            let products = mq.subscribe("products", router.on("products", changed).on_event(index));
+            let _products = products.concurrency(8).in_transaction(inbox.clone()).await?;
+            let _relay = OutboxRelay::builder(mq, outbox.clone()).start();
+            for burst in 1..=3 {
+                for _ in 0..8 {
+                    mq.send_to_queue("products", "p-1").await?;
+                }
+                broker.wait_until_idle(DEADLINE).await?;
+                outbox.fast_forward(QUIET).await?;
+                broker.wait_until_idle(DEADLINE).await?;
+                let indexed: i32 =
+                    sqlx::query_scalar("SELECT indexed FROM products").fetch_one(pool).await?;
+                ensure!(indexed == burst, "indexed {indexed} times after {burst} bursts");
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
+mod fairness {
+    use super::{Service, ensure, with_service};
+
+    manual::block!("how_to_workflow_recipes", 3);
+
+    #[tokio::test]
+    async fn small_tenant_does_not_wait_behind_large_one() -> anyhow::Result<()> {
+        with_service(async |Service { mq, pool, outbox, .. }| {
+            let mut tx = pool.begin().await?;
+            for tenant in ["large"; 200].into_iter().chain(["small"]) {
+                let job = mq.publisher("", tenant).record(&()).await?;
+                enqueue(outbox, &mut tx, tenant, job).await?;
+            }
+            let by_due_time = outbox.records(&mut tx).await?;
+            let small = by_due_time.iter().position(|job| job.routing_key() == "small");
+            // Slots that passed while the transaction ran are due at once, in their own order.
+            ensure!(small.is_some_and(|place| place < 100), "it is in place {small:?}");
+            Ok(())
+        })
+        .await
+    }
+}
