@@ -21,6 +21,7 @@ mod redelivered;
 mod relay;
 mod request;
 mod retry;
+mod saga;
 mod scheduler;
 mod sharing;
 mod timer;
@@ -46,6 +47,7 @@ pub(crate) fn all() -> Vec<Row> {
         scheduler::rows(),
         add::rows(),
         timer::rows(),
+        saga::rows(),
         relay::rows(),
         commit_to_broker::rows(),
         program_relay::rows(),
