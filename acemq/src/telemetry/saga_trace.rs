@@ -12,7 +12,7 @@ const TRACEPARENT: &str = "traceparent";
 pub(crate) fn current() -> Option<String> {
     let mut headers = Headers::new();
     otel::inject(&Span::current(), Operation::Create, &mut headers);
-    envelope::text(&headers, TRACEPARENT).map(String::from)
+    envelope::text(&headers, TRACEPARENT)
 }
 
 /// Links the current span to a context that [`current`] returned.

@@ -130,8 +130,9 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
     pub(super) fn function_and_input(&self) -> Option<(&'a StepFn<S>, &'a str)> {
         let (journal, index) = (&self.instance.journal, self.action.step());
         if !self.action.is_compensation() {
-            let on_timeout = self.step().on_timeout.as_ref().filter(|_| self.has_timed_out());
-            return Some((on_timeout.unwrap_or(&self.step().action), journal.input_of(index)?));
+            let Step { action, on_timeout, .. } = self.step();
+            let on_timeout = on_timeout.as_ref().filter(|_| self.has_timed_out());
+            return Some((on_timeout.unwrap_or(action), journal.input_of(index)?));
         }
         // A compensation receives the step's output. An in-doubt handler or `undo` gets its input.
         let entry = &journal.steps[index];

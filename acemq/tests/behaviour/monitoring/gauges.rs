@@ -195,6 +195,30 @@ async fn saga_worker_reports_instances_by_status() {
     assert!(gauges().iter().all(|gauge| gauge.is_nan()));
 }
 
+#[tokio::test(start_paused = true)]
+async fn many_waiting_instances_are_counted_less_often() {
+    let metrics = Scraper::of_this_thread();
+    let store = MemorySagaStore::new();
+    let add_waiting = async |id: u32| {
+        let new = NewSaga::new(format!("order/{id}"), "order", "steps", "{}");
+        let claim = store.insert(&new, HOUR).await.unwrap().unwrap().claim;
+        let waits = SagaWrite::new(SagaStatus::Waiting, "{}", SagaNext::After(HOUR));
+        store.write(&claim, &waits).await.unwrap();
+    };
+    for id in 0..3_000 {
+        add_waiting(id).await;
+    }
+    let step = async |given: u32, _: StepContext| Ok::<_, HandlerError>(given);
+    let saga = Saga::durable("order", store.clone()).step("pay", step).build().unwrap();
+    let _worker = saga.worker().start();
+    sleep(MOMENT).await;
+    add_waiting(3_000).await;
+    for expected in [3_000.0, 3_000.0, 3_001.0] {
+        sleep(INTERVAL).await;
+        assert_eq!(metrics.value("saga_instances", &["order", "waiting"]), expected);
+    }
+}
+
 /// The numbers of idle, connected, blocked and recovering connections that publish.
 fn connections(metrics: &Scraper) -> [f64; 4] {
     let states = ["idle", "connected", "blocked", "recovering"];
