@@ -85,7 +85,7 @@ async fn one_handler_routes_replies_of_renamed_saga() {
         saga.route_reply(tx, reply.envelope(), "book", number).await
     }
     async fn courier(mq: acemq::Client, parcel: Message<u32>) -> acemq::Result<()> {
-        let number = (parcel.payload() % 2 == 0).then_some(parcel.payload() + 100);
+        let number = parcel.payload().is_multiple_of(2).then_some(parcel.payload() + 100);
         for _duplicate in 0..2 {
             mq.send_to_queue("replies", &number).caused_by(parcel.envelope()).await?;
         }
