@@ -69,6 +69,35 @@ fn default_source_has_released_types<DB: acemq_sql::SqlDatabase>() {
     );
 }
 
+/// Puts the default in place of the sagas' parameter `State`, which released programs leave out.
+fn with_default_state(line: &str) -> String {
+    let generic = ["DurableSagaBuilder", "DurableStepBuilder", "StepContext", "TransactionalStep"];
+    let mut line = line.to_owned();
+    if !generic.iter().any(|name| line.contains(name)) {
+        return line;
+    }
+    for bounds in [
+        ": core::marker::Send + core::marker::Sync + 'static",
+        ": core::marker::Send + core::marker::Sync",
+        ": core::marker::Sync + core::marker::Send",
+        "",
+    ] {
+        for before in [" where ", ", "] {
+            line = line.replace(&format!("{before}State{bounds}"), "");
+        }
+    }
+    line.replace("<State>", "")
+}
+
+/// The compiler checks what `with_default_state` assumes.
+#[expect(dead_code, reason = "it only has to compile")]
+fn default_state_has_released_types(
+    store: acemq::MemorySagaStore,
+) -> acemq::DurableStepBuilder<u8, u8, u8, acemq::MemorySagaStore> {
+    let saga: acemq::DurableSagaBuilder<u8, _> = acemq::Saga::durable("order", store);
+    saga.step("pay", async |input: u8, _: acemq::StepContext| Ok(input))
+}
+
 /// The path at the start of `text`, without generics or a trailing colon.
 fn path(text: &str) -> &str {
     text.split([' ', '<', '(']).next().unwrap_or(text).trim_end_matches(':')
@@ -129,6 +158,7 @@ fn released_api_has_no_breaking_changes() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
     for file in ["acemq.txt", "acemq-sql.txt"] {
         let listing = fs::read_to_string(current.join(file)).unwrap();
+        let listing = listing.lines().map(with_default_state).collect::<Vec<_>>().join("\n");
         let with_defaults: Vec<_> = listing.lines().map(with_default_source).collect();
         for (release, new) in [(FOURTH, with_defaults.join("\n")), (FIFTH, listing)] {
             let old = fs::read_to_string(released(release, "api").join(file)).unwrap();

@@ -6,6 +6,8 @@ mod generate;
 mod paths;
 mod rollback;
 mod round;
+mod saga_rollback;
+mod saga_worker;
 mod service;
 mod snapshot;
 mod stores;

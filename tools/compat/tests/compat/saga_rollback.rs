@@ -1,0 +1,83 @@
+//! A worker of the previous release runs beside this release's waits and cancellations.
+
+use std::{env, time::Duration};
+
+use acemq::{
+    Saga,
+    saga::{CancelOutcome, SagaStatus, StepContext},
+};
+use acemq_sql::{PostgresSagaStore, PostgresTx};
+use anyhow::{Context as _, Result, ensure};
+use futures_util::future::try_join_all;
+use sqlx::PgPool;
+use testkit::{PostgresDatabase, eventually};
+use tokio::process::Command;
+
+use crate::{
+    DEADLINE,
+    saga_worker::{Order, POLL, order},
+};
+
+// promise: SG-19
+#[tokio::test]
+#[ignore = "needs the previous release; run scripts/check-rollback"]
+async fn previous_worker_undoes_cancelled_instances_and_leaves_waiting_ones() -> Result<()> {
+    let previous = env::var_os("ACEMQ_PREVIOUS").context("run scripts/check-rollback")?;
+    let database = PostgresDatabase::create().await.context("PostgreSQL is required")?;
+    let pool = PgPool::connect(database.url()).await?;
+    sqlx::query("CREATE TABLE effects (key TEXT PRIMARY KEY, amount INT)").execute(&pool).await?;
+    let store = PostgresSagaStore::new(pool.clone());
+    store.create_table_if_absent().await?;
+    let never = async |(): (), _: StepContext, _: &mut PostgresTx| anyhow::Ok(None::<()>);
+    let approval =
+        Saga::durable("approval", store).wait_until("approved", DEADLINE, never).build()?;
+    let _ = approval.start("a-1", &()).await?;
+
+    let _previous = Command::new(previous)
+        .args(["--ignored", "--exact", "saga_worker::works_until_it_is_killed"])
+        .env("ACEMQ_SAGA_DATABASE", database.url())
+        .kill_on_drop(true)
+        .spawn()?;
+    let order = order(&pool)?;
+    let _ = order.start("first", &()).await?;
+    ensure!(ending(&order, "first").await == SagaStatus::Completed);
+    cancel_at_each_moment(&order, &pool, "alone").await?;
+    let _worker = order.worker().poll(POLL).start();
+    cancel_at_each_moment(&order, &pool, "beside").await?;
+
+    let waiting = approval.instances().find("a-1").await?.context("it has begun")?;
+    ensure!(waiting.updated_at == waiting.created_at && waiting.is_cancellable, "{waiting:?}");
+    Ok(())
+}
+
+async fn cancel_at_each_moment(order: &Order, pool: &PgPool, round: &str) -> Result<()> {
+    let cancel = async |number: u32| {
+        let id = format!("{round}-{number}");
+        let _ = order.start(&id, &()).await?;
+        tokio::time::sleep(Duration::from_millis(15) * number).await;
+        let mut tx = pool.begin().await?;
+        let is_accepted = order.cancel(&mut tx, &id, "").await? == CancelOutcome::Accepted;
+        tx.commit().await?;
+        let status = ending(order, &id).await;
+        let sum =
+            sqlx::query_scalar("SELECT coalesce(sum(amount), 0) FROM effects WHERE key LIKE $1");
+        let effects: i64 = sum.bind(format!("order/{id}/%")).fetch_one(pool).await?;
+        let expected =
+            if is_accepted { (SagaStatus::Compensated, 0) } else { (SagaStatus::Completed, 3) };
+        ensure!((status, effects) == expected, "{id} is {status} with {effects} effects");
+        Ok(())
+    };
+    try_join_all((0..40).map(cancel)).await.map(drop)
+}
+
+async fn ending(order: &Order, id: &str) -> SagaStatus {
+    let mut status = SagaStatus::Running;
+    eventually(id, DEADLINE, async || {
+        if let Ok(Some(instance)) = order.instances().find(id).await {
+            status = instance.status;
+        }
+        status.is_over()
+    })
+    .await;
+    status
+}

@@ -1,0 +1,62 @@
+//! A saga worker. `scripts/check-rollback` also builds this file against the previous release, so it can
+//! use only that API.
+
+use std::{env, time::Duration};
+
+use acemq::{
+    Saga,
+    saga::{DurableSaga, StepContext},
+};
+use acemq_sql::{PostgresSagaStore, PostgresTx};
+use anyhow::Result;
+use sqlx::{PgPool, query};
+
+pub(crate) const POLL: Duration = Duration::from_millis(20);
+/// Gives a cancellation time to arrive during a step.
+const WORK: Duration = Duration::from_millis(50);
+
+pub(crate) type Order = DurableSaga<(), (), PostgresSagaStore>;
+
+async fn apply((): (), step: StepContext, tx: &mut PostgresTx) -> Result<()> {
+    query("INSERT INTO effects VALUES ($1, 1)").bind(step.key()).execute(&mut **tx).await?;
+    tokio::time::sleep(WORK).await;
+    Ok(())
+}
+
+async fn revert((): (), step: StepContext, tx: &mut PostgresTx) -> Result<()> {
+    let update = query("UPDATE effects SET amount = amount - 1 WHERE key = $1");
+    update.bind(step.key()).execute(&mut **tx).await?;
+    Ok(())
+}
+
+pub(crate) fn order(pool: &PgPool) -> Result<Order> {
+    let bank = |sql: &'static str| {
+        let pool = pool.clone();
+        async move |(): (), step: StepContext| {
+            query(sql).bind(step.key()).execute(&pool).await?;
+            tokio::time::sleep(WORK).await;
+            anyhow::Ok(())
+        }
+    };
+    let charge = bank("INSERT INTO effects VALUES ($1, 1) ON CONFLICT DO NOTHING");
+    let refund =
+        bank("INSERT INTO effects VALUES ($1, 0) ON CONFLICT (key) DO UPDATE SET amount = 0");
+    let steps = Saga::durable("order", PostgresSagaStore::new(pool.clone()))
+        .lease(Duration::from_secs(1))
+        .external_step("charge", charge, refund)
+        .transactional_step("pack", apply)
+        .transactional_compensation(revert)
+        .transactional_step("ship", apply);
+    Ok(steps.build()?)
+}
+
+#[tokio::test]
+#[ignore = "the rollback test runs it in the previous release"]
+async fn works_until_it_is_killed() -> Result<()> {
+    let pool = PgPool::connect(&env::var("ACEMQ_SAGA_DATABASE")?).await?;
+    // The current release has turned this step into a waiting one.
+    let approval = Saga::durable("approval", PostgresSagaStore::new(pool.clone()));
+    let approval: Order = approval.transactional_step("approved", apply).build()?;
+    let _workers = [order(&pool)?, approval].map(|saga| saga.worker().poll(POLL).start());
+    std::future::pending().await
+}
