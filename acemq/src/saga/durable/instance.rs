@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use super::{
-    cancel,
+    cancellation,
     journal::{AttemptLog, Entry, Journal, Stage, from_micros},
     key,
     status::SagaStatus,
@@ -147,7 +147,7 @@ impl SagaInstance {
         self.deadline_at = journal.deadline_of(stored);
         self.waits_until = waits_until(stored, &journal);
         self.is_abandoned = journal.is_abandoned();
-        self.is_cancellable = cancel::step_at_rest(stored, &journal).is_some();
+        self.is_cancellable = cancellation::step_at_rest(stored, &journal).is_some();
         self.failed = journal.failed.map(|step| (step, journal.steps[step].action.fatal));
         let step = |entry| SagaStep::from_entry(entry, stored.status);
         self.steps = journal.steps.into_iter().map(step).collect();

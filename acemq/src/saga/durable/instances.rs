@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use super::{
-    cancel,
+    cancellation,
     instance::SagaInstance,
     journal::{AttemptLog, Journal, Stage},
     key,
@@ -17,8 +17,8 @@ const DEFAULT_LIMIT: usize = 100;
 /// The number of tries at an update that loses to concurrent changes.
 const MAX_UPDATE_TRIES: usize = 5;
 
-/// Lists, cancels and resolves a saga's stored instances. It needs only the saga's name, so admin tools can
-/// use it without the step definitions. Also returned by
+/// Lists, cancels and resolves a saga's stored instances. It needs only the saga's name, so admin
+/// tools can use it without the step definitions. Also returned by
 /// [`DurableSaga::instances`](super::DurableSaga::instances).
 ///
 /// ```
@@ -209,8 +209,9 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
             if stored.status.is_over() || journal.current_step().is_none() {
                 return Err(SagaResolution::NotUnresolved);
             }
-            let step = cancel::step_at_rest(stored, &journal).ok_or(SagaResolution::GoesOn)?;
-            Ok(cancel::fail(stored, journal, step, false, reason))
+            let step =
+                cancellation::step_at_rest(stored, &journal).ok_or(SagaResolution::GoesOn)?;
+            Ok(cancellation::fail(stored, journal, step, false, reason))
         };
         let resolution = self.update(id, None, cancel).await?;
         if let Some(signal) = self.signal {

@@ -8,6 +8,7 @@
 mod attempt;
 mod builder;
 mod cancel;
+mod cancellation;
 mod claims;
 mod context;
 mod engine;

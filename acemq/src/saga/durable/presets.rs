@@ -105,7 +105,8 @@ impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore, State: Send + 
     /// | each attempt | 30 seconds | [`timeout`](Self::timeout), [`compensation_timeout`](Self::compensation_timeout) |
     ///
     /// To undo a completed step from its output, add
-    /// [`external_compensation`](Self::external_compensation). `undo` then runs only in doubt. It cannot be left out:
+    /// [`external_compensation`](Self::external_compensation). `undo` then runs only in doubt. It
+    /// cannot be left out:
     ///
     /// ```compile_fail,E0061
     /// # use acemq::{Saga, saga::{MemorySagaStore, StepContext}};
