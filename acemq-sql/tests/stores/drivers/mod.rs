@@ -2,6 +2,7 @@
 
 mod broken;
 mod killing;
+mod saga;
 mod suite;
 
 use acemq::BoxError;
@@ -43,6 +44,12 @@ macro_rules! tests_of {
             async fn killed_processes_apply_each_effect_once() {
                 crate::drivers::killing::run::<$client>().await;
             }
+        }
+
+        #[tokio::test]
+        async fn saga_is_notified_and_cancelled() {
+            let Some(database) = testkit::PostgresDatabase::create().await else { return };
+            crate::drivers::saga::is_notified_and_cancelled::<$client>(database.url()).await;
         }
     };
     ($client:ty: $($test:ident),+) => {$(
