@@ -5,6 +5,8 @@
 //!
 //! Silence proves nothing, because a delivery may be stuck in the network. A probe stops only when
 //! the broker has answered later requests on the same channel, which cannot overtake a delivery.
+//! Even then, `last` is silent while the newest chunk waits for a quorum of replicas. Only silence at
+//! `first` shows that a stream is empty.
 
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
@@ -46,17 +48,26 @@ pub(super) struct End {
 pub(super) struct Probe<'a> {
     link: Arc<dyn Link>,
     stream: &'a str,
+    /// How long the newest chunk may stay uncommitted.
+    commit_timeout: Duration,
 }
 
 impl<'a> Probe<'a> {
     pub(super) async fn new(cx: &'a HandlerContext) -> Result<Self> {
-        Ok(Self { link: cx.client.consuming_link().await?, stream: &cx.queue })
+        let link = cx.client.consuming_link().await?;
+        Ok(Self { link, stream: &cx.queue, commit_timeout: cx.client.options().connect_timeout })
     }
 
     /// The first message at or after `offset`; `None` if the stream ends earlier.
     pub(super) async fn first_from(&self, offset: HeaderValue) -> Result<Option<Found>> {
         let mut channel = self.read_from(offset, 1).await?;
         self.next_if_any(&mut *channel, ANSWERS_AT_START).await
+    }
+
+    /// The first message of the newest chunk; `None` if the stream is empty.
+    pub(super) async fn last_chunk(&self) -> Result<Option<Found>> {
+        let mut channel = self.read_from("last".into(), 1).await?;
+        self.start_of_last(&mut *channel).await
     }
 
     /// Where the stream ends at some time during this call; `None` if it is empty.
@@ -71,7 +82,7 @@ impl<'a> Probe<'a> {
 
     async fn read_to_end(&self) -> Result<Option<End>> {
         let mut channel = self.read_from("last".into(), WINDOW).await?;
-        let Some(mut last) = self.next_if_any(&mut *channel, ANSWERS_AT_START).await? else {
+        let Some(mut last) = self.start_of_last(&mut *channel).await? else {
             return Ok(None);
         };
         while let Some(found) = self.next_if_any(&mut *channel, ANSWERS_LATER).await? {
@@ -80,6 +91,25 @@ impl<'a> Probe<'a> {
             }
         }
         Ok(Some(End { next: last.offset.saturating_add(1), last_id: last.id }))
+    }
+
+    /// The first delivery of a subscription at `last`; `None` if the stream is empty.
+    async fn start_of_last(&self, channel: &mut dyn ConsumeChannel) -> Result<Option<Found>> {
+        if let Some(found) = self.next_if_any(channel, 1).await? {
+            return Ok(Some(found));
+        }
+        if self.first_from("first".into()).await?.is_none() {
+            return Ok(None);
+        }
+        let Ok(found) = timeout(self.commit_timeout, self.next(channel)).await else {
+            let why = format!(
+                "its newest messages were not delivered within {:?}; check that a majority of its \
+                 replicas is running",
+                self.commit_timeout
+            );
+            return Err(self.error(ErrorKind::Timeout, &why));
+        };
+        found.map(Some)
     }
 
     async fn read_from(
@@ -114,10 +144,7 @@ impl<'a> Probe<'a> {
 
     /// Waits for a delivery, and fails if the channel ends. Cancel safe.
     async fn next(&self, channel: &mut dyn ConsumeChannel) -> Result<Found> {
-        let failed = |why: &str| {
-            let what = format!("cannot look up the offsets of stream \"{}\": {why}", self.stream);
-            Error::new(ErrorKind::Lost, what).with_queue(self.stream)
-        };
+        let failed = |why: &str| self.error(ErrorKind::Lost, why);
         match poll_fn(|context| channel.poll_next(context)).await {
             ConsumeEvent::Delivery(delivery) => {
                 channel.settler().ack(delivery.tag);
@@ -128,5 +155,10 @@ impl<'a> Probe<'a> {
             }
             ConsumeEvent::Ended(end) => Err(failed(&end.to_string())),
         }
+    }
+
+    fn error(&self, kind: ErrorKind, why: &str) -> Error {
+        let what = format!("cannot look up the offsets of stream \"{}\": {why}", self.stream);
+        Error::new(kind, what).with_queue(self.stream)
     }
 }

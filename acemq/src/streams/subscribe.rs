@@ -139,7 +139,7 @@ impl Subscribed {
 async fn fix_start(reader: &Reader) -> Result<bool> {
     let probe = Probe::new(&reader.cx).await?;
     let (origin, last_id) = if reader.from == StreamOffset::Last {
-        (probe.first_from("last".into()).await?.map_or(0, |first| first.offset), None)
+        (probe.last_chunk().await?.map_or(0, |first| first.offset), None)
     } else {
         probe.end().await?.map_or((0, None), |End { next, last_id }| (next, last_id))
     };

@@ -1,7 +1,10 @@
 //! Where a new reader starts on a slow link or a busy stream, and gaps in the offsets.
 
+use std::time::Duration;
+
 use acemq::{
-    HealthStatus, MemoryStreamCheckpoints, StreamCheckpointStore, StreamGap, StreamOffset,
+    ErrorKind, HealthStatus, MemoryStreamCheckpoints, StreamCheckpointStore, StreamGap,
+    StreamOffset,
 };
 use testkit::{BrokerVersion, VirtualHost};
 
@@ -107,4 +110,41 @@ async fn gap_without_retention_is_reported_on_rabbitmq_4() {
     assert_eq!(health.status, HealthStatus::Degraded);
     assert!(health.to_string().contains("offsets 3 to 5"), "{health}");
     log.mq.close().await.unwrap();
+}
+
+/// Makes the newest chunk uncommitted until the next write, as it is while a follower stalls.
+async fn uncommit_last_chunk(host: &VirtualHost, stream: &str) {
+    let code = format!(
+        r#"{{ok, Queue}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{}">>, queue, <<"{stream}">>)),
+        #{{shared := Shared}} = osiris_util:get_reader_context(amqqueue:get_pid(Queue)),
+        osiris_log_shared:set_committed_chunk_id(Shared, osiris_log_shared:last_chunk_id(Shared) - 1)."#,
+        host.name()
+    );
+    host.node().ctl(&["eval", &code]).await;
+}
+
+// promise: BX-9
+#[tokio::test]
+async fn stream_with_uncommitted_end_is_not_taken_for_empty_on_rabbitmq_4() {
+    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let log = Log::new(&Broker::rabbitmq(Some(host.url())).unwrap()).await;
+    log.write(0..300).await;
+    log.write(300..301).await;
+    uncommit_last_chunk(&host, &log.stream).await;
+    let checkpoints = MemoryStreamCheckpoints::new();
+    let impatient = acemq::connect(host.url()).connect_timeout(Duration::from_secs(2));
+    let impatient = impatient.await.unwrap();
+    let start = |from| {
+        let reader = impatient.stream_consumer::<u64>(&*log.stream).from(from);
+        reader.reader("mail").checkpoint(checkpoints.clone()).start(async |_| Ok(()))
+    };
+    let (next, last) = tokio::join!(start(StreamOffset::Next), start(StreamOffset::Last));
+    assert_eq!(checkpoints.load(&log.stream, "mail").await.unwrap(), None);
+    for error in [next.unwrap_err(), last.unwrap_err()] {
+        assert!(error.kind() == ErrorKind::Timeout && error.is_transient(), "{error}");
+    }
+
+    log.write(301..302).await;
+    let _consumer = start(StreamOffset::Next).await.unwrap();
+    assert_eq!(checkpoints.load(&log.stream, "mail").await.unwrap(), Some(302));
 }
