@@ -1,9 +1,12 @@
 //! Leaving an ordered queue to another replica while this one cannot reach a store.
 //!
-//! The consumer subscribes again only after the store has responded. An outage of all replicas
-//! therefore requeues the prefetch once per replica, however long it lasts.
+//! A hand-over requeues the prefetch, which counts against the queue's delivery limit. A policy can
+//! set that limit, and AMQP does not reveal policies. So no message that has been requeued before is
+//! handed over, and an outage of all replicas requeues each message once.
 
 use std::{future::pending, sync::Arc};
+
+use tokio::sync::watch;
 
 use super::{
     control::{DesiredState, Handover},
@@ -13,17 +16,65 @@ use crate::{
     handler::{ConsumerState, HAND_OVER_AFTER, Job, Received, Settle, Source, Verdict},
     interceptor::Settlement,
     topology::is_ordered_queue,
+    transport::{Delivery, Settler},
 };
 
+/// The redelivered messages that an ordered consumer holds. Each has a receiver.
+#[derive(Default)]
+pub(super) struct Redeliveries(watch::Sender<()>);
+
+impl Redeliveries {
+    /// The settler for a delivery. A redelivery is held until all clones of it are dropped.
+    pub(super) fn track(&self, delivery: &Delivery, settler: Arc<dyn Settler>) -> Arc<dyn Settler> {
+        match delivery.redelivered {
+            true => Arc::new(Redelivery { settler, _held: self.0.subscribe() }),
+            false => settler,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Redelivery {
+    settler: Arc<dyn Settler>,
+    _held: watch::Receiver<()>,
+}
+
+impl Settler for Redelivery {
+    fn is_open(&self) -> bool {
+        self.settler.is_open()
+    }
+
+    fn ack(&self, tag: u64) -> bool {
+        self.settler.ack(tag)
+    }
+
+    fn nack(&self, tag: u64, requeue: bool) -> bool {
+        self.settler.nack(tag, requeue)
+    }
+}
+
 impl Shared {
-    /// Suspends the consumer, unless the queue may count the requeues against a delivery limit.
-    pub(super) async fn hand_over(&self, received: &Arc<Received>) {
-        let Self { cx, settings, control, may_hand_over, .. } = self;
+    /// Suspends the consumer once it holds no redelivered message, unless the queue was declared
+    /// with a delivery limit.
+    pub(super) async fn hand_over(&self, received: &Arc<Received>, settler: &dyn Settler) {
+        let Self { cx, settings, control, may_hand_over, redeliveries, .. } = self;
         let check = async || match settings.declares {
             true => is_ordered_queue(&cx.client, &cx.queue).await,
             false => Ok(false),
         };
         if !matches!(may_hand_over.get_or_try_init(check).await, Ok(true)) {
+            return;
+        }
+        if !redeliveries.0.is_closed() {
+            tracing::warn!(
+                queue = %cx.queue, message_id = received.envelope.id(),
+                "keeping the queue while waiting for the store, because requeuing a redelivered \
+                 message could exhaust a delivery limit"
+            );
+            redeliveries.0.closed().await;
+        }
+        // The next channel starts with redeliveries.
+        if !settler.is_open() {
             return;
         }
         let cause = match &*cx.state.borrow() {

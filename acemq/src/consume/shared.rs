@@ -9,6 +9,7 @@ use super::{
     control::Control,
     crashes::Crashes,
     dispatch::Dispatcher,
+    handover::Redeliveries,
     history::{Outcomes, TimedOut},
     retry_wait::RetryWaits,
     settings::Settings,
@@ -35,6 +36,7 @@ pub(super) struct Shared {
     pub(super) outcomes: Outcomes,
     /// Whether the queue has a single active consumer and no delivery limit. Asked when needed.
     pub(super) may_hand_over: OnceCell<bool>,
+    pub(super) redeliveries: Redeliveries,
     pub(super) is_group_member: bool,
     /// Whether the consumer closed before the broker had taken its last acks.
     pub(super) flush_timed_out: AtomicBool,

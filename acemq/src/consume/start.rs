@@ -13,6 +13,7 @@ use super::{
     control::Control,
     crashes::Crashes,
     dispatch::Dispatcher,
+    handover::Redeliveries,
     history::{Outcomes, TimedOut},
     retry_wait::RetryWaits,
     settings::Settings,
@@ -189,6 +190,7 @@ impl StartConsumer {
             skip_list: SkipList::from_env(&settings.queue),
             outcomes: Outcomes::default(),
             may_hand_over: OnceCell::new(),
+            redeliveries: Redeliveries::default(),
             is_group_member,
             flush_timed_out: AtomicBool::new(false),
         });

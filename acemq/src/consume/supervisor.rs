@@ -332,7 +332,11 @@ impl Supervisor {
                     }
                 },
             };
-            self.shared.spawn(dispatcher.add(Task::new(delivery, Arc::clone(&settler), key)));
+            let settler = match settings.is_ordered() {
+                true => self.shared.redeliveries.track(&delivery, Arc::clone(&settler)),
+                false => Arc::clone(&settler),
+            };
+            self.shared.spawn(dispatcher.add(Task::new(delivery, settler, key)));
             if self.probation.as_mut().is_some_and(Probation::count_clear) {
                 return Stop::Changed;
             }

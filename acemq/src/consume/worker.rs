@@ -288,11 +288,7 @@ impl Source for WorkerSlot<'_> {
     }
 
     fn hand_over(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            if self.is_open() {
-                self.shared.hand_over(self.received).await;
-            }
-        })
+        Box::pin(self.shared.hand_over(self.received, &**self.settler))
     }
 
     fn timed_out(&self, received: &Received, attempts: u32) {

@@ -135,16 +135,44 @@ async fn cut_off_replica_hands_over_within_30_seconds() {
 
 // promise: OR-11
 #[tokio::test(start_paused = true)]
-async fn outage_of_all_replicas_requeues_once_per_replica() {
+async fn outage_of_all_replicas_requeues_once() {
     let (broker, stores) = (Broker::memory(), [(); 3].map(|()| Remote::down()));
     let handled = Log::default();
     let replicas = fleet(&broker, ordered, &stores, &handled).await;
     sleep(HOUR).await;
-    for (_, consumer) in &replicas {
-        assert_eq!(consumer.counters().returned, 2, "one for each key");
-    }
+    let returned = replicas.iter().map(|(_, consumer)| consumer.counters().returned);
+    assert_eq!(Vec::from_iter(returned), [2, 0, 0], "one for each key");
     stores[1].recover();
     assert_handled_in_order(&handled, Duration::from_secs(30)).await;
+}
+
+// promise: OR-11
+#[tokio::test(start_paused = true)]
+async fn hand_over_waits_until_no_redelivered_message_is_held() {
+    let (_broker, mq) = client().await;
+    let (store, handled) = (Remote::default(), Log::default());
+    let slow = async |_: Message<Changed>| -> Handled {
+        sleep(SOON - Duration::from_secs(1)).await;
+        Ok(())
+    };
+    let start = async || {
+        let router = Router::with_codec((), store.clone()).on(Changed::TYPE, slow);
+        mq.subscribe("billing", router).ordered().concurrency(2).await.unwrap()
+    };
+    let crashed = start().await;
+    send_to(&mq, "billing", Changed('a', 1)).await;
+    eventually("it is running", SOON, async || crashed.counters().in_flight == 1).await;
+    drop(crashed);
+    let active = start().await;
+    eventually("it is redelivered", SOON, async || active.counters().in_flight == 1).await;
+    let _standby = replica(&mq, "billing", &Remote::default(), &handled).ordered().await.unwrap();
+
+    store.0.store(true, Ordering::SeqCst);
+    send_to(&mq, "billing", Changed('b', 1)).await;
+    sleep(SOON / 2).await;
+    assert_eq!(active.counters().returned, 0);
+    sleep(SOON).await;
+    assert_eq!(*handled.lock().unwrap(), [Changed('b', 1)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -161,16 +189,35 @@ async fn queue_with_delivery_limit_is_not_handed_over() {
 }
 
 mod soak {
+    use testkit::{BrokerVersion, VirtualHost, logs};
+
     use super::*;
 
-    on_every_broker! {
-        async fn outage_of_all_replicas_keeps_order_and_attempts(broker: Broker) {
-            let (stores, handled) = ([(); 3].map(|()| Remote::down()), Log::default());
-            let replicas = fleet(&broker, ordered, &stores, &handled).await;
-            let has_left = async || replicas.iter().all(|(_, it)| it.counters().returned > 0);
-            eventually("all have handed over", SOON, has_left).await;
-            stores.iter().for_each(Remote::recover);
-            assert_handled_in_order(&handled, SOON).await;
-        }
+    async fn outlasts_outage_of_all_replicas(broker: &Broker) {
+        let (log, _guard) = logs::of_this_thread();
+        let (stores, handled) = ([(); 3].map(|()| Remote::down()), Log::default());
+        let replicas = fleet(broker, ordered, &stores, &handled).await;
+        let has_left =
+            async || replicas.iter().all(|(_, consumer)| consumer.counters().returned > 0);
+        let is_kept = || !log.lines_with(&["WARN", "keeping the queue"]).is_empty();
+        eventually("the hand-overs have ended", SOON, async || is_kept() || has_left().await).await;
+        let dead_letters = format!("{}.dlq", replicas[0].1.queue());
+        assert_eq!(replicas[0].0.inspect_queue(&dead_letters).await.unwrap().unwrap().messages, 0);
+        stores.iter().for_each(Remote::recover);
+        assert_handled_in_order(&handled, SOON).await;
+    }
+
+    // promise: OR-11
+    #[tokio::test]
+    async fn outage_of_all_replicas_respects_policy_on_rabbitmq_4() {
+        let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+        host.ctl(&["set_operator_policy", "limit", "^billing", r#"{"delivery-limit": 1}"#]).await;
+        outlasts_outage_of_all_replicas(&Broker::rabbitmq(Some(host.url())).unwrap()).await;
+    }
+
+    #[tokio::test]
+    async fn outage_of_all_replicas_keeps_order_and_attempts_on_rabbitmq_3() {
+        let Some(broker) = Broker::rabbitmq(testkit::amqp_url()) else { return };
+        broker.run(async |broker| outlasts_outage_of_all_replicas(&broker).await).await;
     }
 }
