@@ -44,6 +44,7 @@ impl<In> StartPipeline<In> {
         let prepared: Vec<_> =
             declared.into_iter().enumerate().map(prepare).collect::<Result<_>>()?;
         declare(&plan, &prepared, like_family).await?;
+        warn_about_order(&plan, &prepared);
         tracing::info!(
             "pipeline {} declared with {}: {}",
             plan.name,
@@ -152,6 +153,23 @@ fn check_names<'a>(pipeline: &str, steps: impl IntoIterator<Item = &'a str>) -> 
 
 fn invalid_pipeline(pipeline: &str, why: &str) -> Error {
     Error::new(ErrorKind::Config, format!("cannot build the pipeline \"{pipeline}\": {why}"))
+}
+
+fn warn_about_order(plan: &Plan, steps: &[Prepared]) {
+    let mut unordered = Vec::new();
+    for step in steps {
+        if !step.consumer.settings.is_ordered() {
+            unordered.push(step.core.name());
+        } else if !unordered.is_empty() {
+            tracing::warn!(
+                pipeline = plan.name,
+                step = step.core.name(),
+                ?unordered,
+                "an ordered step follows unordered ones, whose retries and replicas reorder its \
+                 runs; make every earlier step `ordered()`"
+            );
+        }
+    }
 }
 
 /// Declares the exchange, and the steps' queues with their bindings.

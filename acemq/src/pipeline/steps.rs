@@ -214,7 +214,8 @@ impl<In, Cur, Stage: HasStep, C, S, D> Steps<In, Cur, Stage, C, S, D> {
     }
 
     /// Handles runs with the same ordering key in queue order, like an
-    /// [ordered subscription](crate::Subscribe::ordered). Every earlier step must be ordered too.
+    /// [ordered subscription](crate::Subscribe::ordered). Every earlier step must be ordered too,
+    /// or the start logs a warning.
     pub fn ordered(self) -> Self {
         self.change(|presets| presets.is_ordered = true)
     }

@@ -98,6 +98,21 @@ async fn ordered_steps_keep_order_of_key_through_failure() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn ordered_step_after_unordered_one_warns() {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let (fixture, seen) = in_memory().await;
+    let steps = |name| Pipeline::<String>::builder(&fixture.mq, name).with_state(seen.clone());
+    let safe = steps("safe").filter("a", pass).ordered().filter("b", pass).ordered();
+    let _safe = safe.last("c", note).start().await.unwrap();
+    assert_eq!(log.lines_with(&["WARN", "unordered"]), [""; 0]);
+
+    let mixed = steps("mixed").filter("a", pass).ordered().filter("b", pass);
+    let _mixed = mixed.last("c", note).ordered().start().await.unwrap();
+    let warnings = log.lines_with(&["WARN", r#"step="c""#, r#"unordered=["b"]"#]);
+    assert_eq!(warnings.len(), 1, "{log:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn contradictory_step_options_fail_before_declaring() {
     let (fixture, seen) = in_memory().await;
     let steps =
