@@ -110,6 +110,9 @@ impl<'a> Attempt<'a> {
             Verdict::InProgress | Verdict::CommitUnknown => self.record_deferral(),
             _ => cx.deferrals.remove(self.received.envelope.id()),
         }
+        if matches!(verdict, Verdict::Accepted) {
+            self.received.accepted();
+        }
         let retry = in_place::retry(self.job, &self.received, verdict);
         let settlement = match &retry {
             Some(retry) => retry.settlement,

@@ -12,7 +12,7 @@ use super::{destination::Destination, priority};
 use crate::{
     envelope::{Envelope, HeaderTable, HeaderValue, Headers},
     transport::{Delivery, Properties, STREAM_OFFSET},
-    util::{SmallString, clock::Clock},
+    util::{SmallString, clock::Clock, sync::Mutex},
 };
 
 /// A delivery with its parsed envelope. The handler and the settlement share it.
@@ -27,6 +27,12 @@ pub(crate) struct Received {
     pub(crate) properties: Properties,
     pub(crate) body: Bytes,
     pub(crate) clock: Clock,
+    on_accept: Mutex<Option<Box<dyn OnAccept>>>,
+}
+
+/// A handler's report that must wait for its commit, because the handler may yet rerun.
+pub(crate) trait OnAccept: fmt::Debug + Send {
+    fn accepted(&self, received: &Received);
 }
 
 impl Received {
@@ -46,6 +52,19 @@ impl Received {
             properties: delivery.properties,
             body: delivery.body,
             clock,
+            on_accept: Mutex::default(),
+        }
+    }
+
+    /// Replaces the report of an earlier run of the handler.
+    pub(crate) fn set_on_accept(&self, report: Option<Box<dyn OnAccept>>) {
+        *self.on_accept.lock() = report;
+    }
+
+    pub(super) fn accepted(&self) {
+        let report = self.on_accept.lock().take();
+        if let Some(report) = report {
+            report.accepted(self);
         }
     }
 
@@ -81,6 +100,7 @@ impl Received {
             routing_key: self.routing_key.clone(),
             properties: self.properties.clone(),
             body: self.body.clone(),
+            on_accept: Mutex::default(),
             ..*self
         }
     }

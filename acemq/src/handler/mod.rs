@@ -59,7 +59,7 @@ pub(crate) use self::{
     invoke::{guard, invoke},
     job::{Job, Settle, Source},
     key::{KeyScope, MessageKey},
-    message::{Received, stream_offset},
+    message::{OnAccept, Received, stream_offset},
     middleware::Middleware,
     on_failure::AfterFailure,
     pacing::COMMIT,

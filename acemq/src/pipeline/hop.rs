@@ -6,7 +6,7 @@ use super::{
     hop_id,
     output::{Content, Output},
     slip::{Slip, retype},
-    step::StepCore,
+    step::{RunEnd, StepCore},
 };
 use crate::{
     codec::{has_encoding, remove_compression_header},
@@ -140,6 +140,11 @@ impl<R> Hop<R> {
         via: Via,
     ) -> Result<Option<Onward>, HandlerError> {
         let StepCore { plan, queue, .. } = &*self.core;
+        received.set_on_accept(None);
+        let end_run = |outcome| {
+            let end = RunEnd { step: Arc::clone(&self.core), outcome };
+            received.set_on_accept(Some(Box::new(end)));
+        };
         let skipped = plan.observe(&received.envelope, &slip);
         // Checked first: a last step without output has completed the run, not ended it early.
         let Some(next) = slip.next(plan) else {
@@ -152,13 +157,13 @@ impl<R> Hop<R> {
                     "a run has completed without steps that were added after it started"
                 );
             }
-            self.core.run_ended(RunOutcome::Completed, received);
+            end_run(RunOutcome::Completed);
             return Ok(None);
         };
         // An outbox has no column for the content encoding.
         let must_encode = via == Via::Outbox && has_encoding(&received.properties);
         let Some(content) = (self.output)(result, received, must_encode) else {
-            self.core.run_ended(RunOutcome::EndedEarly, received);
+            end_run(RunOutcome::EndedEarly);
             return Ok(None);
         };
         let content = content.await.map_err(failure)?;

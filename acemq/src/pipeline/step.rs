@@ -15,7 +15,7 @@ use super::{
 use crate::{
     consume::ConsumerGroup,
     error::{Error, ErrorKind, Result},
-    handler::Received,
+    handler::{OnAccept, Received},
     telemetry::{Outcome as _, PipelineMeter, RunOutcome, SpanEvent},
 };
 
@@ -78,7 +78,7 @@ impl StepCore {
     }
 
     /// Reports the end of a message's run at this step.
-    pub(super) fn run_ended(&self, outcome: RunOutcome, received: &Received) {
+    fn run_ended(&self, outcome: RunOutcome, received: &Received) {
         let age = received.envelope.age(received.clock.now());
         tracing::debug!(
             pipeline = self.plan.name,
@@ -100,6 +100,24 @@ impl StepCore {
     /// Returns the number of runs that completed here and the number that ended early.
     pub(super) fn ended_runs(&self) -> (u64, u64) {
         (self.completed.load(Ordering::Relaxed), self.ended_early.load(Ordering::Relaxed))
+    }
+}
+
+/// The end of a run at a step. It counts once the step's message is accepted.
+pub(super) struct RunEnd {
+    pub(super) step: Arc<StepCore>,
+    pub(super) outcome: RunOutcome,
+}
+
+impl OnAccept for RunEnd {
+    fn accepted(&self, received: &Received) {
+        self.step.run_ended(self.outcome, received);
+    }
+}
+
+impl fmt::Debug for RunEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.outcome.name())
     }
 }
 

@@ -15,6 +15,7 @@ use acemq::{
     codec::Compression,
     outbox::{MemoryOutboxStore, TransactionalOutbox},
     pipeline::Pipeline,
+    testing::{Faults, MemoryBroker},
 };
 use testkit::eventually;
 
@@ -22,7 +23,7 @@ use crate::{
     consumer::fixture::SOON,
     on_every_broker,
     pipeline::fixture::{Fixture, Seen},
-    support::Broker,
+    support::{Broker, metrics::Metrics},
 };
 
 /// An inbox, an outbox and a table that commit together.
@@ -135,6 +136,35 @@ async fn output_survives_redelivery_after_commit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn run_ends_once_although_its_step_reruns() {
+    async fn last(calls: Seen, text: Message<String>, _: &mut Tx) -> anyhow::Result<()> {
+        calls.note(text.into_payload());
+        Ok(())
+    }
+
+    let metrics = Metrics::of_this_thread();
+    let test = async |broker: MemoryBroker| {
+        let mq = acemq::connect(broker.url()).await?;
+        let database = Database::default();
+        let calls = Seen::default();
+        broker.watch_outbox(database.outbox.clone());
+        let steps = Pipeline::builder(&mq, "intake").with_state(calls.clone());
+        let steps = steps.with_inbox(database.clone(), database.clone());
+        let line = steps.filter("check", check).last("last", last).start().await?;
+        let _relay = OutboxRelay::builder(&mq, database.outbox.clone()).start();
+        for text in ["rejected", "a"] {
+            line.send(&text.to_owned()).await?;
+        }
+        broker.wait_until_idle(SOON).await?;
+        assert!(calls.all().len() > 1, "the step has rerun");
+        assert_eq!((line.counters().completed, line.counters().ended_early), (1, 1));
+        Ok(())
+    };
+    Faults::none().reruns(1.0).seeds(0..1).run(test).await;
+    assert_eq!(metrics.value("acemq.pipeline.run.total"), 2.0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn recorded_run_takes_declared_or_own_route() {
     let Service { fixture, database, seen, line, _relay } = start(&Broker::memory()).await;
     let [rejected, a, b, c, d] = ["rejected", "a", "b", "c", "d"].map(str::to_owned);
@@ -193,7 +223,7 @@ async fn output_for_event_with_another_codec_is_dead_lettered_not_recorded() {
         const TYPE: &str = "document.indexed";
         const CUSTOM_CODEC: bool = true;
     }
-    let (broker, database) = (acemq::testing::MemoryBroker::new(), Database::default());
+    let (broker, database) = (MemoryBroker::new(), Database::default());
     let mq =
         acemq::connect(broker.url()).event_codec::<Indexed>(acemq::Format::Text).await.unwrap();
     let line = Pipeline::<String>::builder(&mq, "intake")
