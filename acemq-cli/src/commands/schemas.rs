@@ -1,6 +1,6 @@
 //! `acemq schemas`: the registry that gives the schemas of messages their ids.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use acemq::{Avro, RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry};
 use acemq_sql::{SqlDatabase, SqlSchemaRegistry};
@@ -76,11 +76,13 @@ enum Action {
 /// Register a schema and print its id
 ///
 /// Identical bytes, including whitespace, always get the same id. An Avro schema must parse, and a
-/// JSON Schema must be valid JSON. Compatibility with earlier versions is not checked.
+/// JSON Schema must be valid JSON. Compatibility with earlier versions is not checked. The Avro
+/// types that a schema uses from other files are copied into it.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   acemq schemas register shop.Order order.avsc
+  acemq schemas register shop.Order order.avsc --with address.avsc money.avsc
   acemq schemas register shop.Refund - --format json-schema < refund.json")]
 struct Register {
     /// Subject; for Avro, the record's full name
@@ -90,6 +92,9 @@ struct Register {
     /// avro, protobuf, json-schema or a custom name; optional for .avsc and .proto files
     #[arg(long)]
     format: Option<String>,
+    /// Avro files that define types which the schema uses
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    with: Vec<PathBuf>,
 }
 
 impl Action {
@@ -126,13 +131,9 @@ impl Action {
 impl Register {
     async fn run(self, registry: &impl SchemaRegistry, store: &Store<'_>) -> Result {
         let format = self.format()?;
-        let file = self.file.clone();
-        let text = input::blocking(move || input::read_text(&file)).await?;
-        let definition = definition(&format, &text).map_err(|fault| {
-            Failure::usage(format!("register {}: {fault}", self.file.display()))
-        })?;
+        let definition = self.definition(&format).await?;
         let before = store.bounded_call(registry.versions(&self.subject)).await?;
-        let id = store.bounded_call(registry.register(&self.subject, &format, definition)).await?;
+        let id = store.bounded_call(registry.register(&self.subject, &format, &definition)).await?;
         let schema = store.bounded_call(registry.by_id(id)).await?;
         let schema = schema.ok_or_else(|| unknown(&id.to_string(), store))?;
         let output = store.output();
@@ -152,6 +153,29 @@ impl Register {
         output.line(format!("{done} as {}", summary(&schema)))
     }
 
+    /// Reads and validates the definition, because a registered schema cannot be removed.
+    async fn definition(&self, format: &SchemaFormat) -> Result<String> {
+        match format {
+            SchemaFormat::Avro => self.avro_definition().await,
+            _ if !self.with.is_empty() => Err(invalid(&self.file, "--with applies only to Avro")),
+            SchemaFormat::JsonSchema => read_json(&self.file).await,
+            _ => read(&self.file).await,
+        }
+    }
+
+    async fn avro_definition(&self) -> Result<String> {
+        let schema = read(&self.file).await?;
+        let mut others = Vec::new();
+        for file in &self.with {
+            others.push(read_json(file).await?);
+        }
+        let others = Vec::from_iter(others.iter().map(String::as_str));
+        Avro::combine(&schema, &others).map_err(|error| {
+            invalid(&self.file, &error.to_string())
+                .help("if it uses types from other files, name those after --with")
+        })
+    }
+
     fn format(&self) -> Result<SchemaFormat> {
         let extension = self.file.extension().map(|extension| extension.to_ascii_lowercase());
         match (&self.format, extension.as_ref().and_then(|extension| extension.to_str())) {
@@ -169,18 +193,22 @@ impl Register {
     }
 }
 
-/// Validates a definition, because a registered schema cannot be removed.
-fn definition<'a>(format: &SchemaFormat, text: &'a str) -> std::result::Result<&'a str, String> {
-    let fault = match format {
-        _ if text.trim().is_empty() => Some("it is empty".to_owned()),
-        SchemaFormat::Avro => Avro::fixed(text).err().map(|error| error.to_string()),
-        SchemaFormat::JsonSchema => {
-            let error = serde_json::from_str::<IgnoredAny>(text).err();
-            error.map(|error| format!("invalid JSON: {error}"))
-        }
-        _ => None,
-    };
-    fault.map_or(Ok(text), Err)
+async fn read(file: &Path) -> Result<String> {
+    let path = file.to_owned();
+    let text = input::blocking(move || input::read_text(&path)).await?;
+    if text.trim().is_empty() { Err(invalid(file, "it is empty")) } else { Ok(text) }
+}
+
+async fn read_json(file: &Path) -> Result<String> {
+    let text = read(file).await?;
+    match serde_json::from_str::<IgnoredAny>(&text) {
+        Ok(_) => Ok(text),
+        Err(error) => Err(invalid(file, &format!("invalid JSON: {error}"))),
+    }
+}
+
+fn invalid(file: &Path, fault: &str) -> Failure {
+    Failure::usage(format!("register {}: {fault}", file.display()))
 }
 
 fn list(mut schemas: Vec<RegisteredSchema>, store: &Store<'_>) -> Result {

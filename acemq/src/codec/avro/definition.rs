@@ -1,8 +1,15 @@
 //! A parsed schema and the data derived from it.
 
 use apache_avro::Schema;
+use serde_json::Value as Json;
 
-use super::{default, layout::Layout, lenient, mismatch, variants::MatchCache};
+use super::{
+    combine::{Fault, combine},
+    default,
+    layout::Layout,
+    lenient, mismatch,
+    variants::MatchCache,
+};
 use crate::error::{Error, ErrorKind, Result};
 
 #[derive(Debug)]
@@ -33,13 +40,30 @@ impl Definition {
 
     /// Parses a schema without validating its defaults: decoding never uses the writer's.
     pub(super) fn parse_writer(text: &str) -> Result<Self> {
-        let mut json = serde_json::from_str(text).map_err(|cause| {
-            invalid(&format!(
-                "invalid JSON: {cause}; pass the schema text, with type names in double quotes"
-            ))
-        })?;
+        let mut json = json_of(text).map_err(|fault| invalid(&fault))?;
+        let written = json.clone();
         lenient::relax(&mut json);
-        Self::new(text, Schema::parse(&json).map_err(|cause| not_a_schema(&cause.to_string()))?)
+        let schema = Schema::parse(&json).map_err(|cause| match combine(written, Vec::new()) {
+            Err(fault @ Fault::Undefined(_)) => invalid(&format!("{fault} with `Avro::combine`")),
+            _ => not_a_schema(&cause.to_string()),
+        })?;
+        Self::new(text, schema)
+    }
+
+    /// Parses a schema that may use the named types of `others`.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] if the schema is invalid even with them.
+    pub(super) fn parse_with(text: &str, others: &[&str]) -> Result<Self> {
+        let others = others.iter().zip(1..).map(|(other, number)| {
+            json_of(other).map_err(|fault| invalid(&format!("other schema {number}: {fault}")))
+        });
+        let others = others.collect::<Result<_>>()?;
+        Self::parse(text).or_else(|_| {
+            let json = json_of(text).map_err(|fault| invalid(&fault))?;
+            let combined = combine(json, others).map_err(|fault| invalid(&fault.to_string()))?;
+            Self::parse(&combined.to_string())
+        })
     }
 
     fn new(text: &str, schema: Schema) -> Result<Self> {
@@ -63,6 +87,12 @@ impl Definition {
     pub(super) fn name(&self) -> &str {
         self.layout.name(super::layout::ROOT)
     }
+}
+
+fn json_of(text: &str) -> Result<Json, String> {
+    serde_json::from_str(text).map_err(|cause| {
+        format!("invalid JSON: {cause}; pass the schema text, with type names in double quotes")
+    })
 }
 
 fn invalid(fault: &str) -> Error {

@@ -1,6 +1,7 @@
 //! The Avro codec, with a fixed or registered schema.
 
 mod any_value;
+mod combine;
 mod data;
 mod default;
 mod definition;
@@ -202,6 +203,30 @@ impl Avro {
     /// [`ErrorKind::Config`] if the derived schema is invalid or unnamed.
     pub fn registered_for<T: AvroSchema>(registry: impl SchemaRegistry) -> Result<Self> {
         Self::with_registered(Definition::of::<T>()?, registry)
+    }
+
+    /// Returns `schema` with the named types that it uses from `others`, as one self-contained JSON
+    /// schema. Pass that to any function that takes a schema. Readers then need only the registry.
+    ///
+    /// The order of `others` and their unused types do not affect the result. A schema that needs
+    /// none of them is returned unchanged.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] if a text is not JSON, if a type that is used has no definition or
+    /// several different ones, or if the result is invalid.
+    ///
+    /// ```
+    /// use acemq::codec::Avro;
+    ///
+    /// let size = r#"{"type": "enum", "name": "shop.Size", "symbols": ["S", "M", "L"]}"#;
+    /// let order = r#"{"type": "record", "name": "shop.Order", "fields": [
+    ///     {"name": "size", "type": "Size"}]}"#;
+    /// let avro = Avro::fixed(&Avro::combine(order, &[size])?)?;
+    /// # drop(avro);
+    /// # acemq::Result::<()>::Ok(())
+    /// ```
+    pub fn combine(schema: &str, others: &[&str]) -> Result<String> {
+        Ok(Definition::parse_with(schema, others)?.text)
     }
 
     /// Sets a reader schema, as JSON, that every body is [resolved](Self#schema-resolution) to.

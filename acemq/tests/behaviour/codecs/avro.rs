@@ -1,6 +1,11 @@
-//! Two releases with different Avro schemas.
+//! Avro schemas that differ between releases, or span several files.
 
-use acemq::{Avro, Decode, Encode as _, Encrypted, Keyring, MemorySchemaRegistry};
+use std::collections::BTreeMap;
+
+use acemq::{
+    Avro, Decode, Encode as _, Encrypted, ErrorKind, Keyring, MemorySchemaRegistry,
+    codec::AvroReader,
+};
 use serde::{Deserialize, Serialize};
 
 const ID: &str = r#"{"name": "id", "type": "long"}"#;
@@ -108,4 +113,85 @@ async fn schema_error_inside_encryption_names_field() {
     let read = Decode::<Restricted>::decode(&Encrypted::new(new, keys), body, None).await;
     let text = read.unwrap_err().to_string();
     assert!(text.contains("restricted") && !text.contains("4111"), "{text}");
+}
+
+const ORDER: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
+    {"name": "to", "type": "geo.Address"},
+    {"name": "earlier", "type": {"type": "array", "items": ["null", {"type": "geo.Address"}]}},
+    {"name": "country", "type": "geo.Country", "default": "PE"},
+    {"name": "size", "type": "Size"},
+    {"name": "sizes", "type": {"type": "map", "values": "Size"}}]}"#;
+const ADDRESS: &str = r#"{"type": "record", "name": "geo.Address", "fields": [
+    {"name": "country", "type": "Country"},
+    {"name": "next", "type": ["null", "Address"]}]}"#;
+/// Only the type inside it is used.
+const REGION: &str = r#"[{"type": "record", "name": "Region", "namespace": "geo", "fields": [
+    {"name": "unused", "type": "Nowhere"},
+    {"name": "of", "type": {"type": "enum", "name": "Country", "symbols": ["NO", "PE"]}}]}]"#;
+const SIZE: &str = r#"{"type": "enum", "name": "Size", "symbols": ["S", "M"]}"#;
+
+#[tokio::test]
+async fn schema_with_types_of_other_files_is_read_from_registry_alone() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Country {
+        NO,
+        PE,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Size {
+        S,
+        M,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Address {
+        country: Country,
+        next: Option<Box<Self>>,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Order {
+        to: Address,
+        earlier: Vec<Option<Address>>,
+        country: Country,
+        size: Size,
+        sizes: BTreeMap<String, Size>,
+    }
+
+    let schema = Avro::combine(ORDER, &[ADDRESS, REGION, SIZE]).unwrap();
+    assert_eq!(schema, Avro::combine(ORDER, &[SIZE, ORDER, REGION, SIZE, ADDRESS, ID]).unwrap());
+    assert_eq!(Avro::combine(SIZE, &[ADDRESS]).unwrap(), SIZE);
+
+    let oslo = || Address { country: Country::NO, next: None };
+    let order = Order {
+        to: Address { country: Country::PE, next: Some(Box::new(oslo())) },
+        earlier: vec![None, Some(oslo())],
+        country: Country::NO,
+        size: Size::M,
+        sizes: BTreeMap::from([("hat".to_owned(), Size::S)]),
+    };
+    let registry = MemorySchemaRegistry::new();
+    let body = Avro::registered(&schema, registry.clone()).unwrap().encode(&order).await.unwrap();
+    let reader = AvroReader::new(registry);
+    let read: Order = reader.decode(body, Some("application/vnd.acemq.avro")).await.unwrap();
+    assert_eq!(read, order);
+}
+
+#[test]
+fn missing_or_ambiguous_avro_type_is_named_with_fix() {
+    let other_size = SIZE.replace('M', "L");
+    let link = |number: u32| {
+        let field = format!(r#"{{"name": "next", "type": "T{}"}}"#, number + 1);
+        format!(r#"{{"type": "record", "name": "T{number}", "fields": [{field}]}}"#)
+    };
+    let chain = format!("[{}]", Vec::from_iter((0..10_000).map(link)).join(","));
+    for (error, parts) in [
+        (Avro::fixed(ORDER).unwrap_err(), ["\"geo.Address\" is not defined", "`Avro::combine`"]),
+        (Avro::combine(ORDER, &[ADDRESS]).unwrap_err(), ["\"geo.Country\"", "add the file"]),
+        (Avro::combine(r#""geo.Size""#, &[SIZE]).unwrap_err(), ["\"geo.Size\"", "not defined"]),
+        (Avro::combine(r#""Size""#, &[SIZE, &other_size]).unwrap_err(), ["\"Size\"", "but one"]),
+        (Avro::combine(SIZE, &[SIZE, "{"]).unwrap_err(), ["other schema 2", "invalid JSON"]),
+        (Avro::combine(r#""T0""#, &[&chain]).unwrap_err(), ["nested", "128"]),
+    ] {
+        assert_eq!(error.kind(), ErrorKind::Config);
+        assert!(parts.iter().all(|part| error.to_string().contains(part)), "{error}");
+    }
 }
