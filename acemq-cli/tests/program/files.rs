@@ -320,3 +320,59 @@ fn definitions_file_reports_skipped_objects() {
     assert!(plan(["shop", "shop"]).done().stderr.contains("using virtual host \"shop\""));
     refused(&plan(["shop", "bank"]), &["\"bank\", \"shop\""]);
 }
+
+#[test]
+fn definitions_file_with_keys_that_rabbitmq_ignores_is_applied_with_warning() {
+    let Some((_, url)) = testkit::brokers().into_iter().next() else { return };
+    let folder = Folder::new();
+    let definitions = serde_json::json!({
+        "exchanges": [
+            { "name": "zoë", "type": "topic", "description": "s3cret" },
+            { "name": "ada", "type": "topic", "description": null, "owner": { "team": 1 } },
+        ],
+        "queues": [{ "name": "mine", "durabel": false }],
+        "bindings": [{
+            "source": "zoë", "destination": "mine", "destination_type": "queue",
+            "properties_key": "~", "_comment": ["all"],
+        }],
+    });
+    let file = folder.file("definitions.json", definitions.to_string());
+    let ended = acemq(["topology", "plan"]).env("ACEMQ_URL", &url).arg(file).ended().done();
+    assert_eq!(ended.text().matches("create").count(), 4, "{ended:?}");
+    for said in [
+        "keys of exchanges: \"description\", \"owner\"\n",
+        "keys of queues: \"durabel\"\n",
+        "keys of bindings: \"_comment\"\n",
+    ] {
+        assert_eq!(ended.stderr.matches(said).count(), 1, "{said}: {ended:?}");
+    }
+    assert!(!ended.stderr.contains("s3cret"), "{ended:?}");
+}
+
+#[test]
+fn avro_schema_is_registered_with_types_of_other_files() {
+    let folder = Folder::new();
+    let database = Database::sqlite();
+    File::create(database.url.trim_start_matches("sqlite:")).unwrap();
+    database.command("schemas schema --apply").ended().done();
+    let order = r#"{"type": "record", "name": "shop.Order", "fields": [
+        {"name": "size", "type": "Size"}]}"#;
+    let order = folder.file("order.avsc", order);
+    let size = r#"{"type": "enum", "name": "shop.Size", "symbols": ["S", "M"]}"#;
+    let register = |file: &PathBuf, others: &[&PathBuf]| {
+        let mut command = database.command("schemas register shop.Order");
+        command.arg(file).args((!others.is_empty()).then_some("--with")).args(others).ended()
+    };
+    refused(&register(&order, &[]), &["order.avsc", "\"shop.Size\"", "--with"]);
+    let broken = folder.file("broken.avsc", "{\n,");
+    refused(&register(&order, &[&broken]), &["broken.avsc", "line 2"]);
+    let proto = folder.file("order.proto", "message Order {}");
+    refused(&register(&proto, &[&order]), &["--with", "Avro"]);
+    for bytes in saved(size) {
+        let size = folder.file("size.avsc", bytes);
+        assert!(register(&order, &[&order, &size]).done().text().contains("as schema 1:"));
+    }
+    // The library registers the same text, so both get one id.
+    let combined = acemq::Avro::combine(&fs::read_to_string(order).unwrap(), &[size]).unwrap();
+    assert_eq!(database.command("schemas show 1").ended().done().text(), combined);
+}

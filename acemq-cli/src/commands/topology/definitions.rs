@@ -5,12 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use acemq::{
     Exchange, ExchangeKind, HeaderValue, Headers, Queue, Topology, management::Management,
 };
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{Error as _, IgnoredAny},
+};
 use serde_json::Value;
 
 use crate::{failure::Result, outgoing, output::header_value};
 
 const QUEUE_TYPE: &str = "x-queue-type";
+
+/// The keys of an entry that RabbitMQ's import ignores too, such as `description`.
+type Ignored = BTreeMap<String, IgnoredAny>;
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
@@ -24,7 +30,6 @@ pub(super) struct Definitions {
 }
 
 #[derive(Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
 struct ExchangeEntry {
     name: String,
     #[serde(skip_serializing)]
@@ -38,10 +43,11 @@ struct ExchangeEntry {
     internal: bool,
     #[serde(default)]
     arguments: Arguments,
+    #[serde(flatten, skip_serializing)]
+    ignored: Ignored,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
 struct QueueEntry {
     name: String,
     #[serde(skip_serializing)]
@@ -54,10 +60,11 @@ struct QueueEntry {
     auto_delete: bool,
     #[serde(default)]
     arguments: Arguments,
+    #[serde(flatten, skip_serializing)]
+    ignored: Ignored,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
 struct BindingEntry {
     source: String,
     #[serde(skip_serializing)]
@@ -70,6 +77,8 @@ struct BindingEntry {
     arguments: Arguments,
     #[serde(skip_serializing, rename = "properties_key")]
     _properties_key: Option<String>,
+    #[serde(flatten, skip_serializing)]
+    ignored: Ignored,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
@@ -110,6 +119,17 @@ fn is_built_in(exchange: &str) -> bool {
     exchange.is_empty() || exchange.starts_with("amq.")
 }
 
+fn warn_of_ignored<'a>(
+    section: &str,
+    entries: impl Iterator<Item = &'a Ignored>,
+    warn: impl Fn(String),
+) {
+    let keys: BTreeSet<_> = entries.flat_map(Ignored::keys).map(|key| format!("{key:?}")).collect();
+    if !keys.is_empty() {
+        warn(format!("ignored unknown keys of {section}: {}", Vec::from_iter(keys).join(", ")));
+    }
+}
+
 impl Definitions {
     pub(super) fn is_empty(&self) -> bool {
         self.exchanges.is_empty() && self.queues.is_empty() && self.bindings.is_empty()
@@ -127,6 +147,7 @@ impl Definitions {
                 routing_key,
                 arguments: Arguments(arguments),
                 _properties_key: None,
+                ignored: Ignored::new(),
             };
             binding.restore_void_values(&warn);
             all.bindings.push(binding);
@@ -151,6 +172,7 @@ impl Definitions {
                 auto_delete: exchange.auto_delete,
                 internal: exchange.internal,
                 arguments: Arguments(exchange.arguments),
+                ignored: Ignored::new(),
             }));
         }
         for mut queue in management.queues().await?.into_iter().filter(|queue| !queue.exclusive) {
@@ -166,6 +188,7 @@ impl Definitions {
                 durable: queue.durable,
                 auto_delete: queue.auto_delete,
                 arguments: Arguments(queue.arguments),
+                ignored: Ignored::new(),
             });
         }
         Ok(all)
@@ -184,6 +207,9 @@ impl Definitions {
         if !sections.is_empty() {
             warn(format!("skipped sections: {}", sections.join(", ")));
         }
+        warn_of_ignored("exchanges", self.exchanges.iter().map(|entry| &entry.ignored), &warn);
+        warn_of_ignored("queues", self.queues.iter().map(|entry| &entry.ignored), &warn);
+        warn_of_ignored("bindings", self.bindings.iter().map(|entry| &entry.ignored), &warn);
         let (mut topology, mut skipped) = (Topology::new(), BTreeSet::new());
         for entry in self.exchanges.into_iter().filter(|entry| !is_built_in(&entry.name)) {
             let name = entry.name.clone();
