@@ -6,6 +6,9 @@ use crate::{
     error::{Error, chain},
 };
 
+/// The header of a body in which Spring AMQP has joined several messages.
+const SPRING_BATCH: &str = "springBatchFormat";
+
 pub(crate) async fn payload_of<T, C: Decode<T>>(
     codec: &C,
     received: &Received,
@@ -44,7 +47,12 @@ pub(super) async fn decode<T, C: Decode<T>>(
     };
     decoded.map_err(|error| {
         let cause = chain(&error);
-        if error.is_mismatch() && job.cx.waits_for_reader {
+        if received.properties.headers.others().contains_key(SPRING_BATCH) {
+            Verdict::Undecodable(format!(
+                "could not be decoded: it is a batch from Spring's `BatchingRabbitTemplate`, which \
+                 is not supported; publish each message by itself ({cause})"
+            ))
+        } else if error.is_mismatch() && job.cx.waits_for_reader {
             let message_type = received.envelope.message_type();
             Verdict::Mismatch(format!("this release cannot decode type {message_type:?}: {cause}"))
         } else {

@@ -9,8 +9,11 @@ use crate::{
     transport::{Delivery, Properties, properties_frame_len},
 };
 
-const FEDERATED_EXCHANGE: &str = "x-original-exchange";
-const FEDERATED_ROUTING_KEY: &str = "x-original-routing-key";
+/// The headers with the exchange and the routing key.
+const OURS: [&str; 2] = [ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY];
+const FEDERATED: [&str; 2] = ["x-original-exchange", "x-original-routing-key"];
+/// On a dead letter of Spring AMQP.
+const SPRING: [&str; 2] = ["x-original-exchange", "x-original-routingKey"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Destination<'a> {
@@ -36,7 +39,8 @@ impl<'a> Destination<'a> {
     /// `None` if nothing but the name of `queue` is known.
     pub(crate) fn of_queued(delivery: &'a Delivery, queue: &str) -> Option<Self> {
         let headers = delivery.properties.headers.others();
-        Self::recorded(headers).or_else(|| Self::before_first_death(headers)).or_else(|| {
+        let recorded = Self::recorded(headers).or_else(|| Self::read(headers, SPRING));
+        recorded.or_else(|| Self::before_first_death(headers)).or_else(|| {
             let last = Self { exchange: &delivery.exchange, routing_key: &delivery.routing_key };
             (last.routing_key != queue || !is_routed_by_name(delivery)).then_some(last)
         })
@@ -54,12 +58,12 @@ impl<'a> Destination<'a> {
     }
 
     fn recorded(headers: &'a Headers) -> Option<Self> {
-        let read = |exchange, routing_key| {
-            let text = |name| headers.get(name).and_then(HeaderValue::as_str);
-            Some(Self { exchange: text(exchange)?, routing_key: text(routing_key)? })
-        };
-        read(ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY)
-            .or_else(|| read(FEDERATED_EXCHANGE, FEDERATED_ROUTING_KEY))
+        Self::read(headers, OURS).or_else(|| Self::read(headers, FEDERATED))
+    }
+
+    fn read(headers: &'a Headers, [exchange, routing_key]: [&str; 2]) -> Option<Self> {
+        let text = |name| headers.get(name).and_then(HeaderValue::as_str);
+        Some(Self { exchange: text(exchange)?, routing_key: text(routing_key)? })
     }
 
     /// `x-death` lists the oldest event last.

@@ -18,6 +18,8 @@ use crate::{
     util::clock::from_epoch_millis,
 };
 
+const SPRING_REASON: &str = "x-exception-message";
+
 /// A message returned by a [`Peek`](super::Peek) or passed to a replay
 /// [filter](super::ReplayBuilder::filter).
 ///
@@ -80,9 +82,7 @@ impl QueuedMessage {
     /// Whether the message has its own, stable id.
     #[must_use]
     pub fn has_id(&self) -> bool {
-        let properties = &self.delivery.properties;
-        properties.message_id.as_deref().is_some_and(|id| !id.is_empty())
-            || envelope::text(&properties.headers, envelope::ID).is_some()
+        self.delivery.properties.has_id()
     }
 
     /// The first publish time, from the envelope or `timestamp` property, or else the time the
@@ -139,12 +139,13 @@ impl QueuedMessage {
         sources().find(|name| *name == queue).or_else(|| sources().next()).unwrap_or(queue)
     }
 
-    /// The failure reason recorded by the consumer, or else the broker's: `rejected`, `expired`,
-    /// `maxlen` or `delivery_limit`.
+    /// The failure reason recorded by an AceMQ or Spring AMQP consumer, or else the broker's:
+    /// `rejected`, `expired`, `maxlen` or `delivery_limit`.
     #[must_use]
     pub fn reason(&self) -> Option<&str> {
         self.envelope
             .error()
+            .or_else(|| self.raw_headers().get(SPRING_REASON)?.as_str())
             .or_else(|| last_death(&self.delivery.properties.headers)?.get("reason")?.as_str())
     }
 

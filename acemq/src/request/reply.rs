@@ -106,7 +106,7 @@ impl<F, D> Replying<F, D> {
             };
             if error.kind() == ErrorKind::Unroutable {
                 self.counters.undelivered.fetch_add(1, Ordering::Relaxed);
-                let text = format!("{UNDELIVERED}{error}; the requester is gone");
+                let text = format!("{UNDELIVERED}{error}; {}", why_unroutable(&reply.routing_key));
                 return Verdict::Rejected(text);
             }
             if !error.is_transient() {
@@ -187,6 +187,17 @@ where
         let reason = failure(&self.policy, received, verdict)?;
         self.counters.failed.fetch_add(1, Ordering::Relaxed);
         Some(Box::pin(send_error(job, received, reason)))
+    }
+}
+
+/// A queue's name may contain a slash too, so the address does not tell the two causes apart.
+fn why_unroutable(address: &str) -> &'static str {
+    match address.contains('/') {
+        true => {
+            "if the address has Spring's form `exchange/routingKey`, which is not supported, have \
+             the requester name its reply queue instead; otherwise that queue is gone"
+        }
+        false => "the requester is gone",
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::{
-    envelope::{self, Envelope, HeaderTable, ReadContext},
+    envelope::{self, Envelope, HeaderTable, KnownHeader, ReadContext},
     util::SmallString,
 };
 
@@ -130,6 +130,12 @@ impl Properties {
             routing_key,
         };
         envelope::read(&self.headers, context)
+    }
+
+    /// Without an id, each read of the envelope generates another.
+    pub(crate) fn has_id(&self) -> bool {
+        self.message_id().is_some_and(|id| !id.is_empty())
+            || self.headers.text(KnownHeader::Id).is_some()
     }
 
     /// Makes this a reply to `request` for callers that match by the `correlation-id` property.
