@@ -101,7 +101,8 @@ impl<T, C> ConsumerBuilder<T, C> {
     }
 
     /// Deduplicates messages: if the store has confirmed a message's id, it is acknowledged without
-    /// running the handler. The key is `queue/id`, so queues can share a store.
+    /// running the handler. The key is `queue/id`, so queues can share a store. A message without an
+    /// id needs an [`idempotency_key`](Self::idempotency_key).
     #[doc(alias = "deduplicate", alias = "inbox")]
     pub fn idempotent(mut self, store: impl IdempotencyStore) -> Self {
         self.store = Some(SharedIdempotencyStore::new(store));
@@ -313,6 +314,7 @@ impl<T, C> ConsumerBuilder<T, C> {
                 "`idempotency_key` is set but there is no idempotency store; add `idempotent`",
             );
         }
+        settings.identity.needs_ids |= store.is_some() && key.make.is_none();
         let stages = Plain::new(handler, key, store);
         (settings, Pipeline { codec, stages, order_key })
     }
@@ -372,6 +374,7 @@ impl<T, C> ConsumerBuilder<T, C> {
         if let Some(timeout) = settings.handler_timeout {
             store.set_handler_timeout(timeout);
         }
+        settings.identity.needs_ids |= key.make.is_none();
         let stages = Transactional { key, store, handler: Arc::new(handler) };
         (settings, Pipeline { codec, stages, order_key })
     }
@@ -387,6 +390,7 @@ impl<C> ConsumerBuilder<(), C> {
             );
         }
         let mut keyed = MessageKey::new(key.scope);
+        keyed.events = Arc::clone(&settings.identity.events);
         if let Some(make) = key.make {
             keyed.make = Some(Box::new(move |message| make(&Message::new((), message.received()))));
         }

@@ -193,6 +193,7 @@ impl<S, K: Kind, C> Router<S, K, C> {
             builder.settings.fault =
                 Some("the router has two handlers for one type; remove an `on`");
         }
+        builder.settings.identity.events = self.types.into();
         if builder.settings.waits_for_reader {
             self.routes = self.routes.advising(|message_type| {
                 format!(

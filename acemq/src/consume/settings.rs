@@ -11,7 +11,7 @@ use super::{
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
-    handler::{BatchProcessor, HandlerContext, Middleware, OnFailure, Received},
+    handler::{BatchProcessor, HandlerContext, IdentityChecks, Middleware, OnFailure, Received},
     retry::RetryPolicy,
     runtime::Phase,
     topology::check_names_of,
@@ -47,6 +47,7 @@ pub(crate) struct Settings {
     /// Whether a well-formed message that cannot be decoded fails its attempt, so that another
     /// release can handle it. Otherwise it is parked at once.
     pub(crate) waits_for_reader: bool,
+    pub(crate) identity: IdentityChecks,
     /// When a closing client stops it.
     pub(crate) phase: Phase,
     pub(super) crash_limit: Option<u32>,
@@ -93,6 +94,7 @@ impl Settings {
             on_failure: None,
             priority: None,
             waits_for_reader: false,
+            identity: IdentityChecks::default(),
             phase: Phase::Consumers,
             crash_limit: None,
             breaker: None,
@@ -113,6 +115,8 @@ impl Settings {
             concurrency: prefetch.into(),
             declares: self.declares,
             ordered_by: self.ordered_by.clone(),
+            // The partitions cannot tell that a forwarded copy's id was made up here.
+            identity: self.identity.clone(),
             on_failure: Some(OnFailure::retry_forever(MAX_FORWARDING_DELAY)),
             ..Self::new(self.client.clone(), Arc::clone(&self.queue))
         }

@@ -166,6 +166,7 @@ impl StartConsumer {
         let mut cx = HandlerContext::new(client, queue, settings.handler_timeout);
         cx.in_progress_wait = settings.in_progress_wait;
         cx.waits_for_reader = settings.waits_for_reader;
+        cx.identity = settings.identity.clone();
         let is_group_member = counters.is_some();
         cx.counters = counters.unwrap_or_default();
         cx.middleware.clone_from(&settings.middleware);

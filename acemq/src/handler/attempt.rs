@@ -29,7 +29,7 @@ pub(crate) struct Attempt<'a> {
 
 impl<'a> Attempt<'a> {
     pub(crate) fn begin(job: &'a Job<'a>, received: Arc<Received>) -> Self {
-        job.cx.meter.attempted(received.envelope.attempt);
+        count_attempt(job, &received);
         let span = begin_span(job, &received, job.offset);
         Self { job, received, started: Instant::now(), span, intercepted: None }
     }
@@ -48,7 +48,7 @@ impl<'a> Attempt<'a> {
 
     /// Settles a batch's member for good.
     pub(super) async fn conclude(mut self, verdict: &Verdict) {
-        self.job.cx.meter.attempted(self.received.envelope.attempt);
+        count_attempt(self.job, &self.received);
         let span = self.span();
         self.settle(verdict).instrument(span).await;
     }
@@ -131,6 +131,13 @@ impl<'a> Attempt<'a> {
             interceptor::after_handle(interceptors, context, settlement);
         }
         retry
+    }
+}
+
+fn count_attempt(job: &Job<'_>, received: &Received) {
+    job.cx.meter.attempted(received.envelope.attempt);
+    if job.attempts == 1 {
+        job.cx.identity.observe(received, &job.cx.meter);
     }
 }
 

@@ -11,6 +11,7 @@ use tokio_util::task::TaskTracker;
 use super::{
     counters::{Counters, count},
     deferrals::Deferrals,
+    identity::IdentityChecks,
     middleware::Middleware,
     pacing::Pacing,
     state::ConsumerState,
@@ -31,6 +32,7 @@ pub(crate) struct HandlerContext {
     pub(crate) in_progress_wait: Duration,
     /// Whether a message of an unknown type or shape is retried instead of parked at once.
     pub(crate) waits_for_reader: bool,
+    pub(crate) identity: IdentityChecks,
     pub(crate) middleware: Vec<Middleware>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) meter: Arc<ConsumeMeter>,
@@ -64,6 +66,7 @@ impl HandlerContext {
             handler_timeout,
             in_progress_wait: Self::DEFAULT_IN_PROGRESS_WAIT,
             waits_for_reader: false,
+            identity: IdentityChecks::default(),
             middleware: Vec::new(),
             counters: Arc::default(),
             state: watch::Sender::new(ConsumerState::Receiving),

@@ -9,7 +9,7 @@ use super::{
     message::{Message, Received, stream_offset},
     verdict::Verdict,
 };
-use crate::{envelope::KnownHeader, error::panic_text, idempotency::TypedKey, util::sha256_hex};
+use crate::{error::panic_text, idempotency::TypedKey, util::sha256_hex};
 
 /// The longest key that a store has to hold, in bytes.
 const MAX_KEY: usize = 255;
@@ -31,11 +31,13 @@ pub(crate) struct MessageKey<T> {
     pub(crate) scope: KeyScope,
     /// Replaces the message id.
     pub(crate) make: Option<MakeKey<T>>,
+    /// The types of the consumer's router.
+    pub(crate) events: Arc<[String]>,
 }
 
 impl<T> MessageKey<T> {
     pub(crate) fn new(scope: KeyScope) -> Self {
-        Self { scope, make: None }
+        Self { scope, make: None, events: Arc::default() }
     }
 
     /// Returns the key and gives the payload back. A failed `make` never falls back to the id,
@@ -62,15 +64,16 @@ impl<T> MessageKey<T> {
         }
     }
 
-    /// Only an id that is scoped by queue promises one type. A bare routing key does not count as a
-    /// type, because it can differ between the copies of a message.
-    fn typed(&self, key: String, Received { envelope, properties, .. }: &Received) -> TypedKey {
-        let is_stated = envelope.implied_types.is_some()
-            || properties.headers.text(KnownHeader::Type).is_some();
-        let [_, stated] = envelope.type_candidates();
-        match self.scope == KeyScope::Queue && is_stated {
-            true => TypedKey::new(key, stated),
-            false => TypedKey::untyped(key),
+    /// Only an id that is scoped by queue promises one type. A routing key counts only if it names
+    /// one of the router's events, because any other can differ between the copies of a message.
+    fn typed(&self, key: String, received: &Received) -> TypedKey {
+        if self.scope != KeyScope::Queue {
+            return TypedKey::untyped(key);
+        }
+        match (received.stated_type(), received.routed_event(&self.events)) {
+            (stated, Some(event)) => TypedKey::routed(key, stated, event, Arc::clone(&self.events)),
+            (Some(stated), None) => TypedKey::new(key, stated),
+            (None, None) => TypedKey::untyped(key),
         }
     }
 

@@ -16,6 +16,7 @@ mod destination;
 mod follow_up;
 mod forward;
 mod idempotency;
+mod identity;
 mod in_place;
 mod interceptor;
 mod invoke;
@@ -55,6 +56,7 @@ pub(crate) use self::{
     counters::{Counters, count},
     decode::payload_of,
     destination::Destination,
+    identity::IdentityChecks,
     in_place::Retry,
     invoke::{guard, invoke},
     job::{Job, Settle, Source},

@@ -1,13 +1,19 @@
 //! Telling a duplicate from another message with the same id.
+//!
+//! A confirmation keeps a tag: `type:TYPE`, or `both:TYPE|KEY` if the routing key names another of
+//! a router's events. Released versions compare the first form, and ignore the second.
 
-use std::fmt;
+use std::{borrow::Cow, fmt, sync::Arc};
 
 use crate::{error::Result, util::sha256_hex};
 
-/// Distinguishes a tag from a fencing token, with which it shares a column.
-const PREFIX: &str = "type:";
-/// What the prefix leaves of that column's 64 characters.
-const MAX_TYPE: usize = 64 - PREFIX.len();
+/// The prefixes distinguish a tag from a fencing token, with which it shares a column.
+const TYPE: &str = "type:";
+const BOTH: &str = "both:";
+const SEPARATOR: char = '|';
+/// What a prefix leaves of that column's 64 characters.
+const MAX_NAME: usize = 64 - TYPE.len();
+const MAX_SHORT_NAME: usize = (MAX_NAME - 1) / 2;
 
 /// An idempotency key, and a tag of the message's type that a store keeps with the confirmation.
 #[doc(hidden)]
@@ -15,14 +21,19 @@ const MAX_TYPE: usize = 64 - PREFIX.len();
 pub struct TypedKey {
     key: String,
     tag: Option<String>,
+    /// Whether the publisher has set the type. Otherwise the tag has only the routing key.
+    is_type_stated: bool,
+    /// The router's events, if the routing key names one of them.
+    events: Option<Arc<[String]>>,
 }
 
-/// A key that was confirmed for another message type.
+/// A key that was confirmed for another message.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collision {
     confirmed: String,
     arrived: String,
+    is_by_routing_key: bool,
 }
 
 /// The result of claiming a [`TypedKey`].
@@ -32,16 +43,25 @@ pub type TypedClaim<T> = Result<Result<T, Collision>>;
 impl TypedKey {
     /// A key that collides with nothing.
     pub fn untyped(key: impl Into<String>) -> Self {
-        Self { key: key.into(), tag: None }
+        Self { key: key.into(), ..Self::default() }
     }
 
     pub(crate) fn new(key: String, message_type: &str) -> Self {
-        let is_plain = message_type.bytes().all(|byte| matches!(byte, b' '..=b'~'));
-        let tag = match is_plain && message_type.len() <= MAX_TYPE {
-            true => format!("{PREFIX}{message_type}"),
-            false => format!("{PREFIX}{:.MAX_TYPE$}", sha256_hex(message_type.as_bytes())),
+        Self { key, tag: Some(type_tag(message_type)), is_type_stated: true, events: None }
+    }
+
+    /// The key of a message whose routing key is one of a router's `events`.
+    pub(crate) fn routed(
+        key: String,
+        message_type: Option<&str>,
+        routing_key: &str,
+        events: Arc<[String]>,
+    ) -> Self {
+        let tag = match message_type.filter(|message_type| *message_type != routing_key) {
+            Some(other) => format!("{BOTH}{}{SEPARATOR}{}", short(other), short(routing_key)),
+            None => type_tag(routing_key),
         };
-        Self { key, tag: Some(tag) }
+        Self { key, tag: Some(tag), is_type_stated: message_type.is_some(), events: Some(events) }
     }
 
     /// The key itself.
@@ -56,28 +76,97 @@ impl TypedKey {
         self.tag.as_deref()
     }
 
-    /// Compares the type with the tag of this key's confirmation. Older versions and other libraries
-    /// write no tag, so their confirmations match every type.
+    /// Compares this message with the tag of its key's confirmation. Older versions and other
+    /// libraries write no tag, so their confirmations match every message.
     ///
     /// # Errors
-    /// If both types are known, and differ.
+    /// If the two messages are different events of one router, or have different types.
     pub fn check(&self, confirmed: Option<&str>) -> Result<(), Collision> {
-        match [confirmed, self.tag()].map(|tag| tag?.strip_prefix(PREFIX)) {
-            [Some(confirmed), Some(arrived)] if confirmed != arrived => {
-                Err(Collision { confirmed: confirmed.to_owned(), arrived: arrived.to_owned() })
-            }
-            _ => Ok(()),
+        if confirmed == self.tag() {
+            return Ok(());
         }
+        let Some(confirmed) = confirmed.and_then(Names::of) else { return Ok(()) };
+        let Some(arrived) = self.tag().and_then(Names::of) else { return Ok(()) };
+        if let Some(confirmed) = self.event(confirmed.event)
+            && let Some(arrived) = self.event(arrived.event)
+            && confirmed != arrived
+        {
+            return Err(Collision::new(confirmed, arrived, true));
+        }
+        if self.is_type_stated && short(confirmed.message_type) != short(arrived.message_type) {
+            return Err(Collision::new(confirmed.message_type, arrived.message_type, false));
+        }
+        Ok(())
+    }
+
+    /// The router's event that a tag names. One that has since been renamed is no longer found.
+    fn event(&self, name: &str) -> Option<&str> {
+        let name = short(name);
+        self.events.as_deref()?.iter().map(String::as_str).find(|event| short(event) == name)
+    }
+}
+
+/// The contents of a tag.
+struct Names<'a> {
+    message_type: &'a str,
+    /// The routing key if it named an event, and otherwise the type.
+    event: &'a str,
+}
+
+impl<'a> Names<'a> {
+    fn of(tag: &'a str) -> Option<Self> {
+        let (message_type, event) = match tag.strip_prefix(TYPE) {
+            Some(name) => (name, name),
+            None => tag.strip_prefix(BOTH)?.split_once(SEPARATOR)?,
+        };
+        Some(Self { message_type, event })
+    }
+}
+
+fn type_tag(name: &str) -> String {
+    [TYPE, &fitted(name)].concat()
+}
+
+/// The name, or its hash if it is long or not ASCII.
+fn fitted(name: &str) -> Cow<'_, str> {
+    let is_plain = name.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+    match is_plain && name.len() <= MAX_NAME {
+        true => name.into(),
+        false => format!("{:.MAX_NAME$}", sha256_hex(name.as_bytes())).into(),
+    }
+}
+
+/// Half a tag. It is the same for a name, its fitted form and its short form.
+fn short(name: &str) -> Cow<'_, str> {
+    let name = fitted(name);
+    match name.len() <= MAX_SHORT_NAME && !name.contains(SEPARATOR) {
+        true => name,
+        false => format!("{:.MAX_SHORT_NAME$}", sha256_hex(name.as_bytes())).into(),
+    }
+}
+
+impl Collision {
+    fn new(confirmed: &str, arrived: &str, is_by_routing_key: bool) -> Self {
+        Self { confirmed: confirmed.to_owned(), arrived: arrived.to_owned(), is_by_routing_key }
     }
 }
 
 impl fmt::Display for Collision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "its type is {:?}, but a message of type {:?} has already used its id; publish it again \
-             with an id of its own",
-            self.arrived, self.confirmed
-        )
+        let Self { confirmed, arrived, is_by_routing_key } = self;
+        match is_by_routing_key {
+            true => write!(
+                f,
+                "its routing key names the event {arrived:?}, but the event {confirmed:?} has \
+                 already used its id; one publisher has probably copied the id of the message that \
+                 it answers, as Spring Integration and Spring Cloud Stream do; make it drop the id \
+                 and the `x-acemq-` headers, and publish this event again with a new id"
+            ),
+            false => write!(
+                f,
+                "its type is {arrived:?}, but a message of type {confirmed:?} has already used its \
+                 id; publish it again with an id of its own"
+            ),
+        }
     }
 }

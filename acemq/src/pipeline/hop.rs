@@ -58,10 +58,11 @@ impl<R> Hop<R> {
 
     /// Deduplicates by the message id, plus the visit number on a repeat visit. The id alone would
     /// make a repeat visit look like a duplicate.
-    pub(super) fn keyed<T, C>(&self, consumer: ConsumerBuilder<T, C>) -> ConsumerBuilder<T, C> {
+    pub(super) fn keyed<T, C>(&self, mut consumer: ConsumerBuilder<T, C>) -> ConsumerBuilder<T, C> {
         if consumer.has_idempotency_key() {
             return consumer;
         }
+        consumer.settings.identity.needs_ids = true;
         let core = Arc::clone(&self.core);
         consumer.idempotency_key(move |message| {
             let visits = Slip::of(message.envelope(), &core.plan, core.position).map(|mut slip| {

@@ -78,6 +78,10 @@ impl ConsumeMeter {
         count(&Key::from_parts(names::CONSUME_BATCHES_TOTAL, labels));
     }
 
+    pub(crate) fn without_id(&self) {
+        count(&Key::from_parts(names::CONSUME_WITHOUT_ID_TOTAL, vec![self.queue.clone()]));
+    }
+
     pub(crate) fn in_flight_dec(&self) {
         lower(&self.in_flight);
     }

@@ -10,6 +10,7 @@ pub(super) const CONSUME_DURATION: &str = "acemq.consume.duration";
 pub(super) const CONSUME_TOTAL: &str = "acemq.consume.total";
 pub(super) const CONSUME_ATTEMPTS: &str = "acemq.consume.attempts";
 pub(super) const CONSUME_BATCHES_TOTAL: &str = "acemq.consume.batches.total";
+pub(super) const CONSUME_WITHOUT_ID_TOTAL: &str = "acemq.consume.without.id.total";
 pub(super) const CONSUME_IN_FLIGHT: &str = "acemq.consume.in.flight";
 pub(super) const CONSUME_WAITING_FOR_STORE: &str = "acemq.consume.waiting.for.store";
 pub(super) const CONSUME_STOPPED: &str = "acemq.consume.stopped";
@@ -57,6 +58,7 @@ pub fn describe_metrics() {
         (PUBLISH_TOTAL, "messages sent, by outcome"),
         (CONSUME_TOTAL, "deliveries settled, by outcome"),
         (CONSUME_BATCHES_TOTAL, "batches of two or more deliveries, by outcome"),
+        (CONSUME_WITHOUT_ID_TOTAL, "deliveries to an inbox that have neither an id nor a key"),
         (RETRIED_TOTAL, "messages scheduled for retry"),
         (DEAD_LETTERED_TOTAL, "messages dead-lettered or parked"),
         (SET_ASIDE_FAILED, "failed publishes to a dead-letter or parking queue"),

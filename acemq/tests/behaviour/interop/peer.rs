@@ -35,6 +35,12 @@ impl Peer {
         ]
     }
 
+    /// pika alone.
+    pub(super) fn pika(broker: &Broker) -> Option<Self> {
+        let mut python = Command::new(testkit::python()?);
+        Some(Self::start("pika", python.args([&format!("{SCRIPTS}/peer.py"), "pika"]), broker))
+    }
+
     fn start(name: &'static str, command: &mut Command, broker: &Broker) -> Self {
         command.arg(&broker.url).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().unwrap();
