@@ -1,19 +1,27 @@
 //! Sending management API requests and classifying their responses.
 
 use std::{
-    error::Error as _,
-    fmt, io,
+    fmt,
+    future::poll_fn,
+    io,
     iter::successors,
+    pin::Pin,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::{
-    Client, Response, StatusCode,
-    header::{CONTENT_TYPE, DATE},
-    redirect,
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use hyper::{
+    Request, Response, StatusCode,
+    body::{Body as _, Incoming},
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, DATE, HeaderValue},
 };
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::{
+    client::legacy::{Client, connect::HttpConnector},
+    rt::TokioExecutor,
+};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::{ClientConfig, RootCertStore};
 use serde::{Deserialize, de::DeserializeOwned};
 use time::{OffsetDateTime, format_description::well_known::Rfc2822};
@@ -30,7 +38,8 @@ const LARGEST: usize = 32 * 1024 * 1024;
 
 #[derive(Clone)]
 pub(super) struct Http {
-    client: Client,
+    /// It follows no redirect and uses no proxy, either of which could receive the credentials.
+    client: Arc<Client<HttpsConnector<HttpConnector>, String>>,
     base: Url,
     login: Credentials,
     timeout: Duration,
@@ -65,21 +74,18 @@ impl Http {
     /// # Errors
     /// `Config`, for TLS that cannot be set up.
     pub(super) fn new(target: &Target, tls: Option<&Tls>, timeout: Duration) -> Result<Self> {
-        let client = Client::builder()
-            .tls_backend_preconfigured(client_config(target, tls)?)
-            .redirect(redirect::Policy::none())
-            // A proxy would receive the credentials.
-            .no_proxy()
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(client_config(target, tls)?)
+            .https_or_http()
+            .enable_http1()
+            .build();
+        let client = Client::builder(TokioExecutor::new())
             // RabbitMQ closes a connection that is idle for 5 seconds, and a proxy at any time. A
             // request that crosses the close would fail as if the broker were down.
             .pool_max_idle_per_host(0)
-            .build()
-            .map_err(|error| {
-                let text = format!("cannot create a client for {target}: {error}");
-                Error::new(ErrorKind::Config, text).with_quoted_source(error)
-            })?;
+            .build(connector);
         Ok(Self {
-            client,
+            client: Arc::new(client),
             base: target.base.clone(),
             login: target.login.clone(),
             timeout,
@@ -174,19 +180,31 @@ impl Http {
         Ok(url)
     }
 
-    async fn send(&self, operation: &str, url: Url) -> Result<Response> {
-        let user = self.login.user().unwrap_or_default();
-        let request = self.client.get(url).basic_auth(user, Some(self.login.password()));
-        request.send().await.map_err(|error| self.failed(operation, error))
+    fn get_request(&self, url: &Url) -> hyper::http::Result<Request<String>> {
+        let login = format!("{}:{}", self.login.user().unwrap_or_default(), self.login.password());
+        let mut authorization = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(login)))?;
+        authorization.set_sensitive(true);
+        let request = Request::get(url.as_str()).header(AUTHORIZATION, authorization);
+        request.header(ACCEPT, "*/*").body(String::new())
+    }
+
+    async fn send(&self, operation: &str, url: Url) -> Result<Response<Incoming>> {
+        let request = self.get_request(&url).map_err(|error| {
+            self.error(ErrorKind::Config, operation, &format!("invalid request: {error}"))
+        })?;
+        let response = self.client.request(request).await;
+        response.map_err(|error| self.failed(operation, error.is_connect(), error))
     }
 
     async fn read(&self, operation: &str, url: Url) -> Result<(StatusCode, bool, Vec<u8>)> {
         let mut response = self.send(operation, url).await?;
         let (status, is_json) = (response.status(), is_json(&response));
         let mut body = Vec::new();
-        while let Some(chunk) =
-            response.chunk().await.map_err(|error| self.failed(operation, error))?
+        while let Some(frame) =
+            poll_fn(|context| Pin::new(response.body_mut()).poll_frame(context)).await
         {
+            let frame = frame.map_err(|error| self.failed(operation, false, error))?;
+            let Ok(chunk) = frame.into_data() else { continue };
             if body.len() + chunk.len() > LARGEST {
                 let why = format!("the response is larger than {LARGEST} bytes");
                 return Err(self.error(ErrorKind::TooLarge, operation, &why));
@@ -235,15 +253,19 @@ impl Http {
     }
 
     /// The error for a request that got no response.
-    fn failed(&self, operation: &str, error: reqwest::Error) -> Error {
-        let error = error.without_url();
+    fn failed(
+        &self,
+        operation: &str,
+        is_connect: bool,
+        error: impl std::error::Error + Send + Sync + 'static,
+    ) -> Error {
         let causes = || successors(error.source(), |&cause| cause.source());
         let last = causes().last().map_or_else(|| error.to_string(), ToString::to_string);
         let (kind, advice) = if causes().any(is_of_tls) {
             let advice = "; set the CA with ManagementBuilder::tls, and use the host name from the \
              certificate";
             (ErrorKind::Tls, advice)
-        } else if error.is_connect() {
+        } else if is_connect {
             (
                 ErrorKind::Connect,
                 "; check the port and that the plugin rabbitmq_management is enabled",
@@ -292,7 +314,7 @@ impl ErrorBody {
     }
 }
 
-fn is_json(response: &Response) -> bool {
+fn is_json(response: &Response<Incoming>) -> bool {
     let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     kind.is_some_and(|kind| kind.starts_with("application/json"))
 }
