@@ -13,6 +13,7 @@ use super::{
     control::Control,
     crashes::Crashes,
     dispatch::Dispatcher,
+    handover::Redeliveries,
     history::{Outcomes, TimedOut},
     retry_wait::RetryWaits,
     settings::Settings,
@@ -165,6 +166,7 @@ impl StartConsumer {
         let mut cx = HandlerContext::new(client, queue, settings.handler_timeout);
         cx.in_progress_wait = settings.in_progress_wait;
         cx.waits_for_reader = settings.waits_for_reader;
+        cx.identity = settings.identity.clone();
         let is_group_member = counters.is_some();
         cx.counters = counters.unwrap_or_default();
         cx.middleware.clone_from(&settings.middleware);
@@ -189,6 +191,7 @@ impl StartConsumer {
             skip_list: SkipList::from_env(&settings.queue),
             outcomes: Outcomes::default(),
             may_hand_over: OnceCell::new(),
+            redeliveries: Redeliveries::default(),
             is_group_member,
             flush_timed_out: AtomicBool::new(false),
         });

@@ -16,6 +16,7 @@ mod destination;
 mod follow_up;
 mod forward;
 mod idempotency;
+mod identity;
 mod in_place;
 mod interceptor;
 mod invoke;
@@ -56,11 +57,12 @@ pub(crate) use self::{
     counters::{Counters, count},
     decode::payload_of,
     destination::Destination,
+    identity::IdentityChecks,
     in_place::Retry,
     invoke::{guard, invoke},
     job::{Job, Settle, Source},
     key::{KeyScope, MessageKey},
-    message::{Received, stream_offset},
+    message::{OnAccept, Received, stream_offset},
     middleware::Middleware,
     on_failure::AfterFailure,
     pacing::COMMIT,
