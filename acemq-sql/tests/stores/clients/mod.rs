@@ -103,7 +103,7 @@ macro_rules! tests_of {
             crate::clients::sharing::compare::<$client>(0..12, false).await;
         }
 
-        // promise: ID-29
+        // promise: ID-31
         #[tokio::test]
         async fn effect_of_error_is_independent_of_wrapper() {
             crate::clients::errors::check::<$client>().await;

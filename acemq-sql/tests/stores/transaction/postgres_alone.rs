@@ -387,7 +387,7 @@ async fn slow_type_stops_sharing_and_quick_type_continues() {
     assert_eq!(u64::from(calls.load(Ordering::SeqCst)), rounds * 5 + 1);
 }
 
-// promise: ID-29
+// promise: ID-31
 #[tokio::test]
 async fn cut_connection_inside_anyhow_error_uses_no_attempt_of_step() {
     async fn pay(_: (), step: StepContext, tx: &mut Transaction) -> anyhow::Result<()> {
