@@ -10,6 +10,7 @@ mod checkpoints;
 #[cfg(all(feature = "conformance", feature = "deadpool-postgres-0_15"))]
 mod drivers;
 mod idempotency;
+mod neighbours;
 mod outbox;
 mod saga;
 mod schemas;
