@@ -164,7 +164,7 @@ impl Register {
     }
 
     async fn avro_definition(&self) -> Result<String> {
-        let schema = read(&self.file).await?;
+        let schema = read_json(&self.file).await?;
         let mut others = Vec::new();
         for file in &self.with {
             others.push(read_json(file).await?);

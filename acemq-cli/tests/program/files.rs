@@ -275,7 +275,7 @@ fn topology_file_is_read_in_any_encoding() {
         ("a.toml", "# nothing".to_owned(), "no exchanges, queues or bindings"),
         ("a.yaml", String::new(), "no exchanges, queues or bindings"),
         ("a.json", "{\"users\": []}".to_owned(), "no exchanges, queues or bindings"),
-        ("a.json", "{\"queues\": [\n{\"name\": \"q\", \"durabel\": true}]}".to_owned(), "line 2"),
+        ("a.json", "{\"queues\": [\n{\"name\": \"q\", \"durable\": \"no\"}]}".to_owned(), "line 2"),
     ] {
         refused(&plan(name, text.as_bytes()), &[name, said]);
     }
@@ -354,13 +354,18 @@ fn avro_schema_is_registered_with_types_of_other_files() {
     let folder = Folder::new();
     let database = Database::sqlite();
     File::create(database.url.trim_start_matches("sqlite:")).unwrap();
-    database.command("schemas schema --apply").ended().done();
+    let command = |line: &str| {
+        let mut command = acemq([]);
+        command.args(line.split(' ')).env("ACEMQ_DATABASE_URL", &database.url);
+        command
+    };
+    command("schemas schema --apply").ended().done();
     let order = r#"{"type": "record", "name": "shop.Order", "fields": [
         {"name": "size", "type": "Size"}]}"#;
     let order = folder.file("order.avsc", order);
     let size = r#"{"type": "enum", "name": "shop.Size", "symbols": ["S", "M"]}"#;
     let register = |file: &PathBuf, others: &[&PathBuf]| {
-        let mut command = database.command("schemas register shop.Order");
+        let mut command = command("schemas register shop.Order");
         command.arg(file).args((!others.is_empty()).then_some("--with")).args(others).ended()
     };
     refused(&register(&order, &[]), &["order.avsc", "\"shop.Size\"", "--with"]);
@@ -374,5 +379,5 @@ fn avro_schema_is_registered_with_types_of_other_files() {
     }
     // The library registers the same text, so both get one id.
     let combined = acemq::Avro::combine(&fs::read_to_string(order).unwrap(), &[size]).unwrap();
-    assert_eq!(database.command("schemas show 1").ended().done().text(), combined);
+    assert_eq!(command("schemas show 1").ended().done().text(), combined);
 }

@@ -343,7 +343,7 @@ fn invalid_schema_error_gives_location_and_fix() {
         ("{}", ["invalid schema", "see the Avro specification"]),
         (&no_type, ["No `type` in record field", "see the Avro specification"]),
         (&twice, ["uplicate", "see the Avro specification"]),
-        (&long, ["invalid schema", "see the Avro specification"]),
+        (&long, ["is not defined", "`Avro::combine`"]),
     ] {
         let error = Avro::fixed(text).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);
