@@ -17,6 +17,7 @@ mod clients;
 #[cfg(all(feature = "conformance", feature = "deadpool-postgres-0_15"))]
 mod drivers;
 mod idempotency;
+mod neighbours;
 mod outbox;
 mod saga;
 mod schemas;
