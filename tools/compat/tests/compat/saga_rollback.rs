@@ -32,6 +32,7 @@ async fn previous_worker_undoes_cancelled_instances_and_leaves_waiting_ones() ->
     let approval =
         Saga::durable("approval", store).wait_until("approved", DEADLINE, never).build()?;
     let _ = approval.start("a-1", &()).await?;
+    let begun = approval.instances().find("a-1").await?;
 
     let _previous = Command::new(previous)
         .args(["--ignored", "--exact", "saga_worker::works_until_it_is_killed"])
@@ -45,8 +46,8 @@ async fn previous_worker_undoes_cancelled_instances_and_leaves_waiting_ones() ->
     let _worker = order.worker().poll(POLL).start();
     cancel_at_each_moment(&order, &pool, "beside").await?;
 
-    let waiting = approval.instances().find("a-1").await?.context("it has begun")?;
-    ensure!(waiting.updated_at == waiting.created_at && waiting.is_cancellable, "{waiting:?}");
+    let found = approval.instances().find("a-1").await?;
+    ensure!(found == begun, "the previous release has changed it: {found:?}");
     Ok(())
 }
 
