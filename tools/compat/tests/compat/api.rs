@@ -98,6 +98,12 @@ fn default_state_has_released_types(
     saga.step("pay", async |input: u8, _: acemq::StepContext| Ok(input))
 }
 
+/// rustdoc no longer lists these for the hidden enum.
+#[expect(dead_code, reason = "it only has to compile")]
+fn reply_outcome_is_send_and_sync() -> impl Send + Sync {
+    acemq::ReplyOutcome::Continued
+}
+
 /// The path at the start of `text`, without generics or a trailing colon.
 fn path(text: &str) -> &str {
     text.split([' ', '<', '(']).next().unwrap_or(text).trim_end_matches(':')
@@ -116,7 +122,9 @@ fn any_std_error_converts_into_handler_error() {
 fn breaking_changes(old: &str, new: &str) -> Vec<String> {
     // A released item may become hidden. What a release had hidden already was not promised by it.
     let is_hidden_type = |name: &str| {
-        let declared = new.lines().filter_map(|it| it.strip_prefix("hidden pub struct "));
+        let kinds = ["hidden pub struct ", "hidden #[non_exhaustive] pub enum "];
+        let declared =
+            new.lines().filter_map(|line| kinds.iter().find_map(|kind| line.strip_prefix(kind)));
         declared.map(normalize).any(|it| path(&it) == path(name))
     };
     // rustdoc lists no auto traits for a hidden type, so `paths.rs` checks those.
