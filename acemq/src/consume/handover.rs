@@ -6,8 +6,6 @@
 
 use std::{future::pending, sync::Arc};
 
-use tokio::sync::watch;
-
 use super::{
     control::{DesiredState, Handover},
     shared::Shared,
@@ -16,42 +14,8 @@ use crate::{
     handler::{ConsumerState, HAND_OVER_AFTER, Job, Received, Settle, Source, Verdict},
     interceptor::Settlement,
     topology::is_ordered_queue,
-    transport::{Delivery, Settler},
+    transport::Settler,
 };
-
-/// The redelivered messages that an ordered consumer holds. Each has a receiver.
-#[derive(Default)]
-pub(super) struct Redeliveries(watch::Sender<()>);
-
-impl Redeliveries {
-    /// The settler for a delivery. A redelivery is held until all clones of it are dropped.
-    pub(super) fn track(&self, delivery: &Delivery, settler: Arc<dyn Settler>) -> Arc<dyn Settler> {
-        match delivery.redelivered {
-            true => Arc::new(Redelivery { settler, _held: self.0.subscribe() }),
-            false => settler,
-        }
-    }
-}
-
-#[derive(Debug)]
-struct Redelivery {
-    settler: Arc<dyn Settler>,
-    _held: watch::Receiver<()>,
-}
-
-impl Settler for Redelivery {
-    fn is_open(&self) -> bool {
-        self.settler.is_open()
-    }
-
-    fn ack(&self, tag: u64) -> bool {
-        self.settler.ack(tag)
-    }
-
-    fn nack(&self, tag: u64, requeue: bool) -> bool {
-        self.settler.nack(tag, requeue)
-    }
-}
 
 impl Shared {
     /// Suspends the consumer once it holds no redelivered message, unless the queue was declared
@@ -65,13 +29,13 @@ impl Shared {
         if !matches!(may_hand_over.get_or_try_init(check).await, Ok(true)) {
             return;
         }
-        if !redeliveries.0.is_closed() {
+        if !redeliveries.is_empty() {
             tracing::warn!(
                 queue = %cx.queue, message_id = received.envelope.id(),
                 "keeping the queue while waiting for the store, because requeuing a redelivered \
                  message could exhaust a delivery limit"
             );
-            redeliveries.0.closed().await;
+            redeliveries.released().await;
         }
         // The next channel starts with redeliveries.
         if !settler.is_open() {

@@ -47,6 +47,7 @@ mod order;
 mod order_builder;
 mod presets;
 mod rate;
+mod redeliveries;
 mod retry_wait;
 pub mod router;
 mod settings;

@@ -81,6 +81,11 @@ on_every_broker! {
         sent.send(&body).id("i-7").caused_by(&cause).claim("s3://i").headers(headers.clone()).await.unwrap();
         eventually("it is there", SOON, async || fixture.ready(&fixture.queue).await == 1).await;
         let mut expected = wire::take_one(&broker, &fixture.queue).await;
+        // A scheduled message links to its sender's trace instead of continuing it.
+        if cfg!(feature = "opentelemetry") {
+            let context = expected.headers["traceparent"].clone();
+            expected.headers.insert("acemq-trace-link".to_owned(), context);
+        }
 
         let to = fixture.scheduler.to::<Bytes>(&*exchange, "invoice.due").codec(codec());
         let scheduled = to.message_type("invoice").version(3);
