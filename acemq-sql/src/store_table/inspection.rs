@@ -130,7 +130,10 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         if let Some(known) = current.as_mut().filter(|known| known.version != version) {
             tracing::info!(table = %self.table, "the table has changed; using its new layout");
             let recheck_at = known.recheck_at;
-            *known = Inspected { has_changed: true, recheck_at, ..self.build(layout, version) };
+            // The first inspection may have seen a caller's pooler, which our own pool bypasses.
+            let is_pooled = known.is_pooled || layout.is_pooled;
+            let rebuilt = self.build(layout, version);
+            *known = Inspected { has_changed: true, recheck_at, is_pooled, ..rebuilt };
         }
     }
 

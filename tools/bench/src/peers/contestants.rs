@@ -241,7 +241,7 @@ pub(super) const EXACTLY_ONCE: &[Contestant] = &[
     },
 ];
 
-/// acemq and River with the same number of workers, and each with the number that suits it.
+/// acemq and River with the same number of workers, and each with another number.
 pub(super) const SAME_WORKERS: &[Contestant] = &[
     CONCURRENT_ACEMQ,
     Contestant {
