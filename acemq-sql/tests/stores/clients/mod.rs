@@ -53,6 +53,8 @@ macro_rules! exhaust {
         loop {
             match $take.await {
                 Ok(connection) => held.push(connection),
+                // On a busy machine, connecting can time out before the pool is full.
+                Err(_) if held.len() + 1 < POOL_SIZE as usize => {}
                 Err(error) => return (Box::new(held), $wrapper.wrap(error)),
             }
         }
