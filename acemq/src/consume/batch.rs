@@ -1,4 +1,4 @@
-//! Collecting deliveries into batches and running them. See [`crate::handler::BatchPipeline`].
+//! Collecting deliveries into batches and running them. See [`crate::handler::TypedBatchProcessor`].
 
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 

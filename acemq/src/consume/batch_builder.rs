@@ -13,8 +13,8 @@ use crate::{
     codec::{AnyFormat, Decode},
     error::HandlerError,
     handler::{
-        Ack, BatchPipeline, BatchStages, BatchTransactionalStore, InTurn, Message, Pipeline,
-        Processor, UserHandler,
+        Ack, BatchStages, BatchTransactionalStore, InTurn, Message, Processor, TypedBatchProcessor,
+        TypedProcessor, UserHandler,
     },
 };
 
@@ -63,16 +63,16 @@ impl<T, C> ConsumerBuilder<T, C> {
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
         let can_share = store.can_share();
-        let (settings, pipeline) = self.into_transactional(store, handler);
+        let (settings, processor) = self.into_transactional(store, handler);
         if !can_share {
             tracing::warn!(
                 queue = %settings.queue,
                 "this database cannot share transactions, so each message gets its own; use \
                  `in_transaction`"
             );
-            return StartConsumer { settings, processor: Arc::new(pipeline) };
+            return StartConsumer { settings, processor: Arc::new(processor) };
         }
-        start((settings, pipeline), InTurn, Fill::Adaptive)
+        start((settings, processor), InTurn, Fill::Adaptive)
     }
 }
 
@@ -149,7 +149,7 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
 }
 
 fn start<T, C, S, H>(
-    (mut settings, pipeline): Parts<T, C, S>,
+    (mut settings, processor): Parts<T, C, S>,
     handler: H,
     fill: Fill,
 ) -> StartConsumer
@@ -158,7 +158,7 @@ where
     C: Decode<T>,
     S: BatchStages<T, H> + 'static,
     H: Send + Sync + 'static,
-    Pipeline<T, C, S>: Processor,
+    TypedProcessor<T, C, S>: Processor,
 {
     match fill {
         Fill::Fixed { size, .. } => settings.prefetch_for_batches(size),
@@ -166,10 +166,11 @@ where
         Fill::Adaptive if settings.is_ordered() => {}
         Fill::Adaptive => settings.prefetch_for_sharing(),
     }
-    let pipeline = Arc::new(pipeline);
-    let batches = BatchPipeline { pipeline: Arc::clone(&pipeline), handler: Arc::new(handler) };
+    let processor = Arc::new(processor);
+    let batches =
+        TypedBatchProcessor { processor: Arc::clone(&processor), handler: Arc::new(handler) };
     settings.batching = Some(Batching { fill, processor: Arc::new(batches) });
-    StartConsumer { settings, processor: pipeline }
+    StartConsumer { settings, processor }
 }
 
 /// A batch builder with shared state. Created by [`BatchBuilder::with_state`].

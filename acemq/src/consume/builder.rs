@@ -10,8 +10,8 @@ use crate::{
     connection::Client,
     error::HandlerError,
     handler::{
-        Ack, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, Pipeline, Plain,
-        Transactional, TransactionalStore, UserHandler,
+        Ack, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, PlainStages,
+        TransactionalStages, TransactionalStore, TypedProcessor, UserHandler,
     },
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
     retry::RetryPolicy,
@@ -60,7 +60,7 @@ pub struct ConsumerBuilder<T, C = AnyFormat> {
 }
 
 /// The parts of a builder whose handler is known.
-pub(super) type Parts<T, C, S> = (Settings, Pipeline<T, C, S>);
+pub(super) type Parts<T, C, S> = (Settings, TypedProcessor<T, C, S>);
 
 impl Client {
     /// Creates a consumer builder for an existing queue. By default [`AnyFormat`] decodes each
@@ -303,11 +303,11 @@ impl<T, C> ConsumerBuilder<T, C> {
         T: Send + 'static,
         C: Decode<T>,
     {
-        let (settings, pipeline) = self.into_plain(handler);
-        StartConsumer::new(settings, pipeline)
+        let (settings, processor) = self.into_plain(handler);
+        StartConsumer::new(settings, processor)
     }
 
-    pub(super) fn into_plain<H>(self, handler: H) -> Parts<T, C, Plain<T, H>> {
+    pub(super) fn into_plain<H>(self, handler: H) -> Parts<T, C, PlainStages<T, H>> {
         let Self { mut settings, store, key, order_key, codec } = self;
         if key.make.is_some() && store.is_none() {
             settings.fault = Some(
@@ -315,8 +315,8 @@ impl<T, C> ConsumerBuilder<T, C> {
             );
         }
         settings.identity.needs_ids |= store.is_some() && key.make.is_none();
-        let stages = Plain::new(handler, key, store);
-        (settings, Pipeline { codec, stages, order_key })
+        let stages = PlainStages::new(handler, key, store);
+        (settings, TypedProcessor { codec, stages, order_key })
     }
 
     /// Starts a consumer that commits the handler's writes and the idempotency record in one
@@ -355,15 +355,15 @@ impl<T, C> ConsumerBuilder<T, C> {
         F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
-        let (settings, pipeline) = self.into_transactional(store, handler);
-        StartConsumer::new(settings, pipeline)
+        let (settings, processor) = self.into_transactional(store, handler);
+        StartConsumer::new(settings, processor)
     }
 
     pub(super) fn into_transactional<S: TransactionalStore, F>(
         self,
         mut store: S,
         handler: F,
-    ) -> Parts<T, C, Transactional<T, S, F>> {
+    ) -> Parts<T, C, TransactionalStages<T, S, F>> {
         let Self { mut settings, store: leases, key, order_key, codec } = self;
         if leases.is_some() {
             settings.fault = Some(
@@ -375,8 +375,8 @@ impl<T, C> ConsumerBuilder<T, C> {
             store.set_handler_timeout(timeout);
         }
         settings.identity.needs_ids |= key.make.is_none();
-        let stages = Transactional { key, store, handler: Arc::new(handler) };
-        (settings, Pipeline { codec, stages, order_key })
+        let stages = TransactionalStages { key, store, handler: Arc::new(handler) };
+        (settings, TypedProcessor { codec, stages, order_key })
     }
 }
 

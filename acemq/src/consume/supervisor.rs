@@ -33,7 +33,7 @@ use crate::{
 const MIN_ACK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why the pump has stopped.
-enum Stop {
+enum PumpEnd {
     /// The desired state has changed, or shutdown has begun.
     Changed,
     /// This delivery may have crashed a process.
@@ -93,9 +93,9 @@ impl Supervisor {
             cx.set_receiving();
             control.applied(&desired);
             let end = match self.pump(subscribed, &mut changes).await {
-                Stop::Changed => continue,
-                Stop::Ended(end) => end,
-                Stop::Flagged(screening, delivery) => {
+                PumpEnd::Changed => continue,
+                PumpEnd::Ended(end) => end,
+                PumpEnd::Flagged(screening, delivery) => {
                     let isolate = isolate(&shared, subscribed, (screening, delivery), started);
                     match cx.lifecycle.until_deadline(isolate).await {
                         None => break,
@@ -287,7 +287,7 @@ impl Supervisor {
     }
 
     /// Dispatches deliveries.
-    async fn pump(&mut self, subscribed: &mut Subscribed, changes: &mut Watcher<'_>) -> Stop {
+    async fn pump(&mut self, subscribed: &mut Subscribed, changes: &mut Watcher<'_>) -> PumpEnd {
         let Shared { cx, settings, crashes, dispatcher, .. } = &*self.shared;
         let Subscribed { channel, unkeyed, is_screened, .. } = subscribed;
         let settler = channel.settler();
@@ -303,7 +303,7 @@ impl Supervisor {
         loop {
             let event = tokio::select! {
                 biased;
-                _ = &mut changed => return Stop::Changed,
+                _ = &mut changed => return PumpEnd::Changed,
                 event = poll_fn(|context| match unkeyed.take() {
                     Some(delivery) => Poll::Ready(ConsumeEvent::Delivery(delivery)),
                     None => channel.poll_next(context),
@@ -311,7 +311,7 @@ impl Supervisor {
             };
             let mut delivery = match event {
                 ConsumeEvent::Delivery(delivery) => delivery,
-                ConsumeEvent::Ended(end) => return Stop::Ended(end),
+                ConsumeEvent::Ended(end) => return PumpEnd::Ended(end),
             };
             let key = match settings.ordered_by.as_ref().map(|by| by.key(&delivery)) {
                 None => match crashes.screen(&mut delivery, cx.client.clock()) {
@@ -320,7 +320,7 @@ impl Supervisor {
                     Screening::Redelivered if *is_screened && !has_suspects(&self.shared) => {
                         OrderKey::Unordered
                     }
-                    flagged => return Stop::Flagged(flagged, delivery),
+                    flagged => return PumpEnd::Flagged(flagged, delivery),
                 },
                 Some(Some(key)) => key,
                 Some(None) => tokio::select! {
@@ -328,7 +328,7 @@ impl Supervisor {
                     key = self.payload_key(&delivery, &*settler) => key,
                     _ = &mut changed => {
                         *unkeyed = Some(delivery);
-                        return Stop::Changed;
+                        return PumpEnd::Changed;
                     }
                 },
             };
@@ -338,7 +338,7 @@ impl Supervisor {
             };
             self.shared.spawn(dispatcher.add(Task::new(delivery, settler, key)));
             if self.probation.as_mut().is_some_and(Probation::count_clear) {
-                return Stop::Changed;
+                return PumpEnd::Changed;
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The workers that take deliveries through the handler pipeline.
+//! The workers that take deliveries through the handler's stages.
 
 use std::{
     future::poll_fn,

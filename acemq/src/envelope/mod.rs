@@ -33,7 +33,7 @@ pub(crate) use escape::escaped;
 pub(crate) use names::*;
 pub(crate) use ordering_key::ordering_key_for;
 pub(crate) use read::{ReadContext, integer, read, text};
-pub(crate) use replay::{Replay, stamp};
+pub(crate) use replay::{ReplayStamp, stamp};
 pub(crate) use table::{HeaderTable, KnownHeader, Scalar};
 pub(crate) use write::{check_application_header, into_headers, strip_reserved, write};
 

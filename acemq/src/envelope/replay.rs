@@ -14,7 +14,7 @@ const OLD_REPLAY_COUNT: &str = "x-acemq-replay-count";
 
 /// The parameters of [`stamp`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Replay<'a> {
+pub(crate) struct ReplayStamp<'a> {
     pub(crate) from: &'a str,
     pub(crate) at: SystemTime,
     pub(crate) keep_attempts: bool,
@@ -24,7 +24,7 @@ pub(crate) struct Replay<'a> {
 /// dead-lettered the message may understand them.
 ///
 /// Unless `keep_attempts` is set, resets the attempt and removes the last attempt's error.
-pub(crate) fn stamp(headers: &mut Headers, replay: Replay<'_>) {
+pub(crate) fn stamp(headers: &mut Headers, replay: ReplayStamp<'_>) {
     if !replay.keep_attempts {
         headers.remove(ERROR);
         if let Some(attempt) = headers.get_mut(ATTEMPT) {
@@ -80,7 +80,7 @@ mod tests {
         }
         let mut headers = Headers::clone(&properties.headers);
         let at = UNIX_EPOCH + Duration::from_millis(1_770_091_506_789);
-        stamp(&mut headers, Replay { from: "orders.new.dlq", at, keep_attempts });
+        stamp(&mut headers, ReplayStamp { from: "orders.new.dlq", at, keep_attempts });
         headers
     }
 

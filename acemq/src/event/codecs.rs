@@ -11,10 +11,10 @@ use crate::error::{Error, ErrorKind, Result};
 
 /// The codecs are opaque here, because a client is in no higher layer than they are.
 #[derive(Clone, Default)]
-pub(crate) struct EventCodecs(Vec<Entry>);
+pub(crate) struct EventCodecs(Vec<EventCodec>);
 
 #[derive(Clone)]
-struct Entry {
+struct EventCodec {
     event: TypeId,
     /// Identifies a payload whose type is not `'static`, and so has no `TypeId`.
     type_name: &'static str,
@@ -30,7 +30,7 @@ impl EventCodecs {
         let ((exchange, message_type), event) = (names::<E>(), TypeId::of::<E>());
         self.0.retain(|entry| entry.event != event);
         let (type_name, codec) = (type_name::<E>(), Arc::new(codec));
-        self.0.push(Entry { event, type_name, exchange, message_type, content_type, codec });
+        self.0.push(EventCodec { event, type_name, exchange, message_type, content_type, codec });
     }
 
     /// Returns the codec of the payload type `T`, which was set as a `C`.
@@ -58,7 +58,7 @@ impl EventCodecs {
         (exchange, message_type): (&str, &str),
         content_type: &str,
     ) -> Result<()> {
-        let is_event = |entry: &&Entry| {
+        let is_event = |entry: &&EventCodec| {
             payload_type.is_some_and(|name| name.trim_start_matches('&') == entry.type_name)
                 || message_type == entry.message_type
                     && (exchange.is_empty() || exchange == entry.exchange)

@@ -1,7 +1,7 @@
 //! The stages of a batch: decode, claim, invoke, confirm, acknowledge.
 //!
 //! A batch settles only duplicates and messages that were handled successfully. The consumer runs
-//! every other message through [`Pipeline`] by itself, which finds the one at fault, waits out
+//! every other message through [`TypedProcessor`] by itself, which finds the one at fault, waits out
 //! store outages and applies the retry policy. A transactional batch leaves its duplicates too.
 
 use std::{collections::HashSet, pin::pin, sync::Arc};
@@ -16,7 +16,7 @@ use super::{
     job::Job,
     key::MessageKey,
     message::{Message, Received},
-    stages::{InFlight, Pipeline},
+    stages::{InFlight, TypedProcessor},
     transaction::KeyClaim,
     verdict::Verdict,
 };
@@ -70,12 +70,12 @@ pub(crate) trait BatchStages<T, H>: Send + Sync {
     fn release_batch(&self, claim: Self::Claim) -> impl Future<Output = ()> + Send;
 }
 
-pub(crate) struct BatchPipeline<T, C, S, H> {
-    pub(crate) pipeline: Arc<Pipeline<T, C, S>>,
+pub(crate) struct TypedBatchProcessor<T, C, S, H> {
+    pub(crate) processor: Arc<TypedProcessor<T, C, S>>,
     pub(crate) handler: Arc<H>,
 }
 
-/// A [`BatchPipeline`] with its types erased.
+/// A [`TypedBatchProcessor`] with its types erased.
 pub(crate) trait BatchProcessor: Send + Sync {
     /// Handles the members together, and returns whether that succeeded. Those that it leaves
     /// unsettled have used no attempt.
@@ -83,14 +83,14 @@ pub(crate) trait BatchProcessor: Send + Sync {
 }
 
 impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchProcessor
-    for BatchPipeline<T, C, S, H>
+    for TypedBatchProcessor<T, C, S, H>
 {
     fn process<'a>(&'a self, members: &'a [Member<'a>]) -> BoxFuture<'a, bool> {
         Box::pin(self.run(members))
     }
 }
 
-impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<T, C, S, H> {
+impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> TypedBatchProcessor<T, C, S, H> {
     async fn run<'a>(&self, members: &'a [Member<'a>]) -> bool {
         let Some(Member { job, .. }) = members.first() else { return true };
         let cx = job.cx;
@@ -128,7 +128,7 @@ impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<
         span: &MessageSpan,
         attempts: &mut Vec<Attempt<'a>>,
     ) -> Verdict {
-        let stages = &self.pipeline.stages;
+        let stages = &self.processor.stages;
         let (keys, decoded) = self.decode(members).await;
         if decoded.is_empty() {
             return Verdict::Accepted;
@@ -173,7 +173,7 @@ impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> BatchPipeline<
         &self,
         members: &'a [Member<'a>],
     ) -> (Vec<TypedKey>, Vec<(&'a Member<'a>, T)>) {
-        let Pipeline { codec, stages, .. } = &*self.pipeline;
+        let TypedProcessor { codec, stages, .. } = &*self.processor;
         let (mut keys, mut decoded, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
         for member in members {
             let Ok(payload) = payload_of(codec, &member.received).await else { continue };

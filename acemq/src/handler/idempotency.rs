@@ -30,7 +30,7 @@ use crate::{
 const MAX_CLAIM_DELAY: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
-pub(super) struct Idempotency {
+pub(super) struct Deduplicator {
     store: SharedIdempotencyStore,
     claims: Coalescer<TypedKey, Claim>,
     confirmations: Coalescer<Lease, ()>,
@@ -41,7 +41,7 @@ pub(super) struct Idempotency {
     unconfirmed: Mutex<HashSet<String>>,
 }
 
-impl Idempotency {
+impl Deduplicator {
     pub(super) fn new(store: SharedIdempotencyStore) -> Self {
         Self {
             store,
@@ -205,10 +205,10 @@ impl Idempotency {
 }
 
 /// Keeps a key in `unconfirmed` until dropped.
-struct Unconfirmed<'a>(&'a Idempotency, &'a str);
+struct Unconfirmed<'a>(&'a Deduplicator, &'a str);
 
 impl<'a> Unconfirmed<'a> {
-    fn new(idempotency: &'a Idempotency, key: &'a str) -> Self {
+    fn new(idempotency: &'a Deduplicator, key: &'a str) -> Self {
         idempotency.unconfirmed.lock().insert(key.to_owned());
         Self(idempotency, key)
     }

@@ -1,4 +1,4 @@
-//! A delivery in the pipeline, and its source.
+//! A delivery that is being handled, and its source.
 
 use super::{context::HandlerContext, message::Received, on_failure::OnFailure, verdict::Verdict};
 use crate::{interceptor::Settlement, util::BoxFuture};

@@ -1,4 +1,4 @@
-//! The handler pipeline under queue and stream consumers.
+//! Handling a delivery, for queue and stream consumers.
 //!
 //! [`stages`] shows the stages in order. This module knows no queues, offsets or acks: a consumer
 //! passes each delivery with a [`Source`] that settles it.
@@ -52,7 +52,7 @@ pub use self::{
 };
 pub(crate) use self::{
     attempt::Attempt,
-    batch::{BatchPipeline, BatchProcessor, BatchStages, Member},
+    batch::{BatchProcessor, BatchStages, Member, TypedBatchProcessor},
     context::HandlerContext,
     counters::{Counters, count},
     decode::payload_of,
@@ -66,10 +66,10 @@ pub(crate) use self::{
     middleware::Middleware,
     on_failure::AfterFailure,
     pacing::COMMIT,
-    plain::{Invoke, Plain, UserHandler},
+    plain::{Invoke, PlainStages, UserHandler},
     sharing::InTurn,
-    stages::{KeyError, MakeOrderKey, Pipeline, Processor, handle},
+    stages::{KeyError, MakeOrderKey, Processor, TypedProcessor, handle},
     store_outage::{HAND_OVER_AFTER, Outage},
-    transactional::Transactional,
+    transactional::TransactionalStages,
     verdict::{REJECTED, Verdict},
 };

@@ -9,12 +9,12 @@ use super::{
     attempt::Attempt,
     batch::BatchStages,
     forward::forward,
-    idempotency::Idempotency,
+    idempotency::Deduplicator,
     invoke::invoke,
     job::Job,
     key::MessageKey,
     message::{Message, Received},
-    stages::{Conflict, Stages},
+    stages::{AbortedTransaction, Stages},
     transaction::KeyClaim,
     verdict::{REJECTED, Verdict},
 };
@@ -70,23 +70,23 @@ where
 }
 
 /// A handler, with deduplication if there is a store.
-pub(crate) struct Plain<T, H> {
+pub(crate) struct PlainStages<T, H> {
     handler: H,
     key: MessageKey<T>,
-    idempotency: Option<Idempotency>,
+    idempotency: Option<Deduplicator>,
 }
 
-impl<T, H> Plain<T, H> {
+impl<T, H> PlainStages<T, H> {
     pub(crate) fn new(
         handler: H,
         key: MessageKey<T>,
         store: Option<SharedIdempotencyStore>,
     ) -> Self {
-        Self { handler, key, idempotency: store.map(Idempotency::new) }
+        Self { handler, key, idempotency: store.map(Deduplicator::new) }
     }
 }
 
-impl<T: Send, H: Invoke<T>> Stages<T> for Plain<T, H> {
+impl<T: Send, H: Invoke<T>> Stages<T> for PlainStages<T, H> {
     type Claim = Option<Lease>;
 
     async fn claim(
@@ -128,7 +128,7 @@ impl<T: Send, H: Invoke<T>> Stages<T> for Plain<T, H> {
         job: &Job<'_>,
         lease: Option<Lease>,
         verdict: Verdict,
-    ) -> Result<Verdict, Conflict> {
+    ) -> Result<Verdict, AbortedTransaction> {
         let (Some(idempotency), Some(lease)) = (&self.idempotency, lease) else {
             return Ok(verdict);
         };
@@ -165,7 +165,7 @@ impl<T: Send, H: Invoke<T>> Stages<T> for Plain<T, H> {
     }
 }
 
-impl<T: Send, H: Invoke<T>, B: Invoke<Vec<Message<T>>>> BatchStages<T, B> for Plain<T, H> {
+impl<T: Send, H: Invoke<T>, B: Invoke<Vec<Message<T>>>> BatchStages<T, B> for PlainStages<T, H> {
     type Claim = Vec<Lease>;
 
     fn key(&self) -> Option<&MessageKey<T>> {

@@ -60,7 +60,7 @@ pub(crate) trait Stages<T>: Send + Sync {
         job: &Job<'_>,
         claim: Self::Claim,
         verdict: Verdict,
-    ) -> impl Future<Output = Result<Verdict, Conflict>> + Send;
+    ) -> impl Future<Output = Result<Verdict, AbortedTransaction>> + Send;
 
     /// Work to do for the final verdict before settlement.
     fn report<'a>(
@@ -86,7 +86,7 @@ pub(crate) trait Stages<T>: Send + Sync {
 }
 
 /// Why a transaction was rolled back or lost. The handler may rerun without using an attempt.
-pub(crate) struct Conflict {
+pub(crate) struct AbortedTransaction {
     pub(super) reason: String,
     /// Whether other transactions caused it, so that the message cannot be at fault.
     pub(super) is_contention: bool,
@@ -102,13 +102,13 @@ pub(crate) enum KeyError {
     Invalid(String),
 }
 
-pub(crate) struct Pipeline<T, C, S> {
+pub(crate) struct TypedProcessor<T, C, S> {
     pub(crate) codec: C,
     pub(crate) stages: S,
     pub(crate) order_key: Option<MakeOrderKey<T>>,
 }
 
-impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
+impl<T: Send, C: Decode<T>, S: Stages<T>> TypedProcessor<T, C, S> {
     async fn run(&self, job: &Job<'_>, mut attempt: Attempt<'_>) -> Option<Box<Retry>> {
         let Self { codec, stages, .. } = self;
         // Interceptors may change the envelope, but not the idempotency key of a rerun.
@@ -137,7 +137,7 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
                     }
                     Err(refused) => refused,
                 };
-                let Conflict { reason, is_contention } =
+                let AbortedTransaction { reason, is_contention } =
                     match stages.confirm(job, claim, verdict).await {
                         Ok(verdict) => return Ok(verdict),
                         Err(conflict) => conflict,
@@ -182,7 +182,7 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> Pipeline<T, C, S> {
     }
 }
 
-/// A [`Pipeline`] with its types erased.
+/// A [`TypedProcessor`] with its types erased.
 pub(crate) trait Processor: Send + Sync {
     /// Runs one attempt. The delivery is settled unless this returns a retry.
     fn attempt<'a>(
@@ -231,7 +231,7 @@ pub(crate) trait Processor: Send + Sync {
     }
 }
 
-impl<T: Send, C: Decode<T>, S: Stages<T>> Processor for Pipeline<T, C, S> {
+impl<T: Send, C: Decode<T>, S: Stages<T>> Processor for TypedProcessor<T, C, S> {
     fn attempt<'a>(
         &'a self,
         job: &'a Job<'a>,

@@ -12,7 +12,7 @@ use super::{
     key::MessageKey,
     message::{Message, Received},
     pacing::COMMIT,
-    stages::{Conflict, Stages},
+    stages::{AbortedTransaction, Stages},
     store_outage::wait_for_store,
     transaction::{
         BatchClaim, BatchTransactionalStore, CommitError, KeyClaim, TransactionClaim,
@@ -34,7 +34,7 @@ const WAIT_WHILE_DEFERRING: Duration = Duration::from_millis(50);
 /// After this, the hold is dropped and the transaction ends with its connection.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) struct Transactional<T, S, F> {
+pub(crate) struct TransactionalStages<T, S, F> {
     pub(crate) key: MessageKey<T>,
     pub(crate) store: S,
     pub(crate) handler: Arc<F>,
@@ -69,10 +69,14 @@ impl Cause {
         }
     }
 
-    fn verdict(self, reason: String, delay: Option<Duration>) -> Result<Verdict, Conflict> {
+    fn verdict(
+        self,
+        reason: String,
+        delay: Option<Duration>,
+    ) -> Result<Verdict, AbortedTransaction> {
         match self {
             Self::Other => Ok(Verdict::Failed(reason, delay)),
-            _ => Err(Conflict { reason, is_contention: self == Self::Contention }),
+            _ => Err(AbortedTransaction { reason, is_contention: self == Self::Contention }),
         }
     }
 }
@@ -83,7 +87,7 @@ pub(super) fn lock_wait(job: &Job<'_>) -> Duration {
     job.cx.in_progress_wait.min(limit)
 }
 
-impl<T, S, F, Fut> Stages<T> for Transactional<T, S, F>
+impl<T, S, F, Fut> Stages<T> for TransactionalStages<T, S, F>
 where
     T: Send + 'static,
     S: TransactionalStore,
@@ -124,7 +128,7 @@ where
         job: &Job<'_>,
         open: Open<S>,
         verdict: Verdict,
-    ) -> Result<Verdict, Conflict> {
+    ) -> Result<Verdict, AbortedTransaction> {
         open.finish(job, &self.store, verdict).await
     }
 
@@ -141,7 +145,7 @@ where
     }
 }
 
-impl<T, S, F, H, Fut> BatchStages<T, H> for Transactional<T, S, F>
+impl<T, S, F, H, Fut> BatchStages<T, H> for TransactionalStages<T, S, F>
 where
     T: Send + 'static,
     S: BatchTransactionalStore,
@@ -225,7 +229,12 @@ impl<S: TransactionalStore> Open<S> {
     }
 
     /// Commits an accepted handler's transaction, and otherwise rolls it back.
-    async fn finish(self, job: &Job<'_>, store: &S, verdict: Verdict) -> Result<Verdict, Conflict> {
+    async fn finish(
+        self,
+        job: &Job<'_>,
+        store: &S,
+        verdict: Verdict,
+    ) -> Result<Verdict, AbortedTransaction> {
         let Self { hold, transaction, cause } = self;
         if let (Verdict::Accepted, Some(transaction)) = (&verdict, transaction) {
             return commit(job, store, hold, transaction).await;
@@ -266,7 +275,7 @@ async fn commit<S: TransactionalStore>(
     store: &S,
     hold: S::Hold,
     transaction: S::Transaction,
-) -> Result<Verdict, Conflict> {
+) -> Result<Verdict, AbortedTransaction> {
     let error = match timeout(store_call::TIMEOUT, store.commit(hold, transaction)).await {
         Ok(Ok(())) => {
             job.cx.pacing.succeeded(COMMIT);

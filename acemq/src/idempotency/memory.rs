@@ -56,7 +56,7 @@ pub struct MemoryIdempotencyStore {
 
 #[derive(Default)]
 struct Keys {
-    entries: HashMap<Arc<str>, Entry>,
+    entries: HashMap<Arc<str>, KeyEntry>,
     /// Expiry indexes, one for claims and one for confirmations. Sweeps and evictions start at the
     /// front.
     claims: BTreeSet<(SystemTime, Arc<str>)>,
@@ -64,7 +64,7 @@ struct Keys {
     evictions: u64,
 }
 
-struct Entry {
+struct KeyEntry {
     /// The claim's fencing token, or `None` once confirmed.
     token: Option<String>,
     tag: Option<String>,
@@ -171,7 +171,7 @@ impl IdempotencyStore for MemoryIdempotencyStore {
         let token = Uuid::new_v4().to_string();
         let mut keys = self.keys.lock();
         match keys.live(key, now) {
-            Some(Entry { token: None, tag, .. }) => {
+            Some(KeyEntry { token: None, tag, .. }) => {
                 return Ok(typed.check(tag.as_deref()).map(|()| Claim::AlreadyConfirmed));
             }
             Some(_) => return Ok(Ok(Claim::InProgress)),
@@ -218,7 +218,7 @@ impl IdempotencyStore for MemoryIdempotencyStore {
 }
 
 impl Keys {
-    fn live(&self, key: &str, now: SystemTime) -> Option<&Entry> {
+    fn live(&self, key: &str, now: SystemTime) -> Option<&KeyEntry> {
         self.entries.get(key).filter(|entry| entry.expires_at > now)
     }
 
@@ -233,7 +233,7 @@ impl Keys {
         let key = self.remove(key.key()).unwrap_or_else(|| Arc::from(key.key()));
         let index = if token.is_some() { &mut self.claims } else { &mut self.confirmations };
         index.insert((expires_at, Arc::clone(&key)));
-        self.entries.insert(key, Entry { token, tag, expires_at });
+        self.entries.insert(key, KeyEntry { token, tag, expires_at });
     }
 
     fn remove(&mut self, key: &str) -> Option<Arc<str>> {

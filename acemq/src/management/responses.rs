@@ -169,7 +169,7 @@ pub struct ExchangeBinding {
 #[non_exhaustive]
 pub struct Consumer {
     #[serde(rename = "queue")]
-    place: Queue,
+    place: QueueReference,
     /// The consumer tag.
     #[serde(rename = "consumer_tag")]
     pub tag: String,
@@ -190,7 +190,7 @@ pub struct Consumer {
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-struct Queue {
+struct QueueReference {
     name: String,
 }
 

@@ -8,7 +8,7 @@ use super::{Management, json};
 use crate::{
     envelope::{HeaderValue, Headers},
     error::{Error, ErrorKind, Result},
-    transport::{HeaderMatch, topic_matches},
+    transport::{HeaderCondition, topic_matches},
 };
 
 #[derive(Deserialize)]
@@ -57,7 +57,7 @@ impl Management {
                 "direct" => bindings.retain(|it| it.routing_key == routing_key),
                 "topic" => bindings.retain(|it| topic_matches(&it.routing_key, routing_key)),
                 "headers" => bindings.retain(|it| {
-                    HeaderMatch::of(&it.arguments).is_ok_and(|it| it.matches(headers))
+                    HeaderCondition::of(&it.arguments).is_ok_and(|it| it.matches(headers))
                 }),
                 kind => return unsupported(format!("\"{name}\" is of type {kind}")),
             }

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use uuid::Uuid;
 
-use self::rows::{Row, Rows};
+use self::rows::{RecordRow, Rows};
 use super::{
     record::OutboxRecord,
     store::{ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock},
@@ -118,7 +118,7 @@ impl MemoryOutboxStore {
     /// it, or no delayed record has this id.
     pub fn cancel(&self, id: &str) -> bool {
         let mut rows = self.rows.lock();
-        let is_in_time = rows.by_id.get(id).is_some_and(Row::is_delayed);
+        let is_in_time = rows.by_id.get(id).is_some_and(RecordRow::is_delayed);
         if is_in_time {
             rows.remove(id);
         }

@@ -53,7 +53,7 @@ use std::{
 use tokio::time::Instant;
 
 use self::{
-    schedule::Schedule,
+    schedule::Recurrence,
     task::{MakeOccurrence, Task},
 };
 pub use crate::outbox::recurring::RecurringStore;
@@ -83,7 +83,7 @@ pub struct Recurring {
 pub struct RecurringBuilder {
     name: String,
     /// The error says what is wrong with the schedule.
-    schedule: Result<Schedule, String>,
+    schedule: Result<Recurrence, String>,
 }
 
 impl Recurring {
@@ -95,7 +95,7 @@ impl Recurring {
     /// `name` identifies the schedule among all that share a client, an outbox table or a
     /// receiving queue. It consists of 1 to 43 ASCII letters, digits, dots, dashes and underscores.
     pub fn every(name: impl Into<String>, interval: Duration) -> RecurringBuilder {
-        RecurringBuilder { name: name.into(), schedule: Schedule::every(interval) }
+        RecurringBuilder { name: name.into(), schedule: Recurrence::every(interval) }
     }
 
     /// Recurs by a cron expression, in an IANA time zone such as `Europe/Berlin` or `UTC`. Needs
@@ -110,7 +110,7 @@ impl Recurring {
     #[cfg(feature = "cron")]
     pub fn cron(name: impl Into<String>, expression: &str, time_zone: &str) -> RecurringBuilder {
         let cron = cron::Cron::parse(expression, time_zone);
-        RecurringBuilder { name: name.into(), schedule: cron.map(Box::new).map(Schedule::Cron) }
+        RecurringBuilder { name: name.into(), schedule: cron.map(Box::new).map(Recurrence::Cron) }
     }
 
     /// Replaces a schedule that you have removed, and cancels its stored occurrence. Without this,
@@ -144,7 +144,7 @@ impl Recurring {
         name: String,
         client: &Client,
         store: impl RecurringStore,
-        plan: Option<(Schedule, MakeOccurrence)>,
+        plan: Option<(Recurrence, MakeOccurrence)>,
     ) -> Result<Self> {
         id::check_name(&name).map_err(|why| not_started(ErrorKind::Config, &name, &why))?;
         let task = Arc::new(Task::new(name, store, plan));

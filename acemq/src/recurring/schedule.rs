@@ -5,14 +5,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::util::clock::CENTURY;
 
 #[derive(Debug)]
-pub(super) enum Schedule {
+pub(super) enum Recurrence {
     /// The multiples of this many seconds since the Unix epoch.
     Every(u64),
     #[cfg(feature = "cron")]
     Cron(Box<super::cron::Cron>),
 }
 
-impl Schedule {
+impl Recurrence {
     pub(super) fn every(interval: Duration) -> Result<Self, String> {
         if interval.is_zero() || interval.subsec_nanos() != 0 || interval > CENTURY {
             return Err(format!(

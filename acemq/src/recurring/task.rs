@@ -11,7 +11,7 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-use super::{id, schedule::Schedule};
+use super::{id, schedule::Recurrence};
 use crate::{
     error::{ErrorKind, Result},
     outbox::{OutboxRecord, recurring::RecurringStore},
@@ -43,13 +43,13 @@ pub(super) struct Task {
     pub(super) lifecycle: Lifecycle,
     store: Box<dyn ErasedRecurringStore>,
     /// `None` for a retired schedule.
-    plan: Option<(Schedule, MakeOccurrence)>,
+    plan: Option<(Recurrence, MakeOccurrence)>,
     /// The result of the last refresh.
     condition: Mutex<Option<Condition>>,
 }
 
 /// The stored occurrence.
-struct Next {
+struct NextOccurrence {
     id: String,
     due: Instant,
 }
@@ -58,7 +58,7 @@ impl Task {
     pub(super) fn new(
         name: String,
         store: impl RecurringStore,
-        plan: Option<(Schedule, MakeOccurrence)>,
+        plan: Option<(Recurrence, MakeOccurrence)>,
     ) -> Self {
         let (lifecycle, condition) = Default::default();
         Self { name, lifecycle, store: Box::new(store), plan, condition }
@@ -89,14 +89,14 @@ impl Task {
         Ok(())
     }
 
-    async fn refresh(&self) -> Result<Option<Next>> {
+    async fn refresh(&self) -> Result<Option<NextOccurrence>> {
         let action = format!("store the next occurrence of {:?}", self.name);
         store_call::bounded_as(&action, || self.store_next()).await
     }
 
     /// Replaces the stored occurrences with this replica's next one. That includes one with the
     /// same id, because an older release may have written its payload.
-    async fn store_next(&self) -> Result<Option<Next>> {
+    async fn store_next(&self) -> Result<Option<NextOccurrence>> {
         let name = &self.name;
         let (now, read_at) = (self.store.current_time().await?, Instant::now());
         let stored = self.store.ids_between(&id::of(name, now), &id::last(name)).await?;
@@ -117,7 +117,10 @@ impl Task {
                 self.warn_if_name_is_shared(&own).await?;
             }
             record = (!kept.contains(&id)).then_some(own);
-            next = Some(Next { id, due: read_at + due.duration_since(now).unwrap_or_default() });
+            next = Some(NextOccurrence {
+                id,
+                due: read_at + due.duration_since(now).unwrap_or_default(),
+            });
         }
         if record.is_some() || !replaced.is_empty() {
             self.store.replace(&replaced, record.as_ref()).await?;
@@ -142,7 +145,11 @@ impl Task {
     }
 
     /// Updates the health, and returns the time of the next refresh.
-    fn record_outcome(&self, refreshed: Result<Option<Next>>, backoff: &mut Backoff) -> Instant {
+    fn record_outcome(
+        &self,
+        refreshed: Result<Option<NextOccurrence>>,
+        backoff: &mut Backoff,
+    ) -> Instant {
         let name = &self.name;
         match refreshed {
             Ok(next) => {

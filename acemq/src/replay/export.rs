@@ -65,7 +65,7 @@ impl Client {
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct Record {
-    format: Format,
+    format: ExportFormat,
     queue: String,
     position: u64,
     exchange: String,
@@ -80,7 +80,7 @@ struct Record {
 }
 
 #[derive(Deserialize, Serialize)]
-enum Format {
+enum ExportFormat {
     #[serde(rename = "acemq-export-1")]
     First,
 }
@@ -91,7 +91,7 @@ impl Serialize for QueuedMessage {
         let is_binary = |c: char| c.is_control() && !c.is_ascii_whitespace();
         let text = str::from_utf8(self.body()).ok().filter(|text| !text.contains(is_binary));
         let record = Record {
-            format: Format::First,
+            format: ExportFormat::First,
             queue: self.queue().to_owned(),
             position: self.position(),
             exchange: self.exchange().to_owned(),

@@ -80,12 +80,12 @@ impl<'a> Mode<'a> {
 }
 
 /// Why a pass ends early.
-enum Stop {
+enum EarlyEnd {
     Interrupted(ReplayReason),
     Failed(Error),
 }
 
-impl From<Error> for Stop {
+impl From<Error> for EarlyEnd {
     fn from(error: Error) -> Self {
         Self::Failed(error)
     }
@@ -104,8 +104,8 @@ pub(super) async fn run(core: &Core, viewer: Option<Viewer>) -> Result<ReplayRea
     match ended.await {
         Ok(()) if core.progress.borrow().moved == core.settings.limit => Ok(ReplayReason::Limit),
         Ok(()) => Ok(ReplayReason::Drained),
-        Err(Stop::Interrupted(reason)) => Ok(reason),
-        Err(Stop::Failed(error)) => Err(error),
+        Err(EarlyEnd::Interrupted(reason)) => Ok(reason),
+        Err(EarlyEnd::Failed(error)) => Err(error),
     }
 }
 
@@ -198,7 +198,7 @@ enum Target {
 }
 
 impl Pass<'_> {
-    async fn read(&mut self) -> Result<(), Stop> {
+    async fn read(&mut self) -> Result<(), EarlyEnd> {
         let settings = &self.core.settings;
         // Two passes that start together have both found the queue without a consumer.
         if settings.requires_complete
@@ -236,7 +236,7 @@ impl Pass<'_> {
     }
 
     /// Releases the bodies of a window before the next one is delivered.
-    async fn end_window(&mut self) -> Result<(), Stop> {
+    async fn end_window(&mut self) -> Result<(), EarlyEnd> {
         self.settle().await?;
         let Mode::Peek(viewer) = &self.mode else { return Ok(()) };
         let emptied = async {
@@ -251,7 +251,7 @@ impl Pass<'_> {
     }
 
     /// Replays or discards a message if it is selected. Returns `false` if it has to stay.
-    async fn take(&mut self, position: u64, delivery: &Delivery) -> Result<bool, Stop> {
+    async fn take(&mut self, position: u64, delivery: &Delivery) -> Result<bool, EarlyEnd> {
         let Core { client, settings, progress, .. } = self.core;
         if !self.wants_more() {
             return Ok(false);
@@ -310,7 +310,7 @@ impl Pass<'_> {
     }
 
     /// Waits until the rate limit allows the next copy.
-    async fn pace(&mut self) -> Result<(), Stop> {
+    async fn pace(&mut self) -> Result<(), EarlyEnd> {
         let wait = self.core.settings.rate_limit.as_ref().map(|limit| limit.reserve(1));
         let Some(wait) = wait.filter(|wait| !wait.is_zero()) else { return Ok(()) };
         let due = sleep_until(Instant::now() + wait);
@@ -437,7 +437,7 @@ impl Pass<'_> {
 
     /// Settles every delivered message, however the reading ended. If it ended for lack of
     /// messages, checks that it was complete.
-    async fn finish(mut self, read: Result<(), Stop>) -> Result<(), Stop> {
+    async fn finish(mut self, read: Result<(), EarlyEnd>) -> Result<(), EarlyEnd> {
         let kept = self.keep_prefetched().await;
         let settled = self.settle().await.and(kept);
         let Core { settings, progress, .. } = self.core;
@@ -446,7 +446,7 @@ impl Pass<'_> {
         let must_be_complete = settings.requires_complete && self.wants_more();
         let after = match (self.pull.close().await, read) {
             (Err(cause), _) if removed > 0 => Err(unacknowledged(&settings.from, removed, cause))?,
-            (_, Err(Stop::Failed(error))) => Err(error)?,
+            (_, Err(EarlyEnd::Failed(error))) => Err(error)?,
             (closed, read) => {
                 let after = settled.and(closed)?;
                 read.map(|()| after)?
@@ -487,16 +487,16 @@ async fn until_stopped<T>(
     core: &Core,
     deadline: Option<Instant>,
     work: impl Future<Output = Result<T>>,
-) -> Result<T, Stop> {
+) -> Result<T, EarlyEnd> {
     let work = core.lifecycle.closing.run_until_cancelled(work);
-    let late = Stop::Interrupted(ReplayReason::Deadline);
+    let late = EarlyEnd::Interrupted(ReplayReason::Deadline);
     let done = match deadline {
         None => work.await,
         // A timeout never fires on work that is always ready.
         Some(deadline) if deadline <= Instant::now() => return Err(late),
         Some(deadline) => timeout_at(deadline, work).await.map_err(|_| late)?,
     };
-    Ok(done.ok_or(Stop::Interrupted(ReplayReason::Cancelled))??)
+    Ok(done.ok_or(EarlyEnd::Interrupted(ReplayReason::Cancelled))??)
 }
 
 fn matches(filter: impl Fn(&QueuedMessage) -> bool, message: &QueuedMessage) -> Result<bool> {
@@ -516,7 +516,7 @@ fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing {
     if let Some(original) = Destination::of_queued(delivery, &settings.from) {
         original.record(&mut properties, core.client.frame_max());
     }
-    let replay = envelope::Replay {
+    let replay = envelope::ReplayStamp {
         from: &settings.from,
         at: core.client.clock().now(),
         keep_attempts: settings.keep_attempts,

@@ -15,13 +15,13 @@ pub(super) struct PendingRequests(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    requests: HashMap<String, Entry>,
+    requests: HashMap<String, RequestEntry>,
     last: u64,
     closed: bool,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct RequestEntry {
     /// Distinguishes requests that reuse an id.
     number: u64,
     answer: oneshot::Sender<Delivery>,
@@ -55,7 +55,7 @@ impl PendingRequests {
         }
         state.last += 1;
         let number = state.last;
-        state.requests.insert(correlation_id.to_owned(), Entry { number, answer: sender });
+        state.requests.insert(correlation_id.to_owned(), RequestEntry { number, answer: sender });
         let correlation_id = correlation_id.to_owned();
         Ok(Slot { pending: Arc::clone(self), correlation_id, number, answer })
     }

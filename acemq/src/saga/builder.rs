@@ -26,13 +26,13 @@ pub struct SagaBuilder<In> {
 /// [`SagaBuilder::step`].
 #[must_use = "call `build` to create the saga"]
 pub struct SagaStepBuilder<In, Cur, N> {
-    before: Steps<In, Cur>,
+    before: DeclaredSteps<In, Cur>,
     options: StepOptions,
     functions: Functions<Cur, N>,
 }
 
 /// The steps declared so far.
-struct Steps<In, Out> {
+struct DeclaredSteps<In, Out> {
     saga: String,
     options: Vec<Arc<StepOptions>>,
     chain: Box<dyn Chain<In, Out>>,
@@ -60,7 +60,7 @@ impl<In> SagaBuilder<In> {
         F: Fn(In) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<N, HandlerError>> + Send + 'static,
     {
-        let before = Steps { saga: self.name, options: Vec::new(), chain: Box::new(Start) };
+        let before = DeclaredSteps { saga: self.name, options: Vec::new(), chain: Box::new(Start) };
         before.add_step(name.into(), function)
     }
 }
@@ -184,16 +184,17 @@ where
     }
 
     /// Appends the step being configured to the chain.
-    fn finish_step(self) -> Steps<In, N> {
-        let Self { before: Steps { saga, mut options, chain }, options: latest, functions } = self;
+    fn finish_step(self) -> DeclaredSteps<In, N> {
+        let Self { before: DeclaredSteps { saga, mut options, chain }, options: latest, functions } =
+            self;
         let latest = Arc::new(latest);
         options.push(Arc::clone(&latest));
         let chain = Then { before: chain, step: Step { options: latest, functions } };
-        Steps { saga, options, chain: Box::new(chain) }
+        DeclaredSteps { saga, options, chain: Box::new(chain) }
     }
 }
 
-impl<In, Cur> Steps<In, Cur> {
+impl<In, Cur> DeclaredSteps<In, Cur> {
     fn add_step<N, F, Fut>(self, name: String, function: F) -> SagaStepBuilder<In, Cur, N>
     where
         F: Fn(Cur) -> Fut + Send + Sync + 'static,

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Schedule, ScheduleMessage, SchedulerCounters, counters::Counters, ladder::Ladder, send::Due,
+    Schedule, ScheduleMessage, SchedulerCounters, counters::Counters, ladder::Ladder, send::DueTime,
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
@@ -118,7 +118,7 @@ impl Scheduler {
         T: Sync + ?Sized,
         Json: Encode<T>,
     {
-        self.schedule(Due::after(self.inner(), delay), exchange, routing_key, payload)
+        self.schedule(DueTime::after(self.inner(), delay), exchange, routing_key, payload)
     }
 
     /// Like [`after`](Self::after), at a [`SystemTime`] or a convertible `time` or `chrono` value.
@@ -140,12 +140,12 @@ impl Scheduler {
         T: Sync + ?Sized,
         Json: Encode<T>,
     {
-        self.schedule(Due::at(time.into()), exchange, routing_key, payload)
+        self.schedule(DueTime::at(time.into()), exchange, routing_key, payload)
     }
 
     fn schedule<'a, T>(
         &'a self,
-        due: Due,
+        due: DueTime,
         exchange: impl Into<String>,
         routing_key: impl Into<String>,
         payload: &'a T,

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use super::{ScheduleMessage, Scheduler, send::Due};
+use super::{ScheduleMessage, Scheduler, send::DueTime};
 use crate::{
     codec::{Encode, Json},
     publish::Publisher,
@@ -71,7 +71,7 @@ impl<T, C> Schedule<T, C> {
         T: Sync,
         C: Encode<T>,
     {
-        let due = Due::after(self.scheduler.inner(), delay);
+        let due = DueTime::after(self.scheduler.inner(), delay);
         ScheduleMessage::new(&self.scheduler, self.publisher.send(payload), due)
     }
 
@@ -87,7 +87,7 @@ impl<T, C> Schedule<T, C> {
         T: Sync,
         C: Encode<T>,
     {
-        let due = Due::at(time.into());
+        let due = DueTime::at(time.into());
         ScheduleMessage::new(&self.scheduler, self.publisher.send(payload), due)
     }
 }

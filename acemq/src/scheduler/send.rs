@@ -28,9 +28,9 @@ use crate::{
 const HEADER_RESERVE: usize = 2_048;
 
 /// The due time in Unix milliseconds. `None` if it is out of range.
-pub(super) struct Due(Option<i64>);
+pub(super) struct DueTime(Option<i64>);
 
-impl Due {
+impl DueTime {
     pub(super) fn after(scheduler: &Inner, delay: Duration) -> Self {
         let due = scheduler.client.clock().time_of_day().checked_add(delay);
         due.map_or(Self(None), Self::at)
@@ -49,18 +49,18 @@ impl Due {
 pub struct ScheduleMessage<'a> {
     scheduler: &'a Scheduler,
     message: SendMessage<'a>,
-    due: Due,
+    due: DueTime,
 }
 
 impl<'a> ScheduleMessage<'a> {
-    pub(super) fn new(scheduler: &'a Scheduler, message: SendMessage<'a>, due: Due) -> Self {
+    pub(super) fn new(scheduler: &'a Scheduler, message: SendMessage<'a>, due: DueTime) -> Self {
         Self { scheduler, message, due }
     }
 
     draft_options!(message.draft);
 
     async fn run(self) -> Result<Receipt> {
-        let Self { scheduler, message, due: Due(due) } = self;
+        let Self { scheduler, message, due: DueTime(due) } = self;
         let scheduler = scheduler.inner();
         let Inner { client, counters, ladder, .. } = scheduler;
         let prepared = message.confirmed_and_routed().prepare().await?;

@@ -26,8 +26,8 @@ use crate::{
     connection::Client,
     error::{Error, ErrorKind, HandlerError, Result},
     handler::{
-        ConsumerState, HandlerContext, KeyScope, Message, MessageKey, OnFailure, Pipeline, Plain,
-        Processor, Transactional, UserHandler,
+        ConsumerState, HandlerContext, KeyScope, Message, MessageKey, OnFailure, PlainStages,
+        Processor, TransactionalStages, TypedProcessor, UserHandler,
     },
     runtime::{Phase, RecentFault},
     topology::require_streams,
@@ -261,9 +261,12 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     {
         let Self { settings, codec, .. } = self;
         let fault = settings.fault();
-        let stages =
-            Plain::new(UserHandler(Arc::new(handler)), MessageKey::new(KeyScope::Offset), None);
-        let processor = Arc::new(Pipeline { codec, stages, order_key: None });
+        let stages = PlainStages::new(
+            UserHandler(Arc::new(handler)),
+            MessageKey::new(KeyScope::Offset),
+            None,
+        );
+        let processor = Arc::new(TypedProcessor { codec, stages, order_key: None });
         StartStreamConsumer { settings, processor, fault }
     }
 
@@ -313,8 +316,8 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         let reader = settings.reader.clone().unwrap_or_default();
         let store = Fenced { store, stream, reader };
         let handler = Arc::new(handler);
-        let stages = Transactional { key: MessageKey::new(KeyScope::Offset), store, handler };
-        let processor = Arc::new(Pipeline { codec, stages, order_key: None });
+        let stages = TransactionalStages { key: MessageKey::new(KeyScope::Offset), store, handler };
+        let processor = Arc::new(TypedProcessor { codec, stages, order_key: None });
         StartStreamConsumer { settings, processor, fault }
     }
 }

@@ -1,4 +1,4 @@
-//! A checkpoint store as the transactional store of the handler pipeline.
+//! A checkpoint store as the transactional store of the handler's stages.
 
 use std::{sync::Arc, time::Duration};
 

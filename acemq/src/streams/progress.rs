@@ -12,12 +12,12 @@ pub(super) struct Progress {
     /// The id of the message before `next`, if known.
     last_id: Option<String>,
     /// Deliveries from `next` on. The first is unfinished.
-    open: BTreeMap<u64, Entry>,
+    open: BTreeMap<u64, OffsetEntry>,
     /// How often the stream was recreated.
     generation: u64,
 }
 
-struct Entry {
+struct OffsetEntry {
     stage: Stage,
     /// The channel and delivery tag for the ack, while the channel is open.
     receipt: Option<(Arc<dyn Settler>, u64)>,
@@ -97,14 +97,14 @@ impl Progress {
             return Delivered::Finished;
         }
         match self.open.get_mut(&offset) {
-            Some(Entry { stage: Stage::Finished, .. }) => Delivered::Finished,
+            Some(OffsetEntry { stage: Stage::Finished, .. }) => Delivered::Finished,
             Some(entry) => {
                 entry.receipt = Some(receipt);
                 Delivered::Running
             }
             None => {
                 let id = id.map(str::to_owned);
-                let entry = Entry { stage: Stage::Waiting, receipt: Some(receipt), id };
+                let entry = OffsetEntry { stage: Stage::Waiting, receipt: Some(receipt), id };
                 self.open.insert(offset, entry);
                 Delivered::New
             }
@@ -152,7 +152,7 @@ impl Progress {
     }
 }
 
-impl fmt::Debug for Entry {
+impl fmt::Debug for OffsetEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.stage.fmt(f)
     }

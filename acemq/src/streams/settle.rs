@@ -1,4 +1,4 @@
-//! Taking a stream message through the handler pipeline, and settling it by offset.
+//! Taking a stream message through the handler's stages, and settling it by offset.
 
 use std::{panic::AssertUnwindSafe, sync::Arc};
 

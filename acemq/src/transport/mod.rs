@@ -36,7 +36,7 @@ pub(crate) use self::amqp::fuzzing;
 #[cfg(feature = "_management")]
 pub(crate) use self::amqp::{Endpoint, decode, virtual_host};
 #[cfg(feature = "_management")]
-pub(crate) use self::memory::{HeaderMatch, topic_matches};
+pub(crate) use self::memory::{HeaderCondition, topic_matches};
 pub(crate) use self::{
     limits::{check_exchange_name, check_queue_name, check_texts, properties_frame_len},
     memory::{FaultRates, MemoryTransport},

@@ -15,13 +15,13 @@ const SCHEMA_INSTANCE: &str = "http://www.w3.org/2001/XMLSchema-instance";
 ///
 /// A flat list keeps the overhead per element small and needs no recursion.
 pub(super) struct Document<'a> {
-    nodes: Vec<Node<'a>>,
+    nodes: Vec<XmlNode<'a>>,
     /// The prefixes bound to [`SCHEMA_INSTANCE`] so far. .NET also uses `i` and generated ones.
     xsi_prefixes: BTreeSet<&'a str>,
 }
 
 /// An element or an attribute.
-pub(super) struct Node<'a> {
+pub(super) struct XmlNode<'a> {
     /// The local name.
     pub(super) name: &'a str,
     /// An attribute's value, or an element's direct text.
@@ -85,7 +85,7 @@ impl<'a> Document<'a> {
     }
 
     /// Returns the node at an index from this document.
-    pub(super) fn node(&self, index: usize) -> &Node<'a> {
+    pub(super) fn node(&self, index: usize) -> &XmlNode<'a> {
         &self.nodes[index]
     }
 
@@ -161,7 +161,14 @@ impl<'a> Document<'a> {
     fn push(&mut self, name: &'a str, text: Cow<'a, str>, attribute: bool) -> usize {
         let name = name.rsplit_once(':').map_or(name, |(_prefix, local)| local);
         let index = self.nodes.len();
-        self.nodes.push(Node { name, text, attribute, closed: false, nil: false, end: index + 1 });
+        self.nodes.push(XmlNode {
+            name,
+            text,
+            attribute,
+            closed: false,
+            nil: false,
+            end: index + 1,
+        });
         index
     }
 

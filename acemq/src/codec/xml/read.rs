@@ -10,7 +10,7 @@ use serde::de::{
 use super::{
     super::{probe::Target, scalar::Scalar},
     Fault,
-    document::{Document, Node},
+    document::{Document, XmlNode},
     list,
 };
 
@@ -61,7 +61,7 @@ impl<'d> Content<'d> {
         Self { nodes, item, ..self }
     }
 
-    fn only(&self) -> Result<(usize, &'d Node<'d>), Fault> {
+    fn only(&self) -> Result<(usize, &'d XmlNode<'d>), Fault> {
         match *self.nodes {
             [node] => Ok((node, self.document.node(node))),
             [] => Err(Fault::new("an element is missing")),
@@ -74,7 +74,7 @@ impl<'d> Content<'d> {
 
     /// Keeps an explicit null from being read as an empty string or a blank struct.
     fn reject_nil(&self) -> Result<(), Fault> {
-        let (_, Node { name, nil, .. }) = self.only()?;
+        let (_, XmlNode { name, nil, .. }) = self.only()?;
         if *nil && self.is_nothing() {
             return Err(Fault::new(format!("element `{name}` is nil; use an `Option`")));
         }
@@ -306,7 +306,7 @@ struct Fields<'d> {
     of: &'static str,
     /// The index of the next entry of [`EmptyLists`] to check.
     lists: usize,
-    next: Next<'d>,
+    next: NextValue<'d>,
 }
 
 /// Groups an element's children by name. Groups keep the order of first appearance, because an
@@ -326,7 +326,7 @@ fn by_name(document: &Document<'_>, parent: usize) -> Vec<usize> {
 
 /// The value that comes next.
 #[derive(Clone, Copy)]
-enum Next<'d> {
+enum NextValue<'d> {
     Nodes(usize),
     Text(&'d str),
     EmptyList(&'static str),
@@ -343,7 +343,7 @@ impl<'d> Fields<'d> {
                 "element `{name}`: expected child elements, found text"
             )));
         }
-        Ok(Self { content, nodes, at: 0, text, of, lists: 0, next: Next::Nodes(0) })
+        Ok(Self { content, nodes, at: 0, text, of, lists: 0, next: NextValue::Nodes(0) })
     }
 
     fn name(&self, at: usize) -> Option<&'d str> {
@@ -354,11 +354,11 @@ impl<'d> Fields<'d> {
     fn advance(&mut self) -> Option<&'d str> {
         if let Some(name) = self.name(self.at) {
             let end = (self.at..).find(|&at| self.name(at) != Some(name)).unwrap_or(self.at);
-            self.next = Next::Nodes(end);
+            self.next = NextValue::Nodes(end);
             return Some(name);
         }
         if let Some(text) = self.text.take() {
-            self.next = Next::Text(text);
+            self.next = NextValue::Text(text);
             return Some(TEXT);
         }
         while let Some(&(of, field)) = self.content.lists.get(self.lists) {
@@ -366,7 +366,7 @@ impl<'d> Fields<'d> {
             let absent =
                 || !self.nodes.iter().any(|&node| self.content.document.node(node).name == field);
             if of == self.of && absent() {
-                self.next = Next::EmptyList(field);
+                self.next = NextValue::EmptyList(field);
                 return Some(field);
             }
         }
@@ -386,13 +386,13 @@ impl<'de> MapAccess<'de> for Fields<'_> {
 
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Fault> {
         match self.next {
-            Next::Nodes(end) => {
+            NextValue::Nodes(end) => {
                 let nodes = &self.nodes[self.at..end];
                 self.at = end;
                 seed.deserialize(self.content.of(nodes, false))
             }
-            Next::Text(text) => seed.deserialize(Scalar::<Fault>::new(text)),
-            Next::EmptyList(field) => seed
+            NextValue::Text(text) => seed.deserialize(Scalar::<Fault>::new(text)),
+            NextValue::EmptyList(field) => seed
                 .deserialize(self.content.of(&[], false))
                 .map_err(|_| Fault::Missing { of: Some(self.of), field }),
         }

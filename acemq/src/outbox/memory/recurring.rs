@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use super::{MemoryOutboxStore, rows::Row};
+use super::{MemoryOutboxStore, rows::RecordRow};
 use crate::{
     error::Result,
     outbox::{record::OutboxRecord, recurring::RecurringStore},
@@ -25,7 +25,7 @@ impl RecurringStore for MemoryOutboxStore {
     async fn replace(&self, ids: &[String], record: Option<&OutboxRecord>) -> Result<()> {
         let mut rows = self.rows.lock();
         for id in ids {
-            if rows.by_id.get(id).is_some_and(Row::is_delayed) {
+            if rows.by_id.get(id).is_some_and(RecordRow::is_delayed) {
                 rows.remove(id);
             }
         }

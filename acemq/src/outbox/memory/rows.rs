@@ -16,7 +16,7 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Rows {
-    pub(super) by_id: HashMap<String, Row>,
+    pub(super) by_id: HashMap<String, RecordRow>,
     /// The unpublished records with attempts left, in publishing order.
     pub(super) waiting: BTreeSet<(SystemTime, String)>,
     /// The records with no attempts left.
@@ -25,7 +25,7 @@ pub(super) struct Rows {
     last_added: Option<SystemTime>,
 }
 
-pub(super) struct Row {
+pub(super) struct RecordRow {
     pub(super) record: OutboxRecord,
     pub(super) attempts: u32,
     pub(super) last_error: Option<String>,
@@ -61,7 +61,7 @@ impl Rows {
                 Some(due) => due.time(self.next_time(now)),
                 None => record.explicit_time().unwrap_or_else(|| self.next_time(now)),
             };
-            let row = Row {
+            let row = RecordRow {
                 record: record.clone().stored_at(created_at),
                 attempts: 0,
                 last_error: None,
@@ -103,7 +103,7 @@ impl Rows {
     }
 
     /// The rows with attempts left, in publishing order.
-    pub(super) fn waiting_rows(&self) -> impl Iterator<Item = &Row> {
+    pub(super) fn waiting_rows(&self) -> impl Iterator<Item = &RecordRow> {
         self.waiting.iter().filter_map(|(_, id)| self.by_id.get(id))
     }
 
@@ -128,14 +128,14 @@ impl Rows {
     }
 
     /// The claim's row, if it is unpublished and the fencing token matches.
-    pub(super) fn claimed_by(&mut self, claim: &RecordClaim) -> Option<&mut Row> {
+    pub(super) fn claimed_by(&mut self, claim: &RecordClaim) -> Option<&mut RecordRow> {
         self.by_id.get_mut(claim.id()).filter(|row| {
             row.published_at.is_none() && row.locked_by.as_deref() == Some(claim.token())
         })
     }
 }
 
-impl Row {
+impl RecordRow {
     pub(super) fn is_free(&self, now: SystemTime) -> bool {
         self.locked_until.is_none_or(|until| until <= now)
     }

@@ -51,10 +51,10 @@ impl Mark {
 /// The unwritten marks of one relay, oldest first.
 pub(super) struct PendingMarks {
     lease: Duration,
-    entries: Mutex<Vec<Arc<Entry>>>,
+    entries: Mutex<Vec<Arc<PendingMark>>>,
 }
 
-struct Entry {
+struct PendingMark {
     mark: Mark,
     added: Instant,
 }
@@ -66,7 +66,7 @@ impl PendingMarks {
 
     pub(super) fn add(&self, mark: Mark) {
         if !mark.is_empty() {
-            self.entries.lock().push(Arc::new(Entry { mark, added: Instant::now() }));
+            self.entries.lock().push(Arc::new(PendingMark { mark, added: Instant::now() }));
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use super::{
     cancellation,
-    journal::{AttemptLog, Entry, Journal, Stage, from_micros},
+    journal::{AttemptLog, Journal, Stage, StepEntry, from_micros},
     key,
     status::SagaStatus,
     store::StoredSaga,
@@ -196,7 +196,7 @@ fn waits_until(stored: &StoredSaga, journal: &Journal) -> Option<SystemTime> {
 }
 
 impl SagaStep {
-    fn from_entry(entry: Entry, instance: SagaStatus) -> Self {
+    fn from_entry(entry: StepEntry, instance: SagaStatus) -> Self {
         let status = match entry.stage {
             Stage::Pending if entry.awaits_condition() => SagaStepStatus::Waiting,
             // The worker found no in-doubt handler for it.

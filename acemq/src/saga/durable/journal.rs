@@ -24,7 +24,7 @@ const ABANDONED: &str = "the instance was abandoned";
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Journal {
     pub(super) input: String,
-    pub(super) steps: Vec<Entry>,
+    pub(super) steps: Vec<StepEntry>,
     /// The index of the failed step. Once it is set, only compensations run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) failed: Option<usize>,
@@ -40,7 +40,7 @@ pub(super) struct Journal {
 
 /// The progress of one step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Entry {
+pub(super) struct StepEntry {
     pub(super) name: String,
     pub(super) stage: Stage,
     /// The step's output.
@@ -147,7 +147,7 @@ impl NextAction {
 
 impl Journal {
     pub(super) fn new<'n>(input: String, steps: impl Iterator<Item = Outline<'n>>) -> Self {
-        let entry = |step: Outline<'_>| Entry {
+        let entry = |step: Outline<'_>| StepEntry {
             name: step.name.to_owned(),
             stage: Stage::Pending,
             made: None,
@@ -268,7 +268,7 @@ impl Journal {
     }
 
     fn is_unresolved(&self) -> bool {
-        self.steps.iter().any(Entry::needs_resolution)
+        self.steps.iter().any(StepEntry::needs_resolution)
     }
 
     /// Records the first attempt as started, for an insert whose caller runs the instance.
@@ -409,7 +409,7 @@ impl Journal {
 
     pub(super) fn is_abandoned(&self) -> bool {
         // Releases up to 0.1.2 stored only the reason.
-        let has_reason = |entry: &Entry| entry.action.reason.as_deref() == Some(ABANDONED);
+        let has_reason = |entry: &StepEntry| entry.action.reason.as_deref() == Some(ABANDONED);
         self.abandoned || self.steps.iter().any(has_reason)
     }
 
@@ -427,7 +427,7 @@ impl Journal {
     }
 }
 
-impl Entry {
+impl StepEntry {
     /// Whether its wait has begun, and its check is not being retried after an error.
     pub(super) fn awaits_condition(&self) -> bool {
         let has_begun = |wait: &Wait| wait.until.is_some() && !wait.timed_out;

@@ -42,10 +42,10 @@ use crate::{
 pub struct MemorySagaStore {
     clock: Clock,
     outbox: Option<MemoryOutboxStore>,
-    rows: Arc<Mutex<BTreeMap<String, Row>>>,
+    rows: Arc<Mutex<BTreeMap<String, InstanceRow>>>,
 }
 
-struct Row {
+struct InstanceRow {
     saga: StoredSaga,
     token: Option<String>,
 }
@@ -64,7 +64,7 @@ impl MemorySagaStore {
         self
     }
 
-    fn apply(&self, row: &mut Row, write: &SagaWrite, now: SystemTime) -> Result<()> {
+    fn apply(&self, row: &mut InstanceRow, write: &SagaWrite, now: SystemTime) -> Result<()> {
         if let Some(outbox) = &self.outbox {
             outbox.add_all(&write.records)?;
         }
@@ -82,7 +82,7 @@ impl MemorySagaStore {
     }
 }
 
-impl Row {
+impl InstanceRow {
     fn claim(&mut self, now: SystemTime, lease: Duration) -> ClaimedSaga {
         let token = Uuid::new_v4().to_string();
         self.token = Some(token.clone());
@@ -159,7 +159,7 @@ impl SagaStore for MemorySagaStore {
             claim: SagaClaim::new(new.key.as_str(), token.as_str()),
             stored: saga.clone(),
         };
-        rows.insert(new.key.clone(), Row { saga, token: Some(token) });
+        rows.insert(new.key.clone(), InstanceRow { saga, token: Some(token) });
         Ok(Some(claimed))
     }
 
@@ -172,7 +172,7 @@ impl SagaStore for MemorySagaStore {
     ) -> Result<Vec<ClaimedSaga>> {
         let now = self.clock.now();
         let mut rows = self.rows.lock();
-        let mut due: Vec<&mut Row> = rows
+        let mut due: Vec<&mut InstanceRow> = rows
             .values_mut()
             .filter(|row| row.saga.saga == saga && row.is_due(steps, now))
             .collect();
@@ -207,7 +207,8 @@ impl SagaStore for MemorySagaStore {
     async fn change(&self, read: &StoredSaga, write: &SagaWrite) -> Result<bool> {
         let now = self.clock.now();
         let mut rows = self.rows.lock();
-        let unchanged = |row: &&mut Row| row.saga.version == read.version && !row.is_held(now);
+        let unchanged =
+            |row: &&mut InstanceRow| row.saga.version == read.version && !row.is_held(now);
         let Some(row) = rows.get_mut(&read.key).filter(unchanged) else { return Ok(false) };
         self.apply(row, write, now)?;
         Ok(true)

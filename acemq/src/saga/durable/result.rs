@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::journal::{Entry, Journal, Stage};
+use super::journal::{Journal, Stage, StepEntry};
 use crate::{
     codec::from_json,
     error::{Error, HandlerError, Result},
@@ -48,7 +48,7 @@ fn decode_output<Out: DeserializeOwned>(key: &str, journal: &Journal) -> Result<
     })
 }
 
-fn failure(entry: &Entry, phase: StepPhase) -> StepFailure {
+fn failure(entry: &StepEntry, phase: StepPhase) -> StepFailure {
     let is_action = phase == StepPhase::Action;
     let log = if is_action { &entry.action } else { &entry.undo };
     let reason = log.reason.clone().unwrap_or_else(|| "no reason given".to_owned());

@@ -106,13 +106,13 @@ pub(super) trait TransactionalFn<S>: Send + Sync {
         &'a self,
         store: &'a S,
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<Box<dyn OpenTransaction<S> + 'a>>>;
+    ) -> BoxFuture<'a, Result<Box<dyn StepTransaction<S> + 'a>>>;
 
     fn is_contention(&self, store: &S, error: &(dyn std::error::Error + 'static)) -> bool;
 }
 
 /// An open transaction, with the function to call in it.
-pub(super) trait OpenTransaction<S>: Send {
+pub(super) trait StepTransaction<S>: Send {
     /// Calls the function. The caller applies the timeout. The output is `None` if the condition of
     /// a waiting step does not hold.
     fn call<'a>(
@@ -193,10 +193,10 @@ where
         &'a self,
         store: &'a S,
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<Box<dyn OpenTransaction<S> + 'a>>> {
+    ) -> BoxFuture<'a, Result<Box<dyn StepTransaction<S> + 'a>>> {
         Box::pin(async move {
             let (transaction, hold) = store.open_with_timeout(timeout).await?;
-            let opened: Box<dyn OpenTransaction<S> + 'a> = Box::new(TypedTransaction {
+            let opened: Box<dyn StepTransaction<S> + 'a> = Box::new(TypedTransaction {
                 function: &self.0,
                 store,
                 transaction: Some(transaction),
@@ -212,7 +212,7 @@ where
     }
 }
 
-impl<S, T, R, F, Fut> OpenTransaction<S> for TypedTransaction<'_, F, T, R, S>
+impl<S, T, R, F, Fut> StepTransaction<S> for TypedTransaction<'_, F, T, R, S>
 where
     S: TransactionalSagaStore,
     T: DeserializeOwned,

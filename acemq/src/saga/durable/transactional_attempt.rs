@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 use super::{
     attempt::{Attempt, AttemptOutcome, Transition},
     lease::{Fencing, RetryBudget, WriteStatus},
-    step_fn::{CallOutcome, OpenTransaction, TransactionalFn},
+    step_fn::{CallOutcome, StepTransaction, TransactionalFn},
     store::{SagaNext, SagaStore},
 };
 use crate::{
@@ -135,7 +135,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
     /// Commits the step's writes together with the transition.
     async fn commit(
         &self,
-        transaction: Box<dyn OpenTransaction<S> + '_>,
+        transaction: Box<dyn StepTransaction<S> + '_>,
         output: String,
     ) -> RunOutcome {
         let Attempt { instance, action, .. } = self.attempt;
@@ -203,6 +203,6 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
 }
 
 /// Returns whether the connection was lost.
-async fn roll_back<S>(transaction: Box<dyn OpenTransaction<S> + '_>) -> bool {
+async fn roll_back<S>(transaction: Box<dyn StepTransaction<S> + '_>) -> bool {
     timeout(ROLLBACK_TIMEOUT, transaction.roll_back()).await.unwrap_or(false)
 }

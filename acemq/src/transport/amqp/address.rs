@@ -13,7 +13,7 @@ use url::{Host, Url};
 
 use self::{
     parts::{decode_part, invalid},
-    query::Query,
+    query::UrlQuery,
 };
 use super::frame::control::Tuning;
 use crate::{
@@ -90,7 +90,8 @@ impl Address {
         if [&username, &password].iter().any(|text| text.contains('\0')) {
             return Err(invalid("its user or password contains a NUL"));
         }
-        let Query { tuning, is_external, tls, connection_timeout } = Query::of(&url, wants_tls)?;
+        let UrlQuery { tuning, is_external, tls, connection_timeout } =
+            UrlQuery::of(&url, wants_tls)?;
         let port = url.port().unwrap_or(if wants_tls { 5671 } else { 5672 });
         let vhost = parts::virtual_host(&path).map_err(|why| invalid(&why))?;
         Ok(Self {

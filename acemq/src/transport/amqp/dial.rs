@@ -33,7 +33,7 @@ use crate::{
 /// The nodes of a broker or cluster, and their credentials.
 #[derive(Debug)]
 pub(super) struct Target {
-    nodes: Vec<Node>,
+    nodes: Vec<DialTarget>,
     credentials: Option<CredentialsProvider>,
     /// The node to try first: the last that worked, or its successor after a lost connection.
     first: Arc<AtomicUsize>,
@@ -42,7 +42,7 @@ pub(super) struct Target {
 }
 
 #[derive(Debug)]
-struct Node {
+struct DialTarget {
     address: Address,
     /// `None` for a plain connection.
     tls: Option<Tls>,
@@ -74,7 +74,7 @@ impl Target {
                     "EXTERNAL authentication cannot be combined with credentials; leave one of them out",
                 ));
             }
-            nodes.push(Node { address, tls });
+            nodes.push(DialTarget { address, tls });
         }
         if nodes.is_empty() {
             return Err(invalid_config("no broker URL was given"));

@@ -11,7 +11,7 @@ use std::{
 use tokio::sync::watch;
 
 use super::{
-    channel::{consume, declare, publish::Publisher},
+    channel::{consume, declare, publish::PublishChannel},
     connection::{handle::Connection, ids::Lifetime, tasks::DriverHandle},
     error,
 };
@@ -44,7 +44,7 @@ impl NodeCursor {
 pub(super) struct AmqpLink {
     pub(super) connection: Arc<Connection>,
     pub(super) driver: DriverHandle,
-    pub(super) publisher: Option<Arc<Publisher>>,
+    pub(super) publisher: Option<Arc<PublishChannel>>,
     pub(super) node: NodeCursor,
     /// The broker URL without the password.
     pub(super) peer: String,
@@ -56,7 +56,7 @@ impl AmqpLink {
     pub(super) async fn open_publisher(&mut self) -> Result<()> {
         let action = "open the publishing channel";
         let id = self.connection.ids.take(Lifetime::Long, action).await?;
-        let (publisher, ready) = Publisher::start(&self.connection, id);
+        let (publisher, ready) = PublishChannel::start(&self.connection, id);
         self.publisher = Some(publisher);
         match ready.await {
             Ok(()) => Ok(()),

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use super::{
-    overflow::Overflow,
+    overflow::OverflowRule,
     publish::TTL_MAX,
-    queue::{Queue, Rules},
+    queue::{MemoryQueue, Rules},
 };
 use crate::{
     envelope::{HeaderValue, Headers},
@@ -156,12 +156,12 @@ fn finish(mut rules: Rules, arguments: &Headers) -> Result<Rules, Refusal> {
         if !arguments.contains_key(DELIVERY_LIMIT_ARGUMENT) {
             rules.delivery_limit = Some(DELIVERY_LIMIT);
         }
-        if rules.overflow == Overflow::RejectToDeadLetters {
+        if rules.overflow == OverflowRule::RejectToDeadLetters {
             // Quorum queues do not support this mode and fall back.
-            rules.overflow = Overflow::DropHead;
+            rules.overflow = OverflowRule::DropHead;
         }
         // RabbitMQ ignores at-least-once dead-lettering without `reject-publish`.
-        rules.at_least_once &= rules.overflow == Overflow::Reject;
+        rules.at_least_once &= rules.overflow == OverflowRule::Reject;
         return Ok(rules);
     }
     let of_quorum = [DELIVERY_LIMIT_ARGUMENT, DEAD_LETTER_STRATEGY];
@@ -171,11 +171,11 @@ fn finish(mut rules: Rules, arguments: &Headers) -> Result<Rules, Refusal> {
     }
 }
 
-fn overflow(value: &HeaderValue) -> Result<Overflow, Refusal> {
+fn overflow(value: &HeaderValue) -> Result<OverflowRule, Refusal> {
     match value.as_str() {
-        Some("drop-head") => Ok(Overflow::DropHead),
-        Some("reject-publish") => Ok(Overflow::Reject),
-        Some("reject-publish-dlx") => Ok(Overflow::RejectToDeadLetters),
+        Some("drop-head") => Ok(OverflowRule::DropHead),
+        Some("reject-publish") => Ok(OverflowRule::Reject),
+        Some("reject-publish-dlx") => Ok(OverflowRule::RejectToDeadLetters),
         _ => Err(wrong(OVERFLOW, "not drop-head, reject-publish or reject-publish-dlx")),
     }
 }
@@ -205,7 +205,7 @@ fn wrong(name: &str, what: &str) -> Refusal {
 }
 
 /// The first difference between a declaration and the existing queue.
-pub(super) fn conflict(spec: &QueueSpec, existing: &Queue) -> Option<Conflict> {
+pub(super) fn conflict(spec: &QueueSpec, existing: &MemoryQueue) -> Option<Conflict> {
     let flags = [
         ("durable", spec.durable, existing.durable),
         ("auto_delete", spec.auto_delete, existing.auto_delete),

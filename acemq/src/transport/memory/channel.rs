@@ -9,7 +9,7 @@ use tokio::task::coop;
 
 use super::{
     broker::Broker,
-    consumer::{Next, Settlement, ended},
+    consumer::{Disposition, NextEvent, ended},
     ready::Stored,
     state::{Id, State},
 };
@@ -47,13 +47,17 @@ impl ConsumeChannel for MemoryChannel {
         let budget = ready!(coop::poll_proceed(context));
         let next = match self.broker.upgrade() {
             Some(broker) => broker.act(|state| state.next_event(self.id, context.waker())),
-            None => Some(Next::Ended(ConsumeEnd::Lost("the memory broker is gone".to_owned()))),
+            None => {
+                Some(NextEvent::Ended(ConsumeEnd::Lost("the memory broker is gone".to_owned())))
+            }
         };
         let Some(next) = next else { return Poll::Pending };
         budget.made_progress();
         Poll::Ready(match next {
-            Next::Delivery(tag, stored) => ConsumeEvent::Delivery(Box::new(delivery(tag, &stored))),
-            Next::Ended(end) => {
+            NextEvent::Delivery(tag, stored) => {
+                ConsumeEvent::Delivery(Box::new(delivery(tag, &stored)))
+            }
+            NextEvent::Ended(end) => {
                 self.ended = true;
                 ConsumeEvent::Ended(end)
             }
@@ -147,10 +151,10 @@ struct MemorySettler {
 }
 
 impl MemorySettler {
-    fn settle(&self, tag: u64, settlement: Settlement) -> bool {
+    fn settle(&self, tag: u64, disposition: Disposition) -> bool {
         self.broker
             .upgrade()
-            .is_some_and(|broker| broker.act(|state| state.settle(self.id, tag, settlement)))
+            .is_some_and(|broker| broker.act(|state| state.settle(self.id, tag, disposition)))
     }
 }
 
@@ -162,10 +166,10 @@ impl Settler for MemorySettler {
     }
 
     fn ack(&self, tag: u64) -> bool {
-        self.settle(tag, Settlement::Accept)
+        self.settle(tag, Disposition::Accept)
     }
 
     fn nack(&self, tag: u64, requeue: bool) -> bool {
-        self.settle(tag, if requeue { Settlement::Requeue } else { Settlement::Reject })
+        self.settle(tag, if requeue { Disposition::Requeue } else { Disposition::Reject })
     }
 }

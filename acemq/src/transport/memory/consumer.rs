@@ -14,7 +14,7 @@ use crate::{
     transport::{ConsumeEnd, DIRECT_REPLY_TO, Subscription},
 };
 
-pub(super) struct Consumer {
+pub(super) struct MemoryConsumer {
     pub(super) link: Id,
     pub(super) queue: QueueName,
     queue_id: Id,
@@ -34,19 +34,19 @@ pub(super) struct Consumer {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Settlement {
+pub(super) enum Disposition {
     Accept,
     Reject,
     Requeue,
 }
 
 /// A consumer's next event.
-pub(super) enum Next {
+pub(super) enum NextEvent {
     Delivery(u64, Stored),
     Ended(ConsumeEnd),
 }
 
-impl Consumer {
+impl MemoryConsumer {
     pub(super) fn has_room(&self) -> bool {
         self.end.is_none() && self.unsettled.len() - self.held < self.prefetch
     }
@@ -62,18 +62,18 @@ impl Consumer {
         self.waker.take()
     }
 
-    fn next(&mut self, waker: &Waker) -> Option<Next> {
+    fn next(&mut self, waker: &Waker) -> Option<NextEvent> {
         if let Some(end @ ConsumeEnd::Lost(_)) = &self.end {
-            return Some(Next::Ended(end.clone()));
+            return Some(NextEvent::Ended(end.clone()));
         }
         while self.taken < self.last_tag {
             self.taken += 1;
             if let Some(stored) = self.unsettled.get(&self.taken) {
-                return Some(Next::Delivery(self.taken, stored.clone()));
+                return Some(NextEvent::Delivery(self.taken, stored.clone()));
             }
         }
         if let Some(end) = &self.end {
-            return Some(Next::Ended(end.clone()));
+            return Some(NextEvent::Ended(end.clone()));
         }
         match &mut self.waker {
             Some(known) => known.clone_from(waker),
@@ -98,7 +98,7 @@ impl State {
         }
         let id = self.next_id();
         let (queue, queue_id) = self.join(link, name, id, *exclusive)?;
-        let consumer = Consumer {
+        let consumer = MemoryConsumer {
             link,
             queue,
             queue_id,
@@ -183,10 +183,10 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn next_event(&mut self, id: Id, waker: &Waker) -> Option<Next> {
+    pub(super) fn next_event(&mut self, id: Id, waker: &Waker) -> Option<NextEvent> {
         match self.consumers.get_mut(&id) {
             Some(consumer) => consumer.next(waker),
-            None => Some(Next::Ended(ConsumeEnd::Lost("the channel is closed".to_owned()))),
+            None => Some(NextEvent::Ended(ConsumeEnd::Lost("the channel is closed".to_owned()))),
         }
     }
 
@@ -197,13 +197,13 @@ impl State {
             .is_some_and(|consumer| !matches!(consumer.end, Some(ConsumeEnd::Lost(_))))
     }
 
-    pub(super) fn settle(&mut self, id: Id, tag: u64, settlement: Settlement) -> bool {
+    pub(super) fn settle(&mut self, id: Id, tag: u64, disposition: Disposition) -> bool {
         if !self.holds_deliveries(id) {
             return false;
         }
         let Some(consumer) = self.consumers.get_mut(&id) else { return false };
         // Redeliveries are exempt, so that crashes never exhaust a delivery limit.
-        if settlement == Settlement::Accept
+        if disposition == Disposition::Accept
             && let Some(stored) = consumer.unsettled.get(&tag).filter(|it| !it.redelivered)
             && self.faults.strikes(Fault::Crash, &consumer.queue, &stored.message)
         {
@@ -224,10 +224,12 @@ impl State {
         if waits && let Some(queue) = self.queues.get_mut(&queue) {
             queue.waiting.push_back(id);
         }
-        match settlement {
-            Settlement::Accept => {}
-            Settlement::Reject => self.route_dead_letter(&queue, &stored.message, Reason::Rejected),
-            Settlement::Requeue => self.requeue(&queue, queue_id, stored),
+        match disposition {
+            Disposition::Accept => {}
+            Disposition::Reject => {
+                self.route_dead_letter(&queue, &stored.message, Reason::Rejected)
+            }
+            Disposition::Requeue => self.requeue(&queue, queue_id, stored),
         }
         self.run(&queue);
         true
@@ -242,7 +244,7 @@ impl State {
 
     /// Whether any consumer holds messages of a queue.
     pub(super) fn holds_any_of(&self, queue: Id) -> bool {
-        let holds = |it: &Consumer| it.queue_id == queue && !it.unsettled.is_empty();
+        let holds = |it: &MemoryConsumer| it.queue_id == queue && !it.unsettled.is_empty();
         self.consumers.values().any(holds)
     }
 

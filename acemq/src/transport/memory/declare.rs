@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{
     arguments,
-    exchange::Exchange,
-    queue::Queue,
+    exchange::MemoryExchange,
+    queue::MemoryQueue,
     state::{Id, State},
 };
 use crate::{
@@ -27,7 +27,7 @@ impl State {
             if spec.name.starts_with("amq.") {
                 return fail(ErrorKind::Refused, "the prefix amq. is reserved for the broker");
             }
-            self.exchanges.insert(spec.name.clone(), Exchange::new(spec, alternate));
+            self.exchanges.insert(spec.name.clone(), MemoryExchange::new(spec, alternate));
             return Ok(());
         };
         let display = |value: bool| value.to_string();
@@ -83,7 +83,7 @@ impl State {
         }
         let name: Arc<str> = name.into();
         let owner = spec.exclusive.then_some(link);
-        let queue = Queue::new(self.next_id(), name.clone(), owner, spec, rules);
+        let queue = MemoryQueue::new(self.next_id(), name.clone(), owner, spec, rules);
         let info = queue.info();
         self.queues.insert(name.clone(), queue);
         self.schedule_deadline(&name);
@@ -189,7 +189,12 @@ impl State {
     }
 
     /// Returns the queue, unless it is missing or exclusive to another link.
-    pub(super) fn queue_for(&mut self, link: Id, name: &str, doing: &str) -> Result<&mut Queue> {
+    pub(super) fn queue_for(
+        &mut self,
+        link: Id,
+        name: &str,
+        doing: &str,
+    ) -> Result<&mut MemoryQueue> {
         match self.queues.get_mut(name) {
             None => Err(queue_error(ErrorKind::NotFound, doing, name, NOT_FOUND)),
             Some(queue) if queue.owner.is_some_and(|owner| owner != link) => {

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use super::{arguments, headers::HeaderMatch, state::QueueName};
+use super::{arguments, headers::HeaderCondition, state::QueueName};
 use crate::{
     envelope::Headers,
     error::ErrorKind,
@@ -12,14 +12,14 @@ use crate::{
 /// The capacity of the route cache.
 const ROUTES_KEPT: usize = 1_024;
 
-pub(super) struct Exchange {
+pub(super) struct MemoryExchange {
     pub(super) kind: ExchangeKind,
     pub(super) durable: bool,
     pub(super) auto_delete: bool,
     pub(super) internal: bool,
     /// The alternate exchange, for unroutable messages.
     pub(super) alternate: Option<String>,
-    bindings: Vec<Binding>,
+    bindings: Vec<MemoryBinding>,
     /// A cache by routing key, since most applications use few keys.
     routes: HashMap<String, Routes>,
 }
@@ -31,16 +31,16 @@ pub(super) struct Routes {
     pub(super) exchanges: Vec<String>,
 }
 
-struct Binding {
+struct MemoryBinding {
     target: BindTarget,
     key: String,
     /// Part of the binding's identity, even if routing ignores them.
     arguments: Headers,
     /// For a headers exchange.
-    by_headers: Option<HeaderMatch>,
+    by_headers: Option<HeaderCondition>,
 }
 
-impl Exchange {
+impl MemoryExchange {
     pub(super) fn new(spec: &ExchangeSpec, alternate: Option<String>) -> Self {
         Self {
             kind: spec.kind,
@@ -83,7 +83,7 @@ impl Exchange {
         routes
     }
 
-    fn matching(&self, matches: impl Fn(&Binding) -> bool) -> Routes {
+    fn matching(&self, matches: impl Fn(&MemoryBinding) -> bool) -> Routes {
         let (mut queues, mut exchanges) = (Vec::<QueueName>::new(), Vec::new());
         for binding in self.bindings.iter().filter(|binding| matches(binding)) {
             match &binding.target {
@@ -101,7 +101,7 @@ impl Exchange {
 
     pub(super) fn bind(&mut self, binding: &BindingSpec) -> Result<(), (ErrorKind, String)> {
         let by_headers = match self.kind {
-            ExchangeKind::Headers => Some(HeaderMatch::of(&binding.arguments)?),
+            ExchangeKind::Headers => Some(HeaderCondition::of(&binding.arguments)?),
             _ => {
                 arguments::reject_known_arguments(&binding.arguments)?;
                 None
@@ -109,7 +109,7 @@ impl Exchange {
         };
         if !self.bindings.iter().any(|bound| bound.target == binding.target && bound.is(binding)) {
             let BindingSpec { target, routing_key: key, arguments, .. } = binding.clone();
-            self.bindings.push(Binding { target, key, arguments, by_headers });
+            self.bindings.push(MemoryBinding { target, key, arguments, by_headers });
             self.routes.clear();
         }
         Ok(())
@@ -129,7 +129,7 @@ impl Exchange {
     }
 }
 
-impl Binding {
+impl MemoryBinding {
     /// Compares all but the target.
     fn is(&self, binding: &BindingSpec) -> bool {
         self.key == binding.routing_key && self.arguments == binding.arguments

@@ -8,13 +8,13 @@ use crate::{
 const MATCH: &str = "x-match";
 
 /// The condition of one binding.
-pub(crate) struct HeaderMatch {
+pub(crate) struct HeaderCondition {
     /// Whether one matching header suffices.
     any: bool,
     headers: Vec<(String, HeaderValue)>,
 }
 
-impl HeaderMatch {
+impl HeaderCondition {
     /// Parses a binding's arguments. `all` and `any` ignore names that start with `x-`.
     pub(crate) fn of(arguments: &Headers) -> Result<Self, (ErrorKind, String)> {
         let (any, with_x) = match arguments.get(MATCH) {

@@ -132,7 +132,7 @@ impl State {
         for exchange in transient.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.remove_exchange(&exchange);
         }
-        self.queues.values_mut().for_each(super::queue::Queue::restart);
+        self.queues.values_mut().for_each(super::queue::MemoryQueue::restart);
     }
 }
 

@@ -36,7 +36,7 @@ use std::{
 pub(crate) use self::faults::FaultRates;
 use self::{broker::Broker, link::MemoryLink};
 #[cfg(feature = "_management")]
-pub(crate) use self::{exchange::topic_matches, headers::HeaderMatch};
+pub(crate) use self::{exchange::topic_matches, headers::HeaderCondition};
 pub use self::{message::MemoryMessage, testing::MemoryBroker};
 use super::{DialOptions, Link, Transport};
 use crate::{

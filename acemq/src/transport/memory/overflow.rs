@@ -1,13 +1,13 @@
 //! Queue overflow.
 
 use super::{
-    queue::{Queue, Rules},
+    queue::{MemoryQueue, Rules},
     ready::Stored,
 };
 
 /// The argument `x-overflow`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Overflow {
+pub(super) enum OverflowRule {
     /// Drops the oldest messages.
     #[default]
     DropHead,
@@ -28,11 +28,11 @@ impl Rules {
     }
 }
 
-impl Queue {
+impl MemoryQueue {
     /// Whether the queue accepts a body of this size. Otherwise the publish is nacked.
     pub(super) fn admits(&mut self, body: usize) -> bool {
         let rules = &self.rules;
-        if rules.overflow == Overflow::DropHead || !rules.has_limits() {
+        if rules.overflow == OverflowRule::DropHead || !rules.has_limits() {
             return true;
         }
         let (messages, bytes) = self.held();
@@ -53,14 +53,17 @@ impl Queue {
     /// Removes the head if the queue exceeds a limit.
     pub(super) fn pop_surplus(&mut self) -> Option<Stored> {
         let (rules, ready) = (&self.rules, &self.ready);
-        let is_full = rules.overflow == Overflow::DropHead
+        let is_full = rules.overflow == OverflowRule::DropHead
             && rules.exceeds_limits(ready.len(), ready.bytes());
         if is_full { self.ready.pop() } else { None }
     }
 
     /// Makes a quorum queue that exceeds a limit reject messages.
     pub(super) fn update_overflow(&mut self) {
-        if self.rules.quorum && self.rules.overflow == Overflow::Reject && self.rules.has_limits() {
+        if self.rules.quorum
+            && self.rules.overflow == OverflowRule::Reject
+            && self.rules.has_limits()
+        {
             let (messages, bytes) = self.held();
             self.refuses |= self.rules.exceeds_limits(messages, bytes);
         }

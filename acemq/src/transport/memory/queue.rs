@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 use super::{
-    overflow::Overflow,
+    overflow::OverflowRule,
     ready::{Ready, Stored},
     state::{Id, QueueName},
     undelivered::Undelivered,
@@ -15,7 +15,7 @@ use crate::{
     transport::{Outgoing, Properties, QueueInfo, QueueSpec},
 };
 
-pub(super) struct Queue {
+pub(super) struct MemoryQueue {
     pub(super) id: Id,
     pub(super) name: QueueName,
     pub(super) durable: bool,
@@ -55,7 +55,7 @@ pub(super) struct Rules {
     pub(super) at_least_once: bool,
     pub(super) max_length: Option<u64>,
     pub(super) max_bytes: Option<u64>,
-    pub(super) overflow: Overflow,
+    pub(super) overflow: OverflowRule,
     /// The argument `x-expires`.
     pub(super) expires: Option<Duration>,
     pub(super) quorum: bool,
@@ -65,7 +65,7 @@ pub(super) struct Rules {
     pub(super) delivery_limit: Option<u32>,
 }
 
-impl Queue {
+impl MemoryQueue {
     pub(super) fn new(
         id: Id,
         name: QueueName,

@@ -8,8 +8,9 @@ use std::{
 use tokio::time::Instant;
 
 use super::{
-    broker::Effects, consumer::Consumer, death::Reason, exchange::Exchange, faults::Injector,
-    link::Attached, message::MemoryMessage, overflow::Overflow, queue::Queue, ready::Stored,
+    broker::Effects, consumer::MemoryConsumer, death::Reason, exchange::MemoryExchange,
+    faults::Injector, link::Attached, message::MemoryMessage, overflow::OverflowRule,
+    queue::MemoryQueue, ready::Stored,
 };
 use crate::{
     transport::{ExchangeKind, Outgoing},
@@ -28,9 +29,9 @@ pub(super) type QueueName = Arc<str>;
 
 pub(super) struct State {
     pub(super) clock: Clock,
-    pub(super) exchanges: HashMap<String, Exchange>,
-    pub(super) queues: HashMap<QueueName, Queue>,
-    pub(super) consumers: BTreeMap<Id, Consumer>,
+    pub(super) exchanges: HashMap<String, MemoryExchange>,
+    pub(super) queues: HashMap<QueueName, MemoryQueue>,
+    pub(super) consumers: BTreeMap<Id, MemoryConsumer>,
     /// Links that have not ended.
     pub(super) links: BTreeMap<Id, Attached>,
     /// The reason of the current resource alarm.
@@ -57,7 +58,7 @@ impl State {
         Self {
             clock: Clock::start(),
             exchanges: exchanges
-                .map(|(name, kind)| (name.to_owned(), Exchange::predeclared(kind)))
+                .map(|(name, kind)| (name.to_owned(), MemoryExchange::predeclared(kind)))
                 .into(),
             queues: HashMap::new(),
             consumers: BTreeMap::new(),
@@ -120,7 +121,7 @@ impl State {
     pub(super) fn enqueue(&mut self, name: &str, message: Arc<Outgoing>) -> bool {
         let Some(queue) = self.queues.get_mut(name) else { return true };
         if !queue.admits(message.body.len()) {
-            if queue.rules.overflow == Overflow::RejectToDeadLetters {
+            if queue.rules.overflow == OverflowRule::RejectToDeadLetters {
                 self.route_dead_letter(name, &message, Reason::MaxLength);
             }
             return false;

@@ -30,14 +30,14 @@ const KNOWN: [&str; 10] = [
 /// RabbitMQ's default.
 const FRAME_MAX: u32 = 131_072;
 
-pub(super) struct Query {
+pub(super) struct UrlQuery {
     pub(super) tuning: Tuning,
     pub(super) is_external: bool,
     pub(super) tls: Option<Tls>,
     pub(super) connection_timeout: Option<Duration>,
 }
 
-impl Query {
+impl UrlQuery {
     pub(super) fn of(url: &Url, wants_tls: bool) -> Result<Self> {
         let mut given = given(url)?;
         let tuning = Tuning {

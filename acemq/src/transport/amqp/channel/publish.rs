@@ -35,13 +35,13 @@ use crate::{
     util::sync::Mutex,
 };
 
-pub(crate) struct Publisher {
+pub(crate) struct PublishChannel {
     connection: Arc<Connection>,
     number: u16,
     state: Mutex<State>,
 }
 
-impl Publisher {
+impl PublishChannel {
     /// Opens the channel. The receiver completes once it is in confirm mode.
     pub(crate) fn start(
         connection: &Arc<Connection>,
@@ -150,7 +150,7 @@ impl Publisher {
     }
 }
 
-impl Channel for Publisher {
+impl Channel for PublishChannel {
     fn take_outgoing(&self, out: &mut WriteBuffer) {
         self.lock().take_outgoing(out);
     }
@@ -177,8 +177,8 @@ impl Channel for Publisher {
     }
 }
 
-impl std::fmt::Debug for Publisher {
+impl std::fmt::Debug for PublishChannel {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Publisher").field("channel", &self.number).finish_non_exhaustive()
+        f.debug_struct("PublishChannel").field("channel", &self.number).finish_non_exhaustive()
     }
 }

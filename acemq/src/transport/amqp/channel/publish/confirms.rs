@@ -12,7 +12,7 @@ pub(super) type Settled = (ConfirmSender, Result<(), PublishFailure>);
 #[derive(Debug)]
 pub(super) struct ConfirmWindow {
     /// One entry per consecutive tag. An out-of-order confirm leaves an empty entry.
-    entries: VecDeque<Entry>,
+    entries: VecDeque<WindowEntry>,
     /// The tag of the first entry. Tags of a channel count from 1.
     first: u64,
     /// Tags from this one on have not been handed to the socket.
@@ -20,7 +20,7 @@ pub(super) struct ConfirmWindow {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct WindowEntry {
     publish: Option<Publish>,
     returned: Option<Box<PublishFailure>>,
 }
@@ -37,7 +37,7 @@ impl ConfirmWindow {
     }
 
     pub(super) fn push(&mut self, publish: Publish) {
-        self.entries.push_back(Entry { publish: Some(publish), returned: None });
+        self.entries.push_back(WindowEntry { publish: Some(publish), returned: None });
     }
 
     /// Marks all entries as written to the socket.
@@ -50,7 +50,7 @@ impl ConfirmWindow {
         (message_id, exchange, routing_key): (&str, &str, &str),
         failure: PublishFailure,
     ) {
-        let describes = |entry: &&mut Entry| {
+        let describes = |entry: &&mut WindowEntry| {
             entry.returned.is_none()
                 && entry.publish.as_ref().is_some_and(|Publish { message, .. }| {
                     message.mandatory
@@ -86,7 +86,8 @@ impl ConfirmWindow {
         let index = tag.checked_sub(self.first).and_then(|index| usize::try_from(index).ok());
         let Some(entry) = index.and_then(|index| self.entries.get_mut(index)) else { return };
         settled.extend(
-            Entry { publish: entry.publish.take(), returned: entry.returned.take() }.settled(acked),
+            WindowEntry { publish: entry.publish.take(), returned: entry.returned.take() }
+                .settled(acked),
         );
         while self.entries.front().is_some_and(|entry| entry.publish.is_none()) {
             self.entries.pop_front();
@@ -108,7 +109,7 @@ impl ConfirmWindow {
     }
 }
 
-impl Entry {
+impl WindowEntry {
     fn settled(self, acked: bool) -> Option<Settled> {
         let verdict = match (self.returned, acked) {
             (Some(failure), _) => Err(*failure),

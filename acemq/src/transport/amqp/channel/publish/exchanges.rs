@@ -16,7 +16,7 @@ pub(super) struct Exchanges {
     held: HashMap<String, VecDeque<Publish>>,
 }
 
-pub(super) enum Route {
+pub(super) enum RouteDecision {
     Write(Publish),
     /// Held for a check that is in progress.
     Held,
@@ -26,15 +26,15 @@ pub(super) enum Route {
 
 impl Exchanges {
     /// Holds the publish unless its exchange is known to exist.
-    pub(super) fn route(&mut self, publish: Publish) -> Route {
+    pub(super) fn route(&mut self, publish: Publish) -> RouteDecision {
         let exchange = &*publish.message.exchange;
         if exchange.is_empty() || self.known.contains(exchange) {
-            return Route::Write(publish);
+            return RouteDecision::Write(publish);
         }
-        let Some(publish) = self.hold(publish) else { return Route::Held };
+        let Some(publish) = self.hold(publish) else { return RouteDecision::Held };
         let exchange = publish.message.exchange.to_string();
         self.held.insert(exchange.clone(), VecDeque::from([publish]));
-        Route::Check(exchange)
+        RouteDecision::Check(exchange)
     }
 
     /// Queues the publish behind others held for its exchange, or returns it.

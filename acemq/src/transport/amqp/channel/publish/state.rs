@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use super::{
     confirms::{ConfirmWindow, Settled},
     direct_reply::Listener,
-    exchanges::{Exchanges, Route, lose, refuse},
+    exchanges::{Exchanges, RouteDecision, lose, refuse},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -209,9 +209,9 @@ impl State {
 
     fn route(&mut self, publish: Publish, effects: &mut Effects) {
         match self.exchanges.route(publish) {
-            Route::Write(publish) => self.write(publish, effects),
-            Route::Held => {}
-            Route::Check(exchange) => effects.check.push(exchange),
+            RouteDecision::Write(publish) => self.write(publish, effects),
+            RouteDecision::Held => {}
+            RouteDecision::Check(exchange) => effects.check.push(exchange),
         }
     }
 
