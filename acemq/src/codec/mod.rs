@@ -235,7 +235,7 @@ pub(crate) fn has_suffix(content_type: &str, suffix: &str) -> bool {
 /// Whether `content_type` is `text/*`, XML, YAML or TOML.
 pub(crate) fn is_textual(content_type: &str) -> bool {
     let essence = essence(content_type);
-    let is_text = essence.get(..5).is_some_and(|family| family.eq_ignore_ascii_case("text/"));
+    let is_text = essence.get(..5).is_some_and(|prefix| prefix.eq_ignore_ascii_case("text/"));
     let types = ["application/xml", "application/yaml", "application/x-yaml", "application/toml"];
     is_text
         || types.iter().any(|known| essence.eq_ignore_ascii_case(known))

@@ -140,13 +140,13 @@ collect! { SerializeSeq SerializeTuple }
 
 /// Deserializes a byte string or a sequence of bytes.
 pub(super) fn value<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    T::deserialize(Source(bytes))
+    T::deserialize(BytesDeserializer(bytes))
 }
 
 /// Deserializes as a byte string, unless the target expects a sequence.
-struct Source<'a>(&'a [u8]);
+struct BytesDeserializer<'a>(&'a [u8]);
 
-impl<'de> Deserializer<'de> for Source<'_> {
+impl<'de> Deserializer<'de> for BytesDeserializer<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

@@ -17,7 +17,7 @@ use super::{
     shared::Shared,
     worker::yield_to_queue,
 };
-use crate::handler::{Job, Member, Received, Settle, Source, Verdict};
+use crate::handler::{DeliverySource, Job, Member, Received, Settle, Verdict};
 
 /// How long a message waits for others if a test's faults ask for a batch.
 const INJECTED_WAIT: Duration = Duration::from_millis(20);
@@ -135,7 +135,7 @@ struct BatchSource<'a> {
     token: AckToken<'a>,
 }
 
-impl Source for BatchSource<'_> {
+impl DeliverySource for BatchSource<'_> {
     fn is_open(&self) -> bool {
         self.token.is_unsettled()
     }

@@ -142,7 +142,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// Uses the bare message id as the idempotency key, so that AceMQ consumers in other languages
     /// can share the queue and its table.
     pub fn key_shared_with_family(mut self) -> Self {
-        self.key.scope = KeyScope::Family;
+        self.key.scope = KeyScope::Shared;
         self
     }
 

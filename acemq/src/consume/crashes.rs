@@ -2,8 +2,9 @@
 //!
 //! A crash redelivers every prefetched message, and so does a deploy. The broker's delivery count
 //! therefore cannot tell which message was at fault, if any. One that nears the delivery limit
-//! becomes a *suspect*: it is replaced by a copy that records the count in a header. A client holds
-//! one suspect at a time, so a suspect that is redelivered was running when its process died.
+//! is a suspected poison message, or *suspect*. It is replaced by a copy that records the count in
+//! a header. A client holds one suspect at a time, so a suspect that is redelivered was running when
+//! its process died.
 //! While it has suspects, every redelivered message becomes one: a second poison message would
 //! otherwise crash the process ten times beside them.
 

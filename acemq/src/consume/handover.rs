@@ -11,7 +11,7 @@ use super::{
     shared::Shared,
 };
 use crate::{
-    handler::{ConsumerState, HAND_OVER_AFTER, Job, Received, Settle, Source, Verdict},
+    handler::{ConsumerState, DeliverySource, HAND_OVER_AFTER, Job, Received, Settle, Verdict},
     interceptor::Settlement,
     topology::is_ordered_queue,
     transport::Settler,
@@ -66,7 +66,7 @@ impl Shared {
 /// The source of a message that has been requeued, and is only decoded and claimed.
 struct Probe;
 
-impl Source for Probe {
+impl DeliverySource for Probe {
     fn is_open(&self) -> bool {
         true
     }

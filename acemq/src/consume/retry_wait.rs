@@ -59,9 +59,9 @@ impl RetryWaits {
         };
         let is_outage = self.count_failure(cx.counters.read().acknowledged) > OUTAGE;
         let mut wait = plan(policy, *declares);
-        if let (Some(_), Wait::InBroker(rung)) = (requested, &wait)
-            && !policy.rungs(queue).contains(rung)
-            && !self.delay_queues.declare(client, queue, rung).await
+        if let (Some(_), Wait::InBroker(delay_queue)) = (requested, &wait)
+            && !policy.delay_queues(queue).contains(delay_queue)
+            && !self.delay_queues.declare(client, queue, delay_queue).await
         {
             wait = plan(policy, false);
         }
@@ -72,14 +72,14 @@ impl RetryWaits {
         let permit = self.try_acquire();
         if permit.is_none()
             && *declares
-            && let Wait::InBroker(rung) = plan(&policy.overflowing(), true)
-            && self.delay_queues.declare(client, queue, &rung).await
+            && let Wait::InBroker(delay_queue) = plan(&policy.overflowing(), true)
+            && self.delay_queues.declare(client, queue, &delay_queue).await
         {
             if is_outage {
                 // Otherwise a whole backlog would use up its attempts within one retry schedule.
                 cx.sleep(delay.min(HOLD)).await;
             }
-            return Wait::InBroker(rung);
+            return Wait::InBroker(delay_queue);
         }
         cx.sleep(delay).await;
         wait

@@ -173,12 +173,12 @@ impl<'t> AckToken<'t> {
         let waits = &self.consumer.retry_waits;
         let (copy, delay) =
             match waits.wait(cx, self.settings, attempt, delay, self.is_suspect).await {
-                Wait::InBroker(rung) => {
-                    let mut copy = copies::next_attempt(received, &rung.name);
-                    if rung.is_quorum {
+                Wait::InBroker(delay_queue) => {
+                    let mut copy = copies::next_attempt(received, &delay_queue.name);
+                    if delay_queue.is_quorum {
                         priority::suspend(&mut copy.properties);
                     }
-                    (copy, rung.wait)
+                    (copy, delay_queue.wait)
                 }
                 Wait::InConsumer(waited) => (copies::next_attempt(received, &cx.queue), waited),
             };
@@ -335,8 +335,8 @@ impl<'t> AckToken<'t> {
         let is_delayed = settlement == Settlement::Retried && copy.routing_key != *cx.queue;
         if is_unroutable(&sent) {
             if is_delayed {
-                cx.meter.rung_missing(&copy.routing_key);
-                SpanEvent::RungMissing { rung: &copy.routing_key }.add();
+                cx.meter.delay_queue_missing(&copy.routing_key);
+                SpanEvent::DelayQueueMissing { delay_queue: &copy.routing_key }.add();
                 let delay_queues = &self.consumer.retry_waits.delay_queues;
                 delay_queues.redeclare(&cx.client, &cx.queue, &copy.routing_key).await;
             }

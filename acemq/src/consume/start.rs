@@ -59,16 +59,16 @@ impl StartConsumer {
         self.warn_about_retention();
         self.warn_about_pool_size();
         self.warn_about_prefetch();
-        let rungs = policy.rungs(queue);
-        if rungs.iter().any(|rung| !rung.is_quorum) {
+        let delay_queues = policy.delay_queues(queue);
+        if delay_queues.iter().any(|delay_queue| !delay_queue.is_quorum) {
             tracing::warn!(
                 %queue,
                 "retries wait in classic queues, which can lose messages when the broker restarts; \
                  `wait_in_quorum_queues()` is the safe default"
             );
         }
-        for rung in rungs.iter().filter(|_| !declares) {
-            require_delay_queue(&*client.consuming_link().await?, &rung.name).await?;
+        for delay_queue in delay_queues.iter().filter(|_| !declares) {
+            require_delay_queue(&*client.consuming_link().await?, &delay_queue.name).await?;
         }
         self.warn_about_ordered_queue().await;
         self.check_store().await

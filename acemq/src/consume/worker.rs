@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     envelope::HeaderValue,
-    handler::{self, AfterFailure, Job, OnFailure, Received, Settle, Source, Verdict},
+    handler::{self, AfterFailure, DeliverySource, Job, OnFailure, Received, Settle, Verdict},
     interceptor::Settlement,
     telemetry::SpanEvent,
     transport::{Delivery, Settler},
@@ -242,7 +242,7 @@ impl WorkerSlot<'_> {
     }
 }
 
-impl Source for WorkerSlot<'_> {
+impl DeliverySource for WorkerSlot<'_> {
     fn is_open(&self) -> bool {
         self.settler.is_open()
     }

@@ -11,7 +11,7 @@ const MAX_LEN: usize = 255;
 
 impl Envelope {
     /// The entity whose messages stay in order, such as an order's id. Retries, dead letters,
-    /// replays, scheduled deliveries and pipeline hops keep it. Follow-up messages do not inherit it.
+    /// replays, scheduled deliveries and pipeline steps keep it. Follow-up messages do not inherit it.
     #[must_use]
     pub fn ordering_key(&self) -> Option<&str> {
         self.ordering_key.as_deref()

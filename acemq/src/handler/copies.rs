@@ -123,7 +123,7 @@ pub(crate) fn for_queue(
     to_queue(queue, sanitized(properties, id), body)
 }
 
-fn to_queue(queue: &str, properties: Properties, body: Bytes) -> Outgoing {
+pub(crate) fn to_queue(queue: &str, properties: Properties, body: Bytes) -> Outgoing {
     Outgoing {
         exchange: "".into(),
         routing_key: queue.into(),

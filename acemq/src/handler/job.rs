@@ -4,7 +4,7 @@ use super::{context::HandlerContext, message::Received, on_failure::OnFailure, v
 use crate::{interceptor::Settlement, util::BoxFuture};
 
 /// The queue or stream that a delivery came from.
-pub(crate) trait Source: Sync {
+pub(crate) trait DeliverySource: Sync {
     /// `false` once the broker has taken the delivery back, so that it will be redelivered.
     fn is_open(&self) -> bool;
 
@@ -36,7 +36,7 @@ pub(crate) enum Settle<'a> {
 
 pub(crate) struct Job<'a> {
     pub(crate) cx: &'a HandlerContext,
-    pub(crate) source: &'a dyn Source,
+    pub(crate) source: &'a dyn DeliverySource,
     /// The position in the stream.
     pub(crate) offset: Option<u64>,
     /// Set if no later message may overtake this one, so that it is retried in place.

@@ -19,7 +19,7 @@ pub(crate) enum KeyScope {
     /// `queue/id`, so that consumers of different queues never suppress each other.
     Queue,
     /// The bare id, as the other AceMQ libraries store it.
-    Family,
+    Shared,
     /// The stream offset instead of the id.
     Offset,
 }
@@ -80,7 +80,7 @@ impl<T> MessageKey<T> {
     fn scoped(&self, Received { queue, properties, .. }: &Received, id: &str) -> String {
         let key = match self.scope {
             KeyScope::Queue => format!("{queue}/{id}"),
-            KeyScope::Family => id.to_owned(),
+            KeyScope::Shared => id.to_owned(),
             KeyScope::Offset => {
                 stream_offset(&properties.headers).map(|it| it.to_string()).unwrap_or_default()
             }

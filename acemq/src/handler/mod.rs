@@ -1,7 +1,7 @@
 //! Handling a delivery, for queue and stream consumers.
 //!
 //! [`stages`] shows the stages in order. This module knows no queues, offsets or acks: a consumer
-//! passes each delivery with a [`Source`] that settles it.
+//! passes each delivery with a [`DeliverySource`] that settles it.
 
 mod ack;
 mod attempt;
@@ -60,7 +60,7 @@ pub(crate) use self::{
     identity::IdentityChecks,
     in_place::Retry,
     invoke::{guard, invoke},
-    job::{Job, Settle, Source},
+    job::{DeliverySource, Job, Settle},
     key::{KeyScope, MessageKey},
     message::{OnAccept, Received, stream_offset},
     middleware::Middleware,

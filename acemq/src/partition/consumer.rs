@@ -184,7 +184,7 @@ impl StartPartitionedConsumer {
     async fn run(self) -> Result<PartitionedConsumer> {
         let mut starts: Vec<_> = (0_u32..).zip(self.starts).collect();
         fastrand::shuffle(&mut starts);
-        if self.partitions.spreads {
+        if self.partitions.is_balanced {
             // Every process uses each rank once, which gives more even shares than independent
             // priorities. The random part breaks ties, which the oldest process would win.
             for (rank, (_, start)) in (0..).zip(&mut starts) {

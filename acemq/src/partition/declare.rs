@@ -79,7 +79,7 @@ pub struct Partitions {
     /// Whether consumers subscribe with priorities. That is unsafe with a delivery limit: if a
     /// channel closes during a handover and its last delivery exceeds the limit, RabbitMQ 4.2 keeps
     /// the dead consumer and later activates it, which stalls the queue.
-    pub(super) spreads: bool,
+    pub(super) is_balanced: bool,
 }
 
 /// What a partition's queue is known to be, from the least to the most.
@@ -92,7 +92,7 @@ enum Found {
 }
 
 impl Found {
-    fn may_spread(self, assumes_unlimited: bool) -> bool {
+    fn may_balance(self, assumes_unlimited: bool) -> bool {
         self == Self::Unlimited || self == Self::SingleActive && assumes_unlimited
     }
 }
@@ -140,10 +140,10 @@ impl DeclarePartitions {
     }
 
     /// Declares the queues without an effective delivery limit, so the broker does not skip a
-    /// failing message however often the service restarts. From RabbitMQ 4.1.2, this also spreads
-    /// the partitions over the consuming processes, which is only safe without that limit.
+    /// failing message however often the service restarts. From RabbitMQ 4.1.2, this also balances
+    /// the partitions across the consuming processes, which is only safe without that limit.
     ///
-    /// Existing queues keep their limit, so a warning is logged and they are not spread. Neither are
+    /// Existing queues keep their limit, so a warning is logged and they are not balanced. Neither are
     /// they with [`declare(false)`](Self::declare). See
     /// [`assume_no_delivery_limit`](Self::assume_no_delivery_limit). This cannot be combined with
     /// [`shared_with_family`](Self::shared_with_family).
@@ -152,7 +152,7 @@ impl DeclarePartitions {
         self
     }
 
-    /// Like [`without_delivery_limit`](Self::without_delivery_limit), but also spreads partitions
+    /// Like [`without_delivery_limit`](Self::without_delivery_limit), but also balances partitions
     /// whose limit acemq cannot see to be lifted: by the policy that `acemq doctor` prints, or by
     /// their declaration elsewhere. If a limit does apply, RabbitMQ 4.2 can stall a partition.
     pub fn assume_no_delivery_limit(mut self) -> Self {
@@ -182,7 +182,7 @@ impl DeclarePartitions {
             partitions.declare_count_marker().await?;
             let found = self.declare_all(&partitions).await?;
             partitions.single_active = found >= Found::SingleActive;
-            partitions.spreads = found.may_spread(self.assumes_unlimited);
+            partitions.is_balanced = found.may_balance(self.assumes_unlimited);
             partitions.check_no_extra_partitions().await?;
             if !partitions.single_active && !self.shared {
                 tracing::warn!(
@@ -195,8 +195,9 @@ impl DeclarePartitions {
             self.require(&partitions).await?;
         }
         // Queues without a single active consumer have their own warning.
-        if self.unlimited && !partitions.spreads && (partitions.single_active || !self.declares) {
-            partitions.warn_not_spread();
+        if self.unlimited && !partitions.is_balanced && (partitions.single_active || !self.declares)
+        {
+            partitions.warn_not_balanced();
         }
         Ok(partitions)
     }
@@ -208,7 +209,7 @@ impl DeclarePartitions {
             name: self.name.clone(),
             count: self.count,
             single_active: false,
-            spreads: self.assumes_unlimited,
+            is_balanced: self.assumes_unlimited,
         }
     }
 
@@ -325,11 +326,12 @@ impl Partitions {
         PartitionedConsumerBuilder::new(self)
     }
 
-    pub(super) fn warn_not_spread(&self) {
+    pub(super) fn warn_not_balanced(&self) {
         tracing::warn!(
             partitions = self.name,
             "the partitions may have a delivery limit, so the first replica keeps all of them; if \
-             `acemq doctor` finds no limit, add `assume_no_delivery_limit()` to spread them"
+             `acemq doctor` finds no limit, add `assume_no_delivery_limit()` to balance them across \
+             the replicas"
         );
     }
 }

@@ -14,7 +14,7 @@ use super::{handle::Settings, hazard};
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
-    handler::Destination,
+    handler::{Destination, copies::to_queue},
     topology::holds_failures,
     transport::{Delivery, Link, Outgoing, Properties, QueueType, properties_frame_len},
 };
@@ -137,15 +137,4 @@ pub(super) fn republished(queue: &str, delivery: &Delivery, frame_max: Option<us
         original.record(&mut properties, frame_max);
     }
     to_queue(queue, properties, delivery.body.clone())
-}
-
-fn to_queue(queue: &str, properties: Properties, body: Bytes) -> Outgoing {
-    Outgoing {
-        exchange: "".into(),
-        routing_key: queue.into(),
-        mandatory: true,
-        is_copy: true,
-        properties,
-        body,
-    }
 }

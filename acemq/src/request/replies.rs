@@ -72,12 +72,12 @@ pub(super) struct Replies {
 }
 
 /// The subscription that yields replies.
-pub(super) enum Source {
+pub(super) enum ReplySource {
     Queue(Box<dyn ConsumeChannel>),
     Direct(Box<dyn ReplyStream>),
 }
 
-impl Source {
+impl ReplySource {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<ConsumeEvent> {
         match self {
             Self::Queue(channel) => channel.poll_next(context),
@@ -133,7 +133,7 @@ impl Replies {
     }
 
     /// Spawns the task that reads replies.
-    pub(super) fn start(self: &Arc<Self>, source: Source) {
+    pub(super) fn start(self: &Arc<Self>, source: ReplySource) {
         let (replies, ended) = (Arc::clone(self), Arc::clone(self));
         // After the deadline, the reply queue is deleted with its connection.
         let task = async move { replies.lifecycle.until_deadline(replies.run(source)).await };
@@ -190,12 +190,12 @@ impl Replies {
     }
 
     /// Declares the reply queue and subscribes, or starts direct reply-to.
-    pub(super) async fn subscribe(&self) -> Result<Source> {
+    pub(super) async fn subscribe(&self) -> Result<ReplySource> {
         let source = if self.direct {
             let link = self.client.publishing_link().await?;
-            Source::Direct(link.direct_replies().await?)
+            ReplySource::Direct(link.direct_replies().await?)
         } else {
-            Source::Queue(self.subscribe_to_queue().await?)
+            ReplySource::Queue(self.subscribe_to_queue().await?)
         };
         let (name, losses, channel) = (self.queue(), self.losses(), source.settler());
         self.set_address(Address::Queue { name, losses, channel });
@@ -226,7 +226,7 @@ impl Replies {
         link.subscribe(subscription).await
     }
 
-    async fn run(&self, first: Source) {
+    async fn run(&self, first: ReplySource) {
         let mut next = Some(first);
         loop {
             let mut source = match next.take() {
@@ -251,7 +251,7 @@ impl Replies {
         }
     }
 
-    async fn resubscribe(&self) -> Source {
+    async fn resubscribe(&self) -> ReplySource {
         let _recovering = self.client.recovering();
         let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
@@ -270,7 +270,7 @@ impl Replies {
     }
 
     /// Dispatches replies until the subscription ends, and returns the reason.
-    async fn read(&self, source: &mut Source) -> String {
+    async fn read(&self, source: &mut ReplySource) -> String {
         let settler = source.settler();
         loop {
             match poll_fn(|context| source.poll_next(context)).await {

@@ -54,7 +54,7 @@ impl Fixture {
         self.mq.publish(Arc::new(message)).await.unwrap();
     }
 
-    /// Replies, as somebody who is not of the family might.
+    /// Replies, as a third-party client might.
     async fn reply<const N: usize>(&self, headers: [(&str, HeaderValue); N], body: &'static [u8]) {
         self.publish(&self.requester.reply_queue(), headers, Properties::default(), body).await;
     }

@@ -36,12 +36,12 @@ pub struct RetryPolicy {
     jitter: f64,
     give_up_after: Duration,
     broker_wait_from: Duration,
-    quorum_rungs: bool,
+    uses_quorum_queues: bool,
 }
 
 /// A delay queue with a fixed message TTL.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rung {
+pub(crate) struct DelayQueue {
     pub(crate) name: String,
     pub(crate) wait: Duration,
     pub(crate) is_quorum: bool,
@@ -50,7 +50,7 @@ pub(crate) struct Rung {
 /// The location and length of a retry delay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    InBroker(Rung),
+    InBroker(DelayQueue),
     InConsumer(Duration),
 }
 
@@ -70,7 +70,7 @@ impl RetryPolicy {
             jitter: 0.0,
             give_up_after: Duration::ZERO,
             broker_wait_from: BROKER_WAIT_FROM,
-            quorum_rungs: true,
+            uses_quorum_queues: true,
         }
     }
 
@@ -112,7 +112,7 @@ impl RetryPolicy {
     /// Delays retries in classic queues, `{queue}.retry.{delay}`, as the AceMQ libraries for other
     /// languages do. They cost the broker less, but **lose retries that come due while it restarts**.
     pub fn wait_in_classic_queues(mut self) -> Self {
-        self.quorum_rungs = false;
+        self.uses_quorum_queues = false;
         self
     }
 
@@ -124,7 +124,7 @@ impl RetryPolicy {
     /// that may not declare and finds only the classic queues uses those, with a warning.
     #[doc(hidden)]
     pub fn wait_in_quorum_queues(mut self) -> Self {
-        self.quorum_rungs = true;
+        self.uses_quorum_queues = true;
         self
     }
 
@@ -157,7 +157,7 @@ impl RetryPolicy {
     pub(crate) fn wait(&self, queue: &str, attempt: u32) -> Wait {
         let wait = self.wait_after(attempt);
         if self.waits_in_broker(wait) {
-            Wait::InBroker(self.rung(queue, wait))
+            Wait::InBroker(self.delay_queue(queue, wait))
         } else {
             Wait::InConsumer(self.add_jitter(wait))
         }
@@ -171,7 +171,8 @@ impl RetryPolicy {
             43_200, 86_400,
         ];
         const MAX_DELAY_IN_CONSUMER: Duration = Duration::from_secs(900);
-        let mut delays: Vec<_> = self.rungs(queue).iter().map(|rung| rung.wait).collect();
+        let mut delays: Vec<_> =
+            self.delay_queues(queue).iter().map(|delay_queue| delay_queue.wait).collect();
         if may_declare {
             delays.extend(SECONDS.map(Duration::from_secs));
         }
@@ -180,7 +181,11 @@ impl RetryPolicy {
             Some(rounded) => (rounded, rounded),
             None => (delay.min(MAX_DELAY_IN_CONSUMER), Duration::ZERO),
         };
-        Self { broker_wait_from, quorum_rungs: self.quorum_rungs, ..Self::fixed(2, delay) }
+        Self {
+            broker_wait_from,
+            uses_quorum_queues: self.uses_quorum_queues,
+            ..Self::fixed(2, delay)
+        }
     }
 
     /// Returns the policy for a consumer that has no room for more delayed retries: every delay
@@ -195,21 +200,21 @@ impl RetryPolicy {
     }
 
     /// Returns the policy's distinct delay queues.
-    pub(crate) fn rungs(&self, queue: &str) -> Vec<Rung> {
-        let mut rungs: Vec<Rung> = Vec::new();
+    pub(crate) fn delay_queues(&self, queue: &str) -> Vec<DelayQueue> {
+        let mut delay_queues: Vec<DelayQueue> = Vec::new();
         for attempt in 1..self.max_attempts {
             let wait = self.wait_after(attempt);
             if self.waits_in_broker(wait) {
-                let rung = self.rung(queue, wait);
-                if !rungs.iter().any(|known| known.name == rung.name) {
-                    rungs.push(rung);
+                let delay_queue = self.delay_queue(queue, wait);
+                if !delay_queues.iter().any(|known| known.name == delay_queue.name) {
+                    delay_queues.push(delay_queue);
                 }
             }
             if self.is_constant_from(wait) {
                 break;
             }
         }
-        rungs
+        delay_queues
     }
 
     /// Returns the sum of all delays, without jitter.
@@ -270,14 +275,14 @@ impl RetryPolicy {
         !self.broker_wait_from.is_zero() && !wait.is_zero() && wait >= self.broker_wait_from
     }
 
-    fn rung(&self, queue: &str, wait: Duration) -> Rung {
+    fn delay_queue(&self, queue: &str, wait: Duration) -> DelayQueue {
         // Other libraries redeclare the classic queues, so the quorum ones need their own names.
         let delay = render(wait.max(Duration::from_millis(1)));
         let quorum = format!("{queue}.retry.quorum.{delay}");
         // A queue name may leave room for the shorter, classic name only.
-        let is_quorum = self.quorum_rungs && quorum.len() <= u8::MAX.into();
+        let is_quorum = self.uses_quorum_queues && quorum.len() <= u8::MAX.into();
         let name = if is_quorum { quorum } else { format!("{queue}.retry.{delay}") };
-        Rung { name, wait, is_quorum }
+        DelayQueue { name, wait, is_quorum }
     }
 
     fn add_jitter(&self, wait: Duration) -> Duration {

@@ -9,8 +9,8 @@ use std::{
 use super::{
     Scheduler,
     counters::Counters,
+    delay_queues::{self, DUE, DelayQueues},
     handle::Inner,
-    ladder::{self, DUE, Ladder},
     mover::{DueMover, UNDELIVERED_REPORTED_FOR},
 };
 #[cfg(doc)]
@@ -31,7 +31,7 @@ pub struct SchedulerBuilder {
     prefetch: u16,
     declares: bool,
     moves: bool,
-    ladder: &'static Ladder,
+    delay_queues: &'static DelayQueues,
 }
 
 impl Client {
@@ -55,7 +55,7 @@ impl Client {
             prefetch,
             declares: true,
             moves: true,
-            ladder: &ladder::QUORUM,
+            delay_queues: &delay_queues::QUORUM,
         }
     }
 }
@@ -89,7 +89,7 @@ impl SchedulerBuilder {
     /// These queues have the virtual host's default type, normally classic. They cost the broker
     /// less, but **can lose messages when it restarts**.
     pub fn wait_in_classic_queues(mut self) -> Self {
-        self.ladder = &ladder::CLASSIC;
+        self.delay_queues = &delay_queues::CLASSIC;
         self
     }
 
@@ -101,18 +101,18 @@ impl SchedulerBuilder {
     /// only the classic queues uses those, with a warning.
     #[doc(hidden)]
     pub fn wait_in_quorum_queues(mut self) -> Self {
-        self.ladder = &ladder::QUORUM;
+        self.delay_queues = &delay_queues::QUORUM;
         self
     }
 
     async fn run(self) -> Result<Scheduler> {
-        let Self { client, prefetch, declares, moves, ladder } = self;
+        let Self { client, prefetch, declares, moves, delay_queues } = self;
         let counters = Arc::new(Counters::new());
         let mover = if moves {
             let mover = DueMover {
                 client: client.clone(),
                 counters: Arc::clone(&counters),
-                ladder,
+                delay_queues,
                 declares,
                 undelivered: RecentFault::lasting(UNDELIVERED_REPORTED_FOR),
             };
@@ -120,24 +120,24 @@ impl SchedulerBuilder {
             Some(StartConsumer::new(settings, mover).await?)
         } else {
             if declares {
-                ladder.declare(&client).await?;
+                delay_queues.declare(&client).await?;
             }
             None
         };
         if !declares {
             let link = client.consuming_link().await?;
-            for rung in &ladder.rungs {
-                require_delay_queue(&*link, rung.queue).await?;
+            for delay_queue in &delay_queues.queues {
+                require_delay_queue(&*link, delay_queue.name).await?;
             }
         }
-        if !ladder.is_quorum {
+        if !delay_queues.is_quorum {
             tracing::warn!(
                 "scheduled messages wait in classic queues, which can lose them when the broker \
                  restarts; `wait_in_quorum_queues()` is the safe default"
             );
         }
         let closed = AtomicBool::new(false);
-        Ok(Scheduler::new(Inner { client, counters, declares, ladder, mover, closed }))
+        Ok(Scheduler::new(Inner { client, counters, declares, delay_queues, mover, closed }))
     }
 }
 
@@ -156,7 +156,7 @@ impl fmt::Debug for SchedulerBuilder {
             .field("prefetch", &self.prefetch)
             .field("declares", &self.declares)
             .field("moves", &self.moves)
-            .field("quorum_queues", &self.ladder.is_quorum)
+            .field("quorum_queues", &self.delay_queues.is_quorum)
             .finish_non_exhaustive()
     }
 }

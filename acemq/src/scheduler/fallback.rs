@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::ladder::Rung;
+use super::delay_queues::DelayQueue;
 use crate::{
     error::{ErrorKind, Result},
     topology::classic_fallback,
@@ -11,8 +11,8 @@ use crate::{
 
 /// Publishes a message to a delay queue. If the queue is missing, redeclares it and retries.
 /// If it is still missing, uses its classic counterpart. `redeclare` returns whether it succeeded.
-pub(super) async fn publish_to_rung<T, P, R>(
-    rung: &Rung,
+pub(super) async fn publish_to_delay_queue<T, P, R>(
+    delay_queue: &DelayQueue,
     message: Arc<Outgoing>,
     publish: impl Fn(Arc<Outgoing>) -> P,
     redeclare: impl FnOnce() -> R,
@@ -26,7 +26,7 @@ where
         sent = publish(Arc::clone(&message)).await;
     }
     if is_missing(&sent)
-        && let Some(classic) = classic_fallback(rung.queue)
+        && let Some(classic) = classic_fallback(delay_queue.name)
     {
         let message = Outgoing { routing_key: classic.into(), ..Arc::unwrap_or_clone(message) };
         sent = publish(Arc::new(message)).await;

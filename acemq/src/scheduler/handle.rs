@@ -10,7 +10,8 @@ use std::{
 };
 
 use super::{
-    Schedule, ScheduleMessage, SchedulerCounters, counters::Counters, ladder::Ladder, send::DueTime,
+    Schedule, ScheduleMessage, SchedulerCounters, counters::Counters, delay_queues::DelayQueues,
+    send::DueTime,
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
@@ -47,14 +48,14 @@ use crate::{
 /// # }
 /// ```
 ///
-/// **Storage.** Messages wait in shared delay queues, in hops of up to an hour, and use no process
+/// **Storage.** Messages wait in shared delay queues, up to an hour in each, and use no process
 /// memory. By default they survive broker and service restarts with their due time. At least one
 /// AceMQ scheduler, in any language, must run to forward them.
 ///
 /// **Timing.** Delivery is never early and up to about a second late, by the forwarding process's
 /// clock, so keep clocks synchronized. Messages due at about the same time are unordered.
 ///
-/// **At least once.** A crash between a hop and its ack duplicates the message with the same id,
+/// **At least once.** A crash while a message is being forwarded duplicates it with the same id,
 /// which an idempotent consumer deduplicates.
 ///
 /// **Unroutable messages** are retried every ten seconds and never dropped. Meanwhile the
@@ -73,7 +74,7 @@ pub(super) struct Inner {
     pub(super) client: Client,
     pub(super) counters: Arc<Counters>,
     pub(super) declares: bool,
-    pub(super) ladder: &'static Ladder,
+    pub(super) delay_queues: &'static DelayQueues,
     pub(super) mover: Option<Consumer>,
     pub(super) closed: AtomicBool,
 }

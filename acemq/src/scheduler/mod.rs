@@ -19,11 +19,11 @@
 
 mod builder;
 mod counters;
+mod delay_queues;
 mod fallback;
 #[cfg(all(any(test, fuzzing), feature = "_management"))]
 pub(crate) mod fuzzing;
 mod handle;
-mod ladder;
 mod mover;
 mod schedule;
 mod scheduled;

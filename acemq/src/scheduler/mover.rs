@@ -9,8 +9,8 @@ use futures_util::FutureExt as _;
 
 use super::{
     counters::Counters,
-    fallback::publish_to_rung,
-    ladder::{DUE, Ladder, Rung, sleep_until},
+    delay_queues::{DUE, DelayQueue, DelayQueues, sleep_until},
+    fallback::publish_to_delay_queue,
     scheduled::{self, Scheduled},
 };
 use crate::{
@@ -32,7 +32,7 @@ pub(super) const UNDELIVERED_REPORTED_FOR: Duration = Duration::from_secs(45);
 pub(super) struct DueMover {
     pub(super) client: Client,
     pub(super) counters: Arc<Counters>,
-    pub(super) ladder: &'static Ladder,
+    pub(super) delay_queues: &'static DelayQueues,
     pub(super) declares: bool,
     pub(super) undelivered: RecentFault,
 }
@@ -55,18 +55,23 @@ impl Processor for DueMover {
 
     fn declare(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async {
-            self.ladder.declare(&self.client).await?;
+            self.delay_queues.declare(&self.client).await?;
             declare_untyped_dead_letters(&self.client, DUE).await
         })
     }
 }
 
 impl DueMover {
-    async fn hop(&self, received: &Received, rung: &Rung, job: &Job<'_>) -> Result<Verdict> {
-        let hop = Arc::new(scheduled::hop(received, rung));
+    async fn postpone(
+        &self,
+        received: &Received,
+        delay_queue: &DelayQueue,
+        job: &Job<'_>,
+    ) -> Result<Verdict> {
+        let copy = Arc::new(scheduled::waiting_copy(received, delay_queue));
         let publish = |copy| publish(job, copy).map(Option::transpose);
         let redeclare = || async { self.declares && self.declare().await.is_ok() };
-        let sent = publish_to_rung(rung, hop, publish, redeclare).await;
+        let sent = publish_to_delay_queue(delay_queue, copy, publish, redeclare).await;
         let Some(sent) = sent.transpose() else { return Ok(Verdict::Returned) };
         match sent {
             Ok(()) => {
@@ -74,7 +79,7 @@ impl DueMover {
                 Ok(Verdict::Accepted)
             }
             Err(error) if error.kind() == ErrorKind::TooLarge => {
-                Ok(Verdict::Invalid(format!("it cannot wait in {}: {error}", rung.queue)))
+                Ok(Verdict::Invalid(format!("it cannot wait in {}: {error}", delay_queue.name)))
             }
             Err(error) => Err(error),
         }
@@ -117,7 +122,7 @@ impl DueMover {
             %error,
             "a due scheduled message could not be delivered; retrying every ten seconds"
         );
-        self.hop(received, self.ladder.retry_rung(), job).await
+        self.postpone(received, self.delay_queues.for_retry(), job).await
     }
 
     fn overdue(&self, scheduled: &Scheduled<'_>) -> Duration {
@@ -134,8 +139,8 @@ impl DueMover {
         let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
             let now = epoch_millis(self.client.clock().time_of_day());
-            let moved = match self.ladder.next(scheduled.due, now) {
-                Some(rung) => self.hop(received, rung, job).await,
+            let moved = match self.delay_queues.next(scheduled.due, now) {
+                Some(delay_queue) => self.postpone(received, delay_queue, job).await,
                 None => self.deliver(&scheduled, received, job).await,
             };
             match moved {

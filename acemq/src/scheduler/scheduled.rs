@@ -1,4 +1,4 @@
-//! Parsing scheduling headers, and building hops and deliveries.
+//! Parsing scheduling headers, and building the copies that wait or are delivered.
 
 use std::time::SystemTime;
 
@@ -10,7 +10,7 @@ use crate::{
     util::SmallString,
 };
 
-use super::ladder::{EXCHANGE, Rung};
+use super::delay_queues::{DelayQueue, EXCHANGE};
 
 /// The prefix of the scheduling headers.
 pub(super) const PREFIX: &str = "x-schedule-";
@@ -101,22 +101,22 @@ impl<'a> Scheduled<'a> {
 }
 
 /// A copy for the next delay queue.
-pub(super) fn hop(received: &Received, rung: &Rung) -> Outgoing {
+pub(super) fn waiting_copy(received: &Received, delay_queue: &DelayQueue) -> Outgoing {
     let arrived = &received.properties;
     let id = received.envelope.id.clone();
     let headers = arrived.headers.clone();
-    let hop = Outgoing::new(to(rung), id, "".into(), headers, received.body.clone());
-    let mut hop = carry_over(received, hop);
-    hop.properties.content_type.clone_from(&arrived.content_type);
-    if classic_fallback(rung.queue).is_some() {
-        priority::suspend(&mut hop.properties);
+    let copy = Outgoing::new(to(delay_queue), id, "".into(), headers, received.body.clone());
+    let mut copy = carry_over(received, copy);
+    copy.properties.content_type.clone_from(&arrived.content_type);
+    if classic_fallback(delay_queue.name).is_some() {
+        priority::suspend(&mut copy.properties);
     }
-    hop
+    copy
 }
 
 /// Moves the destination into headers and addresses the message to a delay queue.
-pub(super) fn postpone(message: &mut Outgoing, due: i64, rung: &Rung) {
-    let (exchange, routing_key) = to(rung);
+pub(super) fn postpone(message: &mut Outgoing, due: i64, delay_queue: &DelayQueue) {
+    let (exchange, routing_key) = to(delay_queue);
     let exchange = std::mem::replace(&mut message.exchange, exchange);
     let routing_key = std::mem::replace(&mut message.routing_key, routing_key);
     let properties = &mut message.properties;
@@ -135,8 +135,8 @@ pub(super) fn postpone(message: &mut Outgoing, due: i64, rung: &Rung) {
     }
 }
 
-fn to(rung: &Rung) -> (SmallString, SmallString) {
-    (EXCHANGE.into(), rung.queue.into())
+fn to(delay_queue: &DelayQueue) -> (SmallString, SmallString) {
+    (EXCHANGE.into(), delay_queue.name.into())
 }
 
 /// Copies the properties that belong to an unchanged body.

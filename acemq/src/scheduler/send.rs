@@ -9,9 +9,9 @@ use std::{
 
 use super::{
     Scheduler,
-    fallback::publish_to_rung,
+    delay_queues::{DelayQueue, sleep_until},
+    fallback::publish_to_delay_queue,
     handle::Inner,
-    ladder::{Rung, sleep_until},
     scheduled::{self, LATEST, PREFIX},
 };
 use crate::{
@@ -62,10 +62,10 @@ impl<'a> ScheduleMessage<'a> {
     async fn run(self) -> Result<Receipt> {
         let Self { scheduler, message, due: DueTime(due) } = self;
         let scheduler = scheduler.inner();
-        let Inner { client, counters, ladder, .. } = scheduler;
+        let Inner { client, counters, delay_queues, .. } = scheduler;
         let prepared = message.confirmed_and_routed().prepare().await?;
         let now = epoch_millis(client.clock().time_of_day());
-        let rung = due.and_then(|due| ladder.next(due, now));
+        let delay_queue = due.and_then(|due| delay_queues.next(due, now));
         let prepared = prepared.change(|message| {
             check(scheduler, message)?;
             let due = due.ok_or_else(|| {
@@ -73,15 +73,15 @@ impl<'a> ScheduleMessage<'a> {
                 refused(message, ErrorKind::Encode, why)
             })?;
             end_trace(message.properties.headers.others_mut());
-            let Some(rung) = rung else { return Ok(()) };
-            postpone(message, due, rung, client.frame_max())
+            let Some(delay_queue) = delay_queue else { return Ok(()) };
+            postpone(message, due, delay_queue, client.frame_max())
         })?;
-        if let (Some(due), None) = (due, rung) {
+        if let (Some(due), None) = (due, delay_queue) {
             sleep_until(due, client.clock()).await;
         }
-        let receipt = prepared.send_with(|message| scheduler.publish(message, rung)).await?;
+        let receipt = prepared.send_with(|message| scheduler.publish(message, delay_queue)).await?;
         counters.scheduled();
-        if rung.is_none() {
+        if delay_queue.is_none() {
             counters.delivered(Duration::ZERO);
         }
         Ok(receipt)
@@ -90,10 +90,16 @@ impl<'a> ScheduleMessage<'a> {
 
 impl Inner {
     /// Publishes a message to its delay queue or, without one, to its destination.
-    async fn publish(&self, message: Arc<Outgoing>, rung: Option<&Rung>) -> Result<()> {
+    async fn publish(
+        &self,
+        message: Arc<Outgoing>,
+        delay_queue: Option<&DelayQueue>,
+    ) -> Result<()> {
         let publish = |message| self.client.publish_for_user(message);
-        match rung {
-            Some(rung) => publish_to_rung(rung, message, publish, || self.redeclare()).await,
+        match delay_queue {
+            Some(delay_queue) => {
+                publish_to_delay_queue(delay_queue, message, publish, || self.redeclare()).await
+            }
             None => publish(message).await,
         }
     }
@@ -103,7 +109,7 @@ impl Inner {
         if !self.declares {
             return false;
         }
-        let declared = self.ladder.declare(&self.client).await;
+        let declared = self.delay_queues.declare(&self.client).await;
         if let Err(error) = &declared {
             tracing::warn!(%error, "failed to redeclare the scheduler's queues");
         }
@@ -129,9 +135,14 @@ fn check(scheduler: &Inner, message: &Outgoing) -> Result<()> {
     check_texts(message)
 }
 
-fn postpone(message: &mut Outgoing, due: i64, rung: &Rung, frame_max: Option<usize>) -> Result<()> {
+fn postpone(
+    message: &mut Outgoing,
+    due: i64,
+    delay_queue: &DelayQueue,
+    frame_max: Option<usize>,
+) -> Result<()> {
     let mut waiting = message.clone();
-    scheduled::postpone(&mut waiting, due, rung);
+    scheduled::postpone(&mut waiting, due, delay_queue);
     let headers = envelope::encoded_len(&waiting.properties.headers) + HEADER_RESERVE;
     if let Some(frame_max) = frame_max
         && headers > frame_max

@@ -96,12 +96,12 @@ impl fmt::Debug for Credentials {
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct CredentialsProvider(Source);
+pub struct CredentialsProvider(CredentialsSource);
 
 type Function = dyn Fn() -> BoxFuture<'static, Result<Credentials, BoxError>> + Send + Sync;
 
 #[derive(Clone)]
-enum Source {
+enum CredentialsSource {
     Environment { user: Option<String>, password: String },
     File(CredentialsFile),
     Fixed(Credentials),
@@ -137,7 +137,7 @@ impl CredentialsProvider {
     /// Always returns `credentials`.
     #[must_use]
     pub fn fixed(credentials: Credentials) -> Self {
-        Self(Source::Fixed(credentials))
+        Self(CredentialsSource::Fixed(credentials))
     }
 
     /// Reads the user name and password from environment variables.
@@ -146,12 +146,12 @@ impl CredentialsProvider {
         password_variable: impl Into<String>,
     ) -> Self {
         let user = Some(user_variable.into());
-        Self(Source::Environment { user, password: password_variable.into() })
+        Self(CredentialsSource::Environment { user, password: password_variable.into() })
     }
 
     /// Reads the password for the URL's user from an environment variable.
     pub fn environment_password(password_variable: impl Into<String>) -> Self {
-        Self(Source::Environment { user: None, password: password_variable.into() })
+        Self(CredentialsSource::Environment { user: None, password: password_variable.into() })
     }
 
     /// Reads a file containing `user:password`, or just `password` for the URL's user. A password
@@ -161,7 +161,7 @@ impl CredentialsProvider {
     /// A read that hangs fails the attempt after
     /// [`connect_timeout`](crate::Connect::connect_timeout) and occupies one thread until it returns.
     pub fn file(path: impl Into<PathBuf>) -> Self {
-        Self(Source::File(CredentialsFile {
+        Self(CredentialsSource::File(CredentialsFile {
             path: path.into(),
             reading: Arc::new(Semaphore::new(1)),
         }))
@@ -177,17 +177,17 @@ impl CredentialsProvider {
         F: Fn() -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Credentials, BoxError>> + Send + 'static,
     {
-        Self(Source::Function(Arc::new(move || function().boxed())))
+        Self(CredentialsSource::Function(Arc::new(move || function().boxed())))
     }
 
     /// Loads the credentials for one connection attempt.
     pub(crate) async fn load(&self) -> Result<Credentials> {
         let credentials = match &self.0 {
-            Source::Environment { user, password } => Credentials {
+            CredentialsSource::Environment { user, password } => Credentials {
                 user: user.as_deref().map(variable).transpose()?,
                 password: variable(password)?,
             },
-            Source::File(file) => {
+            CredentialsSource::File(file) => {
                 let path = &file.path;
                 let text = file.read().await.map_err(|error| {
                     let why = format!(
@@ -207,8 +207,8 @@ impl CredentialsProvider {
                 }
                 Credentials::parse(&text)
             }
-            Source::Fixed(credentials) => credentials.clone(),
-            Source::Function(function) => call_function(&**function).await?,
+            CredentialsSource::Fixed(credentials) => credentials.clone(),
+            CredentialsSource::Function(function) => call_function(&**function).await?,
         };
         let texts = [Some(&*credentials.password), credentials.user()];
         if texts.into_iter().flatten().any(|text| text.contains('\0')) {
@@ -254,12 +254,12 @@ impl fmt::Debug for CredentialsProvider {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("CredentialsProvider");
         match &self.0 {
-            Source::Environment { user, password } => {
+            CredentialsSource::Environment { user, password } => {
                 out.field("user_variable", user).field("password_variable", password)
             }
-            Source::File(file) => out.field("file", &file.path),
-            Source::Fixed(credentials) => out.field("user", &credentials.user),
-            Source::Function(_) => &mut out,
+            CredentialsSource::File(file) => out.field("file", &file.path),
+            CredentialsSource::Fixed(credentials) => out.field("user", &credentials.user),
+            CredentialsSource::Function(_) => &mut out,
         };
         out.finish_non_exhaustive()
     }

@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 
 use super::{reader::Reader, status::StreamStop};
 use crate::{
-    handler::{self, Job, Received, Settle, Source, Verdict, count},
+    handler::{self, DeliverySource, Job, Received, Settle, Verdict, count},
     interceptor::Settlement,
     transport::Delivery,
 };
@@ -47,7 +47,7 @@ impl Position<'_> {
     }
 }
 
-impl Source for Position<'_> {
+impl DeliverySource for Position<'_> {
     /// A message keeps its offset when the channel is lost, so its handler continues.
     fn is_open(&self) -> bool {
         true

@@ -108,8 +108,8 @@ impl ConsumeMeter {
         self.count_rare(names::SET_ASIDE_FAILED, "target", target);
     }
 
-    pub(crate) fn rung_missing(&self, rung: &str) {
-        self.count_rare(names::RUNG_MISSING, "rung", rung);
+    pub(crate) fn delay_queue_missing(&self, delay_queue: &str) {
+        self.count_rare(names::DELAY_QUEUE_MISSING, "rung", delay_queue);
     }
 
     fn count_rare(&self, name: &'static str, label_name: &'static str, target: &str) {

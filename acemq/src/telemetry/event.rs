@@ -15,7 +15,7 @@ pub(crate) enum SpanEvent<'a> {
     DeadLettered { attempt: u32, reason: &'a str },
     Parked { attempt: u32, reason: &'a str },
     SetAsideFailed { target: &'a str },
-    RungMissing { rung: &'a str },
+    DelayQueueMissing { delay_queue: &'a str },
     OutboxPublishFailed { error: &'a Error },
     RunFinished { pipeline: &'a str, step: &'a str, outcome: RunOutcome, age: Duration },
 }

@@ -21,7 +21,7 @@ pub(super) const DEAD_LETTERED_TOTAL: &str = "acemq.messages.dead.lettered.total
 pub(super) const SET_ASIDE_FAILED: &str = "acemq.messages.set.aside.failed";
 pub(super) const REQUEST_DURATION: &str = "acemq.request.duration";
 pub(super) const REQUEST_TOTAL: &str = "acemq.request.total";
-pub(super) const RUNG_MISSING: &str = "acemq.retry.rung.missing";
+pub(super) const DELAY_QUEUE_MISSING: &str = "acemq.retry.rung.missing";
 pub(super) const PIPELINE_RUN_DURATION: &str = "acemq.pipeline.run.duration";
 pub(super) const PIPELINE_RUN_TOTAL: &str = "acemq.pipeline.run.total";
 pub(super) const OUTBOX_TOTAL: &str = "acemq.outbox.total";
@@ -62,7 +62,7 @@ pub fn describe_metrics() {
         (RETRIED_TOTAL, "messages scheduled for retry"),
         (DEAD_LETTERED_TOTAL, "messages dead-lettered or parked"),
         (SET_ASIDE_FAILED, "failed publishes to a dead-letter or parking queue"),
-        (RUNG_MISSING, "retries whose delay queue was missing"),
+        (DELAY_QUEUE_MISSING, "retries whose delay queue was missing"),
         (PIPELINE_RUN_TOTAL, "pipeline runs that ended, by outcome"),
         (OUTBOX_TOTAL, "outbox records published or failed"),
         (REQUEST_TOTAL, "finished requests, by outcome"),

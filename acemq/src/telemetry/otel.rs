@@ -159,8 +159,8 @@ pub(super) fn add_event(span: &Span, event: SpanEvent<'_>) {
             SpanEvent::SetAsideFailed { target } => {
                 ("message.set_aside_failed", vec![text("messaging.acemq.target", target)])
             }
-            SpanEvent::RungMissing { rung } => {
-                ("retry.rung_missing", vec![text("messaging.acemq.rung", rung)])
+            SpanEvent::DelayQueueMissing { delay_queue } => {
+                ("retry.rung_missing", vec![text("messaging.acemq.rung", delay_queue)])
             }
             SpanEvent::OutboxPublishFailed { error } => {
                 ("outbox.publish_failed", vec![why(&error.to_string())])

@@ -181,7 +181,7 @@ pub(crate) async fn declare_for_consumer(
             *spec = declared;
         }
     }
-    objects.append(Objects::delay_queues(queue, &policy.rungs(queue)));
+    objects.append(Objects::delay_queues(queue, &policy.delay_queues(queue)));
     objects.declare(link).await
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn classic_fallback(name: &str) -> Option<String> {
 /// Fails if the queue's name, or that of its dead-letter, parking or delay queues, is too long.
 pub(crate) fn check_names_of(queue: &str, policy: &RetryPolicy) -> Result<()> {
     check_queue_name("use", queue)?;
-    let waiting = policy.rungs(queue).into_iter().map(|rung| rung.name);
+    let waiting = policy.delay_queues(queue).into_iter().map(|delay_queue| delay_queue.name);
     let mut made = [dead_letter_queue(queue), parking_queue(queue)].into_iter().chain(waiting);
     made.try_for_each(|name| {
         check_queue_name("declare", &name).map_err(|error| {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    retry::Rung,
+    retry::DelayQueue,
     transport::{
         BindTarget, BindingSpec, ExchangeSpec, Link, QueueSpec, check_exchange_name,
         check_queue_name,
@@ -69,7 +69,7 @@ impl Objects {
                 return refuse("`retries()` requires a named queue");
             }
             policy.check()?;
-            after = Self::delay_queues(name, &policy.rungs(name));
+            after = Self::delay_queues(name, &policy.delay_queues(name));
         }
         Ok((before, after))
     }
@@ -91,12 +91,16 @@ impl Objects {
     }
 
     /// A queue's delay queues, with the exchange and binding that lead back to it.
-    pub(super) fn delay_queues(queue: &str, rungs: &[Rung]) -> Self {
+    pub(super) fn delay_queues(queue: &str, delay_queues: &[DelayQueue]) -> Self {
         let mut objects = Self::default();
         objects.exchanges.push(Exchange::direct(RETRY_EXCHANGE).0);
-        for rung in rungs {
-            let waiting =
-                Queue::waiting(&rung.name, rung.wait, (RETRY_EXCHANGE, queue), rung.is_quorum);
+        for delay_queue in delay_queues {
+            let waiting = Queue::waiting(
+                &delay_queue.name,
+                delay_queue.wait,
+                (RETRY_EXCHANGE, queue),
+                delay_queue.is_quorum,
+            );
             objects.queues.push(waiting.spec);
             objects.bindings.push(binding(queue, RETRY_EXCHANGE, queue));
         }

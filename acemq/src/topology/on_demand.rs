@@ -5,21 +5,26 @@ use std::collections::HashMap;
 use tokio::sync::Mutex;
 
 use super::objects::Objects;
-use crate::{connection::Client, retry::Rung};
+use crate::{connection::Client, retry::DelayQueue};
 
 /// Those of one consumer. Locked during a declaration, so that concurrent retries share it.
 #[derive(Default)]
-pub(crate) struct OnDemandDelayQueues(Mutex<HashMap<String, Rung>>);
+pub(crate) struct OnDemandDelayQueues(Mutex<HashMap<String, DelayQueue>>);
 
 impl OnDemandDelayQueues {
     /// Declares a delay queue that leads back to `queue`, once. Returns whether it can be used.
-    pub(crate) async fn declare(&self, client: &Client, queue: &str, rung: &Rung) -> bool {
+    pub(crate) async fn declare(
+        &self,
+        client: &Client,
+        queue: &str,
+        delay_queue: &DelayQueue,
+    ) -> bool {
         let mut declared = self.0.lock().await;
-        if declared.contains_key(&rung.name) {
+        if declared.contains_key(&delay_queue.name) {
             return true;
         }
         let declare = async {
-            let objects = Objects::delay_queues(queue, std::slice::from_ref(rung));
+            let objects = Objects::delay_queues(queue, std::slice::from_ref(delay_queue));
             objects.check_lengths()?;
             objects.declare(&*client.consuming_link().await?).await
         };
@@ -27,15 +32,15 @@ impl OnDemandDelayQueues {
             tracing::warn!(queue, %error, "failed to declare a delay queue; waiting without it");
             return false;
         }
-        declared.insert(rung.name.clone(), rung.clone());
+        declared.insert(delay_queue.name.clone(), delay_queue.clone());
         true
     }
 
     /// Declares `name` again, if it is one of these.
     pub(crate) async fn redeclare(&self, client: &Client, queue: &str, name: &str) {
-        let rung = self.0.lock().await.remove(name);
-        if let Some(rung) = rung {
-            self.declare(client, queue, &rung).await;
+        let delay_queue = self.0.lock().await.remove(name);
+        if let Some(delay_queue) = delay_queue {
+            self.declare(client, queue, &delay_queue).await;
         }
     }
 

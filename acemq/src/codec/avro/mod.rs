@@ -30,7 +30,7 @@ use tokio::sync::OnceCell;
 use self::{
     data::Fault,
     definition::Definition,
-    source::{ReaderSchema, Source},
+    source::{ReaderSchema, WriterSource},
 };
 pub use self::{reader::AvroReader, values::AvroValues};
 use super::{Decode, Encode, INITIAL_CAPACITY};
@@ -127,7 +127,7 @@ pub struct Avro {
 
 #[derive(Clone)]
 enum Mode {
-    Fixed(Arc<Source>),
+    Fixed(Arc<WriterSource>),
     Registered {
         registry: SharedSchemaRegistry,
         /// The writer schema's ID, set by the first successful registration.
@@ -254,7 +254,7 @@ impl Avro {
 
     fn with_fixed(definition: Definition) -> Result<Self> {
         let definition = Arc::new(definition);
-        let source = Source::new(Arc::clone(&definition), None, None)?;
+        let source = WriterSource::new(Arc::clone(&definition), None, None)?;
         Ok(Self { definition, mode: Mode::Fixed(Arc::new(source)) })
     }
 
@@ -282,7 +282,7 @@ impl Avro {
         let Self { definition, mode } = self;
         let mode = match mode {
             Mode::Fixed(_) => {
-                let source = Source::new(Arc::clone(&definition), Some(onto), None)?;
+                let source = WriterSource::new(Arc::clone(&definition), Some(onto), None)?;
                 Mode::Fixed(Arc::new(source))
             }
             Mode::Registered { registry, id, reader } => {
@@ -341,7 +341,7 @@ impl Avro {
         &self,
         body: Bytes,
         content_type: Option<&str>,
-    ) -> Result<(Arc<Source>, Bytes)> {
+    ) -> Result<(Arc<WriterSource>, Bytes)> {
         match &self.mode {
             Mode::Fixed(source) => {
                 frame::check_fixed(&body, content_type)?;

@@ -10,7 +10,7 @@ use super::{
     Decode, REGISTRY_TIMEOUT,
     definition::Definition,
     frame,
-    source::{ReaderSchema, Source},
+    source::{ReaderSchema, WriterSource},
     values::AvroValues,
 };
 use crate::{
@@ -50,7 +50,7 @@ use crate::{
 pub struct AvroReader {
     registry: SharedSchemaRegistry,
     onto: Option<ReaderSchema>,
-    sources: Arc<Mutex<HashMap<SchemaId, Arc<Source>>>>,
+    sources: Arc<Mutex<HashMap<SchemaId, Arc<WriterSource>>>>,
 }
 
 impl AvroReader {
@@ -104,7 +104,7 @@ impl AvroReader {
     }
 
     /// Returns a body's decoder and its datum.
-    pub(super) async fn source(&self, body: &Bytes) -> Result<(Arc<Source>, Bytes)> {
+    pub(super) async fn source(&self, body: &Bytes) -> Result<(Arc<WriterSource>, Bytes)> {
         let (id, data) = frame::split(body)?;
         let Some(id) = SchemaId::new(id) else { return Err(unknown(id)) };
         if let Some(source) = self.sources.lock().get(&id) {
@@ -124,7 +124,7 @@ impl AvroReader {
         Ok((source, data))
     }
 
-    fn source_of(&self, schema: &RegisteredSchema) -> Result<Arc<Source>> {
+    fn source_of(&self, schema: &RegisteredSchema) -> Result<Arc<WriterSource>> {
         let RegisteredSchema { id, format, subject, version, definition } = schema;
         let refused = |fault: String| {
             let action = "cannot read a registered Avro body: its schema";
@@ -140,7 +140,7 @@ impl AvroReader {
                 "is invalid; fix it in the registry, restart this consumer and replay the message";
             refused(fault.to_owned()).with_source(cause)
         })?;
-        Ok(Arc::new(Source::new(Arc::new(definition), self.onto.clone(), Some(*id))?))
+        Ok(Arc::new(WriterSource::new(Arc::new(definition), self.onto.clone(), Some(*id))?))
     }
 }
 

@@ -35,7 +35,7 @@ impl ReaderSchema {
 }
 
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct WriterSource {
     writer: Arc<Definition>,
     /// Set if the reader schema differs from the writer schema.
     reader: Option<Reader>,
@@ -49,7 +49,7 @@ struct Reader {
     resolution: Resolution,
 }
 
-impl Source {
+impl WriterSource {
     /// # Errors
     /// [`ErrorKind::Decode`] if the schemas are incompatible.
     pub(super) fn new(

@@ -9,9 +9,9 @@
 mod charsets;
 mod choosing;
 mod compression;
-mod family;
 mod faults;
 mod hostile;
+mod other_libraries;
 #[cfg(all(
     feature = "avro",
     feature = "encryption",

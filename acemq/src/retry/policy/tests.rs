@@ -9,12 +9,12 @@ fn seconds(waits: &[Duration]) -> Vec<u64> {
     waits.iter().map(Duration::as_secs).collect()
 }
 
-fn rung_names(policy: &RetryPolicy) -> Vec<String> {
-    policy.rungs("orders.new").into_iter().map(|rung| rung.name).collect()
+fn delay_queue_names(policy: &RetryPolicy) -> Vec<String> {
+    policy.delay_queues("orders.new").into_iter().map(|delay_queue| delay_queue.name).collect()
 }
 
 #[test]
-fn schedule_and_rungs_match_other_libraries() {
+fn schedule_and_delay_queues_match_other_libraries() {
     let cases: [(RetryPolicy, &[u64], &[&str]); 6] = [
         (RetryPolicy::exponential(5, SECOND, 24 * HOUR), &[1, 2, 4, 8], &[]),
         (
@@ -43,9 +43,9 @@ fn schedule_and_rungs_match_other_libraries() {
             ],
         ),
     ];
-    for (policy, schedule, rungs) in cases {
+    for (policy, schedule, delay_queues) in cases {
         assert_eq!(seconds(&policy.schedule()), schedule, "{policy:?}");
-        assert_eq!(rung_names(&policy), rungs, "{policy:?}");
+        assert_eq!(delay_queue_names(&policy), delay_queues, "{policy:?}");
         let total: Duration = policy.schedule().iter().sum();
         assert_eq!(policy.total_wait(), total, "{policy:?}");
         policy.check().unwrap();
@@ -53,7 +53,7 @@ fn schedule_and_rungs_match_other_libraries() {
 }
 
 #[test]
-fn rung_name_uses_largest_exact_unit() {
+fn delay_queue_name_uses_largest_exact_unit() {
     let cases = [
         (500, "500ms"),
         (1_000, "1s"),
@@ -70,8 +70,8 @@ fn rung_name_uses_largest_exact_unit() {
     for (millis, unit) in cases {
         let policy = RetryPolicy::fixed(2, Duration::from_millis(millis))
             .wait_in_broker_from(Duration::from_millis(1));
-        assert_eq!(rung_names(&policy), [format!("orders.new.retry.quorum.{unit}")]);
-        assert_eq!(policy.rungs("q")[0].wait, Duration::from_millis(millis));
+        assert_eq!(delay_queue_names(&policy), [format!("orders.new.retry.quorum.{unit}")]);
+        assert_eq!(policy.delay_queues("q")[0].wait, Duration::from_millis(millis));
     }
 }
 
@@ -112,19 +112,19 @@ fn retries_stop_at_max_attempts_or_age() {
 }
 
 #[test]
-fn jitter_applies_to_consumer_waits_not_rungs() {
+fn jitter_skips_delay_queues() {
     let policy = RetryPolicy::exponential(6, 10 * SECOND, 5 * MINUTE);
     let waits: Vec<Duration> = (0..1_000)
         .map(|_| match policy.wait("q", 1) {
             Wait::InConsumer(wait) => wait,
-            Wait::InBroker(rung) => panic!("in the broker: {rung:?}"),
+            Wait::InBroker(delay_queue) => panic!("in the broker: {delay_queue:?}"),
         })
         .collect();
     let (shortest, longest) = (waits.iter().min().unwrap(), waits.iter().max().unwrap());
     assert!(*shortest >= 8 * SECOND && *longest <= 12 * SECOND);
     assert!(*shortest < 9 * SECOND && *longest > 11 * SECOND, "it does not vary");
     for _ in 0..100 {
-        assert_eq!(policy.wait("q", 3), Wait::InBroker(policy.rung("q", 40 * SECOND)));
+        assert_eq!(policy.wait("q", 3), Wait::InBroker(policy.delay_queue("q", 40 * SECOND)));
     }
     let short = RetryPolicy::fixed(2, Duration::from_millis(1)).jitter(1.0);
     for _ in 0..100 {
@@ -144,7 +144,7 @@ fn unlimited_attempts_are_cheap_to_evaluate() {
         RetryPolicy::exponential(u32::MAX, Duration::ZERO, HOUR),
     ];
     for policy in forever {
-        assert!(policy.rungs("q").len() < 10);
+        assert!(policy.delay_queues("q").len() < 10);
         let _ = policy.total_wait();
         policy.check().unwrap();
         policy.wait("q", u32::MAX);

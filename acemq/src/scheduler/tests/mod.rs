@@ -1,4 +1,4 @@
-//! The ladder by itself, and messages that no scheduler of ours would write.
+//! The delay queues by themselves, and messages that no scheduler of ours would write.
 
-mod ladder;
+mod delay_queues;
 mod strangers;

@@ -164,7 +164,7 @@ async fn dead_letter_cycle_with_reject_continues(fixture: Arc<Fixture>) {
     // A broker-side retry loop: reject, wait in a delay queue, redeliver.
     let waiting = fixture.queue_name();
     let work = dying(&fixture, &waiting, []).await;
-    let ladder = with_arguments(
+    let delay_queue = with_arguments(
         queue(&waiting),
         [
             ("x-message-ttl", 50.into()),
@@ -172,7 +172,7 @@ async fn dead_letter_cycle_with_reject_continues(fixture: Arc<Fixture>) {
             ("x-dead-letter-routing-key", work.as_str().into()),
         ],
     );
-    fixture.link.declare_queue(&ladder).await.unwrap();
+    fixture.link.declare_queue(&delay_queue).await.unwrap();
     fixture.send(&work, "stubborn").await;
     let mut channel = fixture.consume(&work, 1).await;
     for round in 0..4 {

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use crate::{
     envelope::HeaderValue,
     scheduler::{
-        ladder::{CLASSIC, DUE, EXCHANGE, MAX_SLEEP},
+        delay_queues::{CLASSIC, DUE, EXCHANGE, MAX_SLEEP},
         scheduled::LATEST,
     },
 };
@@ -15,25 +15,25 @@ const HOUR: i64 = 3_600 * SECOND;
 const YEAR: i64 = 365 * 24 * HOUR;
 
 /// The queue that a message waits in next which is due in that many milliseconds.
-fn rung(remaining: i64) -> Option<&'static str> {
+fn next_delay(remaining: i64) -> Option<&'static str> {
     CLASSIC
         .next(1_767_323_045_678 + remaining, 1_767_323_045_678)
-        .map(|rung| rung.queue.trim_start_matches("acemq.schedule."))
+        .map(|queue| queue.name.trim_start_matches("acemq.schedule."))
 }
 
-/// The queues that a message waits in until it is due, where each hop takes that long.
-fn way(mut remaining: i64, hop: i64) -> Vec<&'static str> {
+/// The queues that a message waits in until it is due, where each transfer takes that long.
+fn way(mut remaining: i64, transfer: i64) -> Vec<&'static str> {
     let mut way = Vec::new();
-    while let Some(rung) = CLASSIC.next(remaining, 0) {
-        way.push(rung.queue.trim_start_matches("acemq.schedule."));
-        remaining -= i64::try_from(rung.wait.as_millis()).unwrap() + hop;
+    while let Some(delay_queue) = CLASSIC.next(remaining, 0) {
+        way.push(delay_queue.name.trim_start_matches("acemq.schedule."));
+        remaining -= i64::try_from(delay_queue.wait.as_millis()).unwrap() + transfer;
     }
     way
 }
 
 // promise: SC-1
 #[test]
-fn next_rung_is_longest_that_is_not_late() {
+fn next_delay_queue_is_longest_that_is_not_late() {
     let table = [
         (i64::MIN, None),
         (-HOUR, None),
@@ -53,11 +53,11 @@ fn next_rung_is_longest_that_is_not_late() {
         (10 * YEAR, Some("1h")),
     ];
     for (remaining, expected) in table {
-        let next = CLASSIC.next(remaining, 0).map(|rung| rung.queue);
-        let expected = expected.map(|rung| format!("acemq.schedule.{rung}"));
+        let next = CLASSIC.next(remaining, 0).map(|queue| queue.name);
+        let expected = expected.map(|delay| format!("acemq.schedule.{delay}"));
         assert_eq!(next, expected.as_deref(), "{remaining} ms");
     }
-    assert_eq!(rung(7_300), Some("1s"));
+    assert_eq!(next_delay(7_300), Some("1s"));
     // The furthest apart that two times can be.
     assert_eq!(CLASSIC.next(i64::MAX, i64::MIN).unwrap().queue, "acemq.schedule.1h");
     assert_eq!(CLASSIC.next(i64::MIN, i64::MAX), None);
@@ -65,7 +65,7 @@ fn next_rung_is_longest_that_is_not_late() {
 
 // promise: SC-3
 #[test]
-fn long_delay_hops_through_hourly_rung() {
+fn long_delay_repeats_hourly_queue() {
     assert_eq!(way(4 * HOUR, 0), ["1h"; 4]);
     assert_eq!(way(24 * HOUR, 0), ["1h"; 24]);
     assert_eq!(
@@ -75,29 +75,29 @@ fn long_delay_hops_through_hourly_rung() {
     assert_eq!(way(YEAR, 0).len(), 365 * 24);
     let last_of_a_day = way(24 * HOUR, 20);
     assert_eq!(last_of_a_day[..23], ["1h"; 23], "{last_of_a_day:?}");
-    assert_eq!(last_of_a_day[23], "10m", "what the hops took is made up for");
+    assert_eq!(last_of_a_day[23], "10m", "what the transfers took is made up for");
 }
 
 proptest! {
-    /// However long the delay and however slow the hops.
+    /// However long the delay and however slow the transfers.
     #[test]
     fn delivery_is_never_early_and_lateness_is_bounded(
         due in 0..40 * HOUR,
-        hop in 0..2 * SECOND,
+        transfer in 0..2 * SECOND,
     ) {
         let mut now = 0;
-        while let Some(rung) = CLASSIC.next(due, now) {
-            let wait = i64::try_from(rung.wait.as_millis()).unwrap();
+        while let Some(delay_queue) = CLASSIC.next(due, now) {
+            let wait = i64::try_from(delay_queue.wait.as_millis()).unwrap();
             prop_assert!(now + wait <= due || wait == SECOND);
-            now += wait + hop;
+            now += wait + transfer;
         }
         prop_assert!(due - now <= i64::try_from(MAX_SLEEP.as_millis()).unwrap());
-        prop_assert!(now - due < SECOND + hop);
+        prop_assert!(now - due < SECOND + transfer);
     }
 }
 
 #[test]
-fn rung_ttl_fits_u32_milliseconds() {
+fn delay_queue_ttl_fits_u32_milliseconds() {
     for due in [HOUR, YEAR, 100 * YEAR, LATEST, i64::MAX] {
         let wait = CLASSIC.next(due, 0).unwrap().wait.as_millis();
         assert!(wait < u128::from(u32::MAX), "{due}");
@@ -105,9 +105,9 @@ fn rung_ttl_fits_u32_milliseconds() {
     }
 }
 
-// The wire is the family's: another argument is a conflict with their libraries.
+// The other AceMQ libraries declare these queues too, so another argument is a conflict.
 #[test]
-fn ladder_arguments_match_other_libraries() {
+fn delay_queue_arguments_match_other_libraries() {
     let topology = CLASSIC.topology();
     let [exchange] = &*topology.exchanges else { panic!("{topology:?}") };
     let exchange = &exchange.0;
@@ -122,9 +122,9 @@ fn ladder_arguments_match_other_libraries() {
         ("acemq.schedule.10s", 10_000),
         ("acemq.schedule.1s", 1_000),
     ];
-    let (due, rungs) = topology.queues.split_last().unwrap();
-    assert_eq!(rungs.len(), expected.len());
-    for (queue, (name, ttl)) in rungs.iter().zip(expected) {
+    let (due, delay_queues) = topology.queues.split_last().unwrap();
+    assert_eq!(delay_queues.len(), expected.len());
+    for (queue, (name, ttl)) in delay_queues.iter().zip(expected) {
         assert_eq!(queue.spec.name, name);
         let arguments: Vec<(&str, HeaderValue)> =
             queue.spec.arguments.iter().map(|(name, value)| (&**name, value.clone())).collect();
@@ -148,6 +148,6 @@ fn ladder_arguments_match_other_libraries() {
         );
     }
     assert_eq!(topology.bindings.len(), 6);
-    assert_eq!((CLASSIC.retry_rung().queue, DUE), ("acemq.schedule.10s", "acemq.schedule.due"));
-    assert!(CLASSIC.rungs.contains(CLASSIC.retry_rung()));
+    assert_eq!((CLASSIC.for_retry().name, DUE), ("acemq.schedule.10s", "acemq.schedule.due"));
+    assert!(CLASSIC.queues.contains(CLASSIC.for_retry()));
 }
