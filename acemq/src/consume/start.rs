@@ -64,7 +64,7 @@ impl StartConsumer {
             tracing::warn!(
                 %queue,
                 "retries wait in classic queues, which can lose messages when the broker restarts; \
-                 `wait_in_quorum_queues()` is the safe default"
+                 for quorum queues, remove `wait_in_classic_queues()` or shorten a very long queue name"
             );
         }
         for delay_queue in delay_queues.iter().filter(|_| !declares) {

@@ -91,7 +91,8 @@ impl OutboxRelayBuilder {
     /// 10,000.
     ///
     /// By default a batch has up to 100 records. Under a backlog, a started relay on a built-in store
-    /// takes up to 1,000, unless its order is `PerKey` or [`Strict`](RelayOrder::Strict).
+    /// takes up to 1,000 if its order is [`Relaxed`](RelayOrder::Relaxed) or
+    /// [`PerOrderingKey`](RelayOrder::PerOrderingKey).
     pub fn batch(mut self, records: usize) -> Self {
         self.settings.batch = Some(records.clamp(1, 10_000));
         self

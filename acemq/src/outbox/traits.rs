@@ -114,7 +114,7 @@ pub trait OutboxStore: Send + Sync + 'static {
     /// the byte limit and supports only relaxed order.
     ///
     /// An ordered claim must have no gaps. It returns the oldest unpublished records of each key
-    /// (`PerKey`, [`PerOrderingKey`](crate::RelayOrder::PerOrderingKey)) or of the table
+    /// ([`PerOrderingKey`](crate::RelayOrder::PerOrderingKey)) or of the table
     /// ([`Strict`](crate::RelayOrder::Strict)), stopping at the first that is claimed, not yet due
     /// or exhausted.
     ///

@@ -111,17 +111,18 @@ impl RetryPolicy {
 
     /// Delays retries in classic queues, `{queue}.retry.{delay}`, as the AceMQ libraries for other
     /// languages do. They cost the broker less, but **lose retries that come due while it restarts**.
+    ///
+    /// The default is quorum queues, `{queue}.retry.quorum.{delay}`, with
+    /// [at-least-once dead lettering](https://www.rabbitmq.com/docs/quorum-queues#dead-lettering):
+    /// the broker may deliver a retry twice, and repeats a failed transfer after a few minutes.
+    /// Both kinds lead to the same queue, so consumers can mix them. A consumer that may not declare
+    /// and finds only the classic queues uses those, with a warning.
     pub fn wait_in_classic_queues(mut self) -> Self {
         self.uses_quorum_queues = false;
         self
     }
 
-    /// Delays retries in quorum queues, `{queue}.retry.quorum.{delay}`. This is the default.
-    ///
-    /// They use [at-least-once dead lettering](https://www.rabbitmq.com/docs/quorum-queues#dead-lettering):
-    /// the broker may deliver a retry twice, and repeats a failed transfer after a few minutes.
-    /// Classic and quorum delay queues lead to the same queue, so consumers can mix them. A consumer
-    /// that may not declare and finds only the classic queues uses those, with a warning.
+    /// Undoes [`wait_in_classic_queues`](Self::wait_in_classic_queues).
     #[doc(hidden)]
     pub fn wait_in_quorum_queues(mut self) -> Self {
         self.uses_quorum_queues = true;

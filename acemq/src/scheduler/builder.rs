@@ -88,17 +88,18 @@ impl SchedulerBuilder {
     /// Delays messages in `acemq.schedule.{delay}`, as the AceMQ libraries for other languages do.
     /// These queues have the virtual host's default type, normally classic. They cost the broker
     /// less, but **can lose messages when it restarts**.
+    ///
+    /// The default is quorum queues, `acemq.schedule.quorum.{delay}`. The scheduler that moves a
+    /// message chooses its next queue, so a message is protected all the way only if every scheduler
+    /// on the virtual host uses them. A transfer that the broker has to repeat makes the message a few
+    /// minutes late. A scheduler that may not declare and finds only the classic queues uses those,
+    /// with a warning.
     pub fn wait_in_classic_queues(mut self) -> Self {
         self.delay_queues = &delay_queues::CLASSIC;
         self
     }
 
-    /// Delays messages in quorum queues, `acemq.schedule.quorum.{delay}`. This is the default.
-    ///
-    /// The scheduler that moves a message chooses its next queue, so a message is protected all the
-    /// way only if every scheduler on the virtual host uses quorum queues. A transfer that the broker
-    /// has to repeat makes the message a few minutes late. A scheduler that may not declare and finds
-    /// only the classic queues uses those, with a warning.
+    /// Undoes [`wait_in_classic_queues`](Self::wait_in_classic_queues).
     #[doc(hidden)]
     pub fn wait_in_quorum_queues(mut self) -> Self {
         self.delay_queues = &delay_queues::QUORUM;
@@ -133,7 +134,7 @@ impl SchedulerBuilder {
         if !delay_queues.is_quorum {
             tracing::warn!(
                 "scheduled messages wait in classic queues, which can lose them when the broker \
-                 restarts; `wait_in_quorum_queues()` is the safe default"
+                 restarts; for quorum queues, remove `wait_in_classic_queues()`"
             );
         }
         let closed = AtomicBool::new(false);

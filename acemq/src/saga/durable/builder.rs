@@ -257,7 +257,7 @@ impl<S: SagaStore, State> Draft<S, State> {
             if options.limits.errors_in_doubt && step.action.is_fenced() {
                 let reason = format!(
                     "step \"{}\" commits with the saga's progress, so `errors_in_doubt` does not \
-                     apply; call other systems from an `external_step` or a plain `step`",
+                     apply; call other systems from an `external_step`",
                     options.name
                 );
                 return Err(build_error(saga, &reason));

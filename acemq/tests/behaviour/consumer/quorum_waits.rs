@@ -97,7 +97,7 @@ async fn only_classic_delay_queues_log_warning() {
     let [short, long] = [1, 60].map(|seconds| RetryPolicy::fixed(2, Duration::from_secs(seconds)));
     for (policy, warnings) in [(short, 0), (long.clone(), 0), (long.wait_in_classic_queues(), 1)] {
         let _consumer = failing(&fixture, policy).await;
-        assert_eq!(log.lines_with(&["WARN", "wait_in_quorum_queues"]).len(), warnings);
+        assert_eq!(log.lines_with(&["WARN", "wait_in_classic_queues"]).len(), warnings);
     }
 }
 

@@ -137,7 +137,7 @@ async fn only_classic_queue_scheduler_warns_once() {
     let mq = Broker::memory().client().await;
     for (builder, warnings) in [(mq.scheduler(), 0), (mq.scheduler().wait_in_classic_queues(), 1)] {
         builder.await.unwrap().after(MOMENT, "", "orders", &1).await.unwrap();
-        assert_eq!(log.lines_with(&["WARN", "wait_in_quorum_queues"]).len(), warnings);
+        assert_eq!(log.lines_with(&["WARN", "wait_in_classic_queues"]).len(), warnings);
     }
     mq.close().await.unwrap();
 }
