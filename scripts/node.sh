@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Node.js packages, for the interoperability tests, ESLint and TypeScript. Sourced by servers.sh.
 
-# The benchmark's lock file pins amqplib. Changing it creates a new directory.
-node_packages=${scripts:?}/../tools/peers/node
+# The lock file pins amqplib. Changing it creates a new directory.
+node_packages=${scripts:?}/../acemq/tests/peers
 node_home=${cache:?}/node-$(cksum <"$node_packages/package-lock.json" | cut -d' ' -f1)
 
 # run_npm DIRECTORY ARGUMENT…

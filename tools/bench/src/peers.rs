@@ -78,10 +78,8 @@ async fn compete(
     window: u16,
     contestants: &'static [Contestant],
 ) -> Result<Vec<Finding>> {
-    let mut runners = Vec::new();
-    for contestant in contestants {
-        runners.extend(Runner::open(contestant, kind).await);
-    }
+    let mut runners: Vec<_> =
+        contestants.iter().filter_map(|contestant| Runner::open(contestant, kind)).collect();
     for round in 0..=bench.rounds {
         let mut order: Vec<_> = runners.iter_mut().collect();
         let first = round % order.len();

@@ -34,8 +34,6 @@ enum Program {
     Rust,
     /// With its arguments.
     River(&'static [&'static str]),
-    Python(&'static str),
-    Node(&'static str),
 }
 
 /// The contestants that are built into this program.
@@ -153,37 +151,6 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
             supports(Consume).remark("decodes JSON"),
         ],
     },
-    Contestant {
-        name: "aio-pika",
-        program: Program::Python("with_aio_pika.py"),
-        packages: &["aio-pika", "uvloop"],
-        capabilities: &[
-            supports(Publish),
-            supports(Consume),
-            supports(Request).remark("handwritten"),
-        ],
-    },
-    Contestant {
-        name: "FastStream",
-        program: Program::Python("with_faststream.py"),
-        packages: &["faststream", "aio-pika", "uvloop"],
-        capabilities: &[
-            supports(Publish),
-            supports(Consume),
-            supports(Request)
-                .remark("subscribes and cancels for each reply; waits for the confirm too"),
-        ],
-    },
-    Contestant {
-        name: "amqplib",
-        program: Program::Node("amqplib.js"),
-        packages: &["amqplib"],
-        capabilities: &[
-            supports(Publish),
-            supports(Consume),
-            supports(Request).remark("handwritten"),
-        ],
-    },
 ];
 
 const CONCURRENT_ACEMQ: Contestant = Contestant {
@@ -288,7 +255,7 @@ impl Contestant {
 
     pub(super) fn command(&self) -> Result<Command> {
         let this = env::current_exe()?;
-        // `tools/peers/prepare` installs them here.
+        // `./bench` builds them here.
         let peers = this.ancestors().nth(2).context("no target folder")?.join("peers");
         let mut command;
         match self.program {
@@ -302,48 +269,20 @@ impl Contestant {
                 command = Command::new(peers.join("release/river"));
                 command.args(arguments);
             }
-            Program::Python(script) => {
-                command = Command::new(peers.join("python/bin/python"));
-                command.arg("-B").arg(Path::new(TOOLS).join("peers/python").join(script));
-            }
-            Program::Node(script) => {
-                command = Command::new("node");
-                command.arg(peers.join("node").join(script));
-            }
         }
         Ok(command)
     }
 
-    /// Returns the versions of its packages and its interpreter.
-    pub(super) async fn versions(&self) -> Result<String> {
-        let mut versions = self.pinned()?;
-        let prefix = match self.program {
-            Program::BuiltIn(_) | Program::Rust | Program::River(_) => {
-                return Ok(versions.join(", "));
-            }
-            Program::Python(_) => "",
-            Program::Node(_) => "Node ",
-        };
-        let mut interpreter = Command::new(self.command()?.as_std().get_program());
-        let output = String::from_utf8(interpreter.arg("--version").output().await?.stdout)?;
-        versions.push(format!("{prefix}{}", output.trim()));
-        Ok(versions.join(", "))
-    }
-
-    fn pinned(&self) -> Result<Vec<String>> {
-        // The pin file, and the text before a package's name and between its name and version.
-        let (file, before, after) = match self.program {
-            Program::BuiltIn(_) => ("bench/Cargo.lock", "name = \"", "\"\nversion = \""),
-            Program::Rust | Program::River(_) => {
-                ("peers/rust/Cargo.lock", "name = \"", "\"\nversion = \"")
-            }
-            Program::Python(_) => ("peers/python/requirements.txt", "\n", "=="),
-            Program::Node(_) => ("peers/node/package.json", "\"", "\": \""),
+    /// Returns the name and the pinned version of each of its packages.
+    pub(super) fn versions(&self) -> Result<Vec<String>> {
+        let file = match self.program {
+            Program::BuiltIn(_) => "bench/Cargo.lock",
+            Program::Rust | Program::River(_) => "peers/rust/Cargo.lock",
         };
         let pins = fs::read_to_string(Path::new(TOOLS).join(file))?;
         let version = |package| {
-            let (_, rest) = pins.split_once(&format!("{before}{package}{after}"))?;
-            Some(format!("{package} {}", rest.split(['"', '\n']).next()?))
+            let (_, rest) = pins.split_once(&format!("name = \"{package}\"\nversion = \""))?;
+            Some(format!("{package} {}", rest.split('"').next()?))
         };
         let versions: Option<_> = self.packages.iter().map(version).collect();
         versions.with_context(|| format!("{file} does not pin all of {:?}", self.packages))
@@ -359,7 +298,7 @@ mod tests {
         for pinned in CONTESTANTS
             .iter()
             .chain(EXACTLY_ONCE)
-            .flat_map(|contestant| contestant.pinned().unwrap())
+            .flat_map(|contestant| contestant.versions().unwrap())
         {
             let (_, version) = pinned.split_once(' ').unwrap();
             assert!(version.split('.').all(|part| part.parse::<u32>().is_ok()), "{pinned}");

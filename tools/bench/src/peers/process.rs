@@ -23,7 +23,7 @@ pub(super) struct Process {
 impl Process {
     pub(super) fn start(mut command: Command, reply_timeout: Duration) -> Result<Self> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        let mut child = command.spawn().context("it does not start; run tools/peers/prepare")?;
+        let mut child = command.spawn().context("it does not start; `./bench` builds it")?;
         let input = child.stdin.take().context("it has no input")?;
         let output = BufReader::new(child.stdout.take().context("it has no output")?).lines();
         Ok(Self { child, input, output, reply_timeout })

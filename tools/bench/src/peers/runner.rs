@@ -30,14 +30,16 @@ pub(super) struct Runner {
 
 impl Runner {
     /// `None` for a contestant that does not do this job.
-    pub(super) async fn open(contestant: &'static Contestant, kind: Kind) -> Option<Self> {
+    pub(super) fn open(contestant: &'static Contestant, kind: Kind) -> Option<Self> {
         Some(Self {
             contestant,
             capability: contestant
                 .capabilities
                 .iter()
                 .find(|capability| capability.kind == kind)?,
-            versions: contestant.versions().await.unwrap_or_else(|_| "unknown".to_owned()),
+            versions: contestant
+                .versions()
+                .map_or_else(|_| "unknown".to_owned(), |all| all.join(", ")),
             process: contestant
                 .command()
                 .and_then(|command| Process::start(command, REPLY_TIMEOUT)),
