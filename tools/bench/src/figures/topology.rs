@@ -9,8 +9,9 @@ use crate::{bench::Bench, usage::cpu_seconds};
 pub(super) const ABOUT: &str = "the CPU time of planning a topology of bound queues with dead \
     letters on the in-memory broker, over the time for a tenth of the queues, in pairs";
 
+/// Linear planning would grow 10 times, and quadratic planning 100.
 pub(super) const FIGURES: &[Figure] =
-    &[figure("growth", "times", Some(12.0)), figure("time", "s", None)];
+    &[figure("growth", "times", Some(25.0)), figure("time", "s", None)];
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     let mut rounds = Vec::with_capacity(bench.rounds);

@@ -63,8 +63,8 @@ fn summary(page: &mut Page, report: &Report) {
             false => format!("{count} ({})", rows.join(", ")),
         }
     });
-    let causes = "See the [known causes](README.md#limits-that-are-missed-or-close).";
-    page.block(&format!("Limits: {}. {causes}", counts.join(", ")));
+    let reasons = "See [how the limits are set](README.md#how-the-limits-are-set).";
+    page.block(&format!("Limits: {}. {reasons}", counts.join(", ")));
 }
 
 fn failures(page: &mut Page, report: &Report) {

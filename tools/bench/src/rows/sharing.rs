@@ -51,7 +51,8 @@ pub(super) fn rows() -> Vec<Row> {
             ("8-handlers", INSERTS, 2.0, 8, Work::Insert, OwnTransactions, 6_000, 3_000),
             ("100-rows", CONTENDED, 0.9, 8, Work::Update, OwnTransactions, 2_000, 1_000),
             ("failures", FAILING, 0.9, 8, Work::InsertOrFail, OwnTransactions, 2_000, 1_000),
-            ("plain-sqlx", PLAIN, 2.0, 8, Work::Insert, PlainSqlx, 6_000, 3_000),
+            // Two round trips against four give less than 2, because a batch has its own too.
+            ("plain-sqlx", PLAIN, 1.5, 8, Work::Insert, PlainSqlx, 6_000, 3_000),
         ] {
             let (name, limit) = (format!("{prefix}/{name}"), Measure::throughput_at_least(limit));
             let run = async move |bench: &Bench| backlog(bench, handlers, work, against).await;
