@@ -59,18 +59,24 @@
 //! | test without a server | [`testing`] |
 //!
 //! The modules below are the reference. They also have the building blocks underneath, such as
-//! [`Client::consumer`] and [`Publisher`].
+//! [`Client::consumer`] and [`Publisher`], and say when those are the better choice.
 //!
 //! # Guarantees
 //!
-//! - By default, [`send`](Publisher::send) returns `Ok` only after the broker has routed and
-//!   confirmed the message. An error reports whether the message may have arrived anyway.
+//! - By default, [`Client::send`] returns `Ok` only after the broker has routed and confirmed the
+//!   event. An error reports whether the event may have arrived anyway.
+//! - An event from [`Client::record`] is published only if the transaction that adds it to the
+//!   [`outbox`] commits, and then at least once.
 //! - Delivery is at least once. A message is acknowledged only after its handler succeeds or its
-//!   retry or dead-letter copy is confirmed. Use [`idempotency`] to skip duplicates.
-//! - Retries and concurrent handlers can reorder messages unless you enable ordering.
+//!   retry or dead-letter copy is confirmed. With [`Subscribe::in_transaction`], the handler's
+//!   database writes take effect exactly once.
+//! - Retries, concurrent handlers and replicas can reorder events, unless the subscription is
+//!   [`ordered`](Subscribe::ordered). Events from an outbox also need a relay with
+//!   [`PerOrderingKey`](outbox::RelayOrder::PerOrderingKey).
+//! - A [durable saga](Saga::durable) resumes after a crash, in any replica that runs its worker.
 //! - Waits are bounded. Cancelling a future does not lose messages.
 //! - A background task stops when its handle, such as a [`Consumer`] or an [`OutboxRelay`], is
-//!   dropped. A dropped [`Saga`] run compensates its completed steps in the background.
+//!   dropped.
 //!
 //! # Feature flags
 //!

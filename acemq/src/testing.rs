@@ -1,31 +1,40 @@
 //! Testing services without RabbitMQ.
 //!
-//! Call a handler directly with [`Message::for_test`], or run it on the in-memory broker. Clients
-//! that connect to the same `memory://NAME` URL share one broker. Use [`MemoryBroker`] to wait for
-//! its consumers and outboxes and to read its queues, and [`Faults`] to check that a flow survives
-//! duplicates, reordering, lost confirms and crashes.
+//! Run your subscriptions on the in-memory broker. Clients that connect to the same `memory://NAME`
+//! URL share one broker. Use [`MemoryBroker`] to wait for its consumers and outboxes and to read its
+//! queues, and [`Faults`] to check that a flow survives duplicates, reordering, lost confirms and
+//! crashes.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
 //! use std::time::Duration;
-//! use acemq::{HandlerError, Message, Queue, testing::MemoryBroker};
+//! use acemq::{Event, Message, consume::Router, testing::MemoryBroker};
 //!
-//! async fn greet(_: Message<String>) -> Result<(), HandlerError> {
-//!     Err(acemq::fatal("nobody is at home").into())
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct OrderPlaced(u32);
+//!
+//! impl Event for OrderPlaced {
+//!     const EXCHANGE: &str = "orders";
+//!     const TYPE: &str = "order.placed";
+//! }
+//!
+//! async fn charge(_: Message<OrderPlaced>) -> anyhow::Result<()> {
+//!     anyhow::bail!(acemq::fatal("the card is blocked"))
 //! }
 //!
 //! let broker = MemoryBroker::new();
 //! let mq = acemq::connect(broker.url()).await?;
-//! mq.declare_queue(&Queue::new("names").dead_letters()).await?;
-//! let _consumer = mq.consumer("names").start(greet).await?;
-//! mq.send_to_queue("names", "Ada").await?;
+//! let _billing = mq.subscribe("billing", Router::new().on_event(charge)).await?;
+//! mq.send(&OrderPlaced(1)).await?;
 //!
 //! broker.wait_until_idle(Duration::from_secs(5)).await?;
-//! assert_eq!(broker.messages::<String>("names.dlq").await?[0].payload(), "Ada");
+//! assert_eq!(broker.messages::<OrderPlaced>("billing.dlq").await?.len(), 1);
 //! # mq.close().await
 //! # }
 //! ```
+//!
+//! To test only a handler's logic, call it directly with [`Message::for_test`].
 
 mod faults;
 

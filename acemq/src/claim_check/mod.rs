@@ -1,23 +1,37 @@
 //! The claim-check pattern: store a large payload and publish its key.
 //!
 //! Brokers limit message size and copy each message to every bound queue. [`ClaimCheck`] wraps a
-//! codec and moves large bodies to a [`ClaimCheckStore`]. A consumer with the same codec and store
-//! fetches them transparently, and still decodes ordinary messages.
+//! codec and moves large bodies to a [`ClaimCheckStore`]. Name it as an event's
+//! [codec](crate::Connect::event_codec) in every service. Sends and records then store a large
+//! payload, and subscriptions fetch it. They still decode ordinary messages.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::{Event, Json, claim_check::{ClaimCheck, MemoryClaimCheckStore}};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct Scanned(String);
+//!
+//! impl Event for Scanned {
+//!     const EXCHANGE: &str = "documents";
+//!     const TYPE: &str = "document.scanned";
+//!     const CUSTOM_CODEC: bool = true;
+//! }
+//!
+//! let store = MemoryClaimCheckStore::new(); // a shared directory or S3 outside of tests
+//! let codec = ClaimCheck::new(Json, store.clone());
+//! let mq = acemq::connect("memory://claim-check-module").event_codec::<Scanned>(codec).await?;
+//!
+//! let _record = mq.record(&Scanned("x".repeat(100_000))).await?;
+//! assert_eq!(store.len(), 1);
+//! # mq.close().await
+//! # }
+//! ```
+//!
+//! For a payload that is not an event, call `.codec(…)` on its publisher, consumer or pipeline.
 //!
 //! Stored payloads are never deleted automatically; see [cleanup](ClaimCheck#cleanup).
-//!
-//! ```
-//! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-//! use acemq::{Json, Queue, claim_check::{ClaimCheck, MemoryClaimCheckStore}};
-//!
-//! let mq = acemq::connect("memory://claim-check-module").await?;
-//! mq.declare_queue(&Queue::new("notes")).await?;
-//! let codec = ClaimCheck::new(Json, MemoryClaimCheckStore::new()).threshold(4);
-//! let publisher = mq.publisher::<String>("", "notes").codec(codec);
-//! publisher.send(&"hello".to_owned()).await?;
-//! # mq.close().await?;
-//! # Ok(()) }
-//! ```
 
 mod checksum;
 mod codec;

@@ -1,26 +1,43 @@
 //! Codecs convert payloads to message bodies and back.
 //!
-//! Publishers use [`Json`] by default. Consumers use [`AnyFormat`], which selects a format by
-//! content type. Call `.codec(…)` on either to change that. Avro, Protobuf, XML, YAML and TOML each
-//! require the feature of that name.
+//! Events are published as [`Json`] by default, and decoded with [`AnyFormat`], which selects a
+//! format by content type. To give an [`Event`](crate::Event) another codec, mark it and name the
+//! codec once, with [`Connect::event_codec`](crate::Connect::event_codec). Avro, Protobuf, XML, YAML
+//! and TOML each require the feature of that name.
+//!
+//! ```
+//! # #[cfg(not(feature = "xml"))] fn main() {}
+//! # #[cfg(feature = "xml")]
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::{Event, codec::Xml};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct OrderPlaced {
+//!     id: u32,
+//! }
+//!
+//! impl Event for OrderPlaced {
+//!     const EXCHANGE: &str = "orders";
+//!     const TYPE: &str = "order.placed";
+//!     const CUSTOM_CODEC: bool = true;
+//! }
+//!
+//! let mq = acemq::connect("memory://codec-module").event_codec::<OrderPlaced>(Xml::new()).await?;
+//! let record = mq.record(&OrderPlaced { id: 1 }).await?;
+//! assert_eq!(record.content_type(), "application/xml");
+//! # mq.close().await
+//! # }
+//! ```
+//!
+//! For a payload that is not an event, such as [`Text`] or [`RawBytes`], call `.codec(…)` on its
+//! publisher, consumer or pipeline.
 //!
 //! Consumers decompress gzip and deflate bodies (see [`Decompress`]). The text formats skip byte
 //! order marks and convert declared charsets.
 //!
 //! For a custom format, implement [`Encode`] and [`Decode`]. The traits are separate, so publishers
 //! do not need `Deserialize` and consumers do not need `Serialize`.
-//!
-//! ```
-//! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-//! use acemq::{Queue, codec::Text};
-//!
-//! let mq = acemq::connect("memory://codec-module").await?;
-//! mq.declare_queue(&Queue::new("notes")).await?;
-//! let publisher = mq.publisher::<String>("", "notes").codec(Text);
-//! publisher.send(&"hello".to_owned()).await?;
-//! # mq.close().await?;
-//! # Ok(()) }
-//! ```
 
 mod any;
 #[cfg(feature = "avro")]

@@ -5,7 +5,10 @@
 //! the separation keeps acknowledgements flowing.
 //!
 //! A lost connection reconnects with exponential backoff, and consumers resubscribe. Observe this
-//! with [`Client::events`]. Shut down with [`Client::close`] or [`Client::run_until_signal`].
+//! with [`Client::events`].
+//!
+//! End a service's `main` with [`Client::run_until_signal`], which shuts down gracefully on SIGTERM
+//! or Ctrl-C. Call [`Client::close`] yourself in a test or a job, or if you handle the signals.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

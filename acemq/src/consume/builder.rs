@@ -17,7 +17,8 @@ use crate::{
     retry::RetryPolicy,
 };
 
-/// Configures a consumer. Created by [`Client::consumer`].
+/// Configures a consumer without presets. Created by [`Client::consumer`]. For events, prefer
+/// [`Client::subscribe`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

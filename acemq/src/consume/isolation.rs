@@ -100,7 +100,10 @@ pub(super) async fn isolate(
     // The broker must have those acks before the suspect can end the process.
     let ping = async { cx.client.consuming_link().await?.ping().await };
     if !matches!(timeout(bound, ping).await, Ok(Ok(()))) {
-        tracing::debug!(queue = %cx.queue, "no response from the broker before running a suspected poison message");
+        tracing::debug!(
+            queue = %cx.queue,
+            "no response from the broker before running a suspected poison message"
+        );
     }
     drop(token);
 

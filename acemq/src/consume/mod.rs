@@ -1,32 +1,50 @@
 //! Consuming messages, with retries, dead-lettering and ordering.
 //!
-//! [`Client::consumer`](crate::Client::consumer) returns a [`ConsumerBuilder`]. The consumer
-//! decodes each delivery, runs your handler and acknowledges on success. A failed message follows
-//! the [`RetryPolicy`](crate::RetryPolicy) and then moves to `{queue}.dlq`; an undecodable one
-//! moves to `{queue}.parked`. The original is acknowledged only after the broker confirms the copy.
-//!
-//! Delivery is at least once. Use [`ConsumerBuilder::idempotent`] or
-//! [`ConsumerBuilder::start_in_transaction`] to deduplicate.
+//! Give a [`Router`] one handler for each [`Event`](crate::Event), and pass it to
+//! [`Client::subscribe`](crate::Client::subscribe). That declares and binds the queue, and consumes
+//! it with retries and a handler timeout.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! use acemq::{Message, Queue};
+//! use acemq::{Event, Message, consume::Router};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct OrderPlaced(u32);
+//!
+//! impl Event for OrderPlaced {
+//!     const EXCHANGE: &str = "orders";
+//!     const TYPE: &str = "order.placed";
+//! }
+//!
+//! async fn charge(order: Message<OrderPlaced>) -> anyhow::Result<()> {
+//!     println!("charging order {}", order.payload().0);
+//!     Ok(())
+//! }
 //!
 //! let mq = acemq::connect("memory://consume-intro").await?;
-//! mq.declare_queue(&Queue::new("orders").dead_letters()).await?;
-//! let consumer = mq
-//!     .consumer::<String>("orders")
-//!     .start(async |order: Message<String>| {
-//!         println!("received {}", order.payload());
-//!         Ok(())
-//!     })
-//!     .await?;
-//! mq.send_to_queue("orders", "o-1").await?;
-//! consumer.close().await?;
+//! let billing = mq.subscribe("billing", Router::new().on_event(charge)).concurrency(8).await?;
+//! mq.send(&OrderPlaced(1)).await?;
+//! billing.close().await?;
 //! # mq.close().await
 //! # }
 //! ```
+//!
+//! A message is acknowledged when its handler succeeds. After an error it follows the
+//! [`RetryPolicy`](crate::RetryPolicy) and then moves to `{queue}.dlq`. A [`fatal`](crate::fatal)
+//! error skips the retries, and an undecodable message moves to `{queue}.parked`. The original is
+//! acknowledged only after the broker confirms the copy.
+//!
+//! Delivery is at least once. [`Subscribe::in_transaction`](crate::Subscribe::in_transaction) makes
+//! a handler's database writes take effect exactly once.
+//!
+//! # When to use `Client::consumer`
+//!
+//! [`Client::consumer`](crate::Client::consumer) returns the [`ConsumerBuilder`] underneath. Choose
+//! it for a queue that you declare yourself and whose messages all have one payload type, for
+//! [batch handlers](ConsumerBuilder::batch), or to [reply to requests](crate::request). It has no
+//! presets: by default, a message gets one attempt without a timeout. To set one of its options on
+//! a subscription, use [`Subscribe::consumer`](crate::Subscribe::consumer).
 
 mod batch;
 mod batch_builder;

@@ -1,21 +1,35 @@
 //! End-to-end encryption of message bodies with AES-GCM.
 //!
-//! [`Encrypted`] wraps a codec and takes its keys from a [`Keyring`]. Each body carries its key ID,
-//! so keys can be rotated while messages are in flight.
+//! [`Encrypted`] wraps a codec and takes its keys from a [`Keyring`]. Name it as an event's
+//! [codec](crate::Connect::event_codec). The client then encrypts that event wherever it sends or
+//! records it, and its subscriptions decrypt it. Each body carries its key ID, so keys can be
+//! rotated while messages are in flight.
 //!
 //! ```
-//! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
-//! use acemq::{Json, Queue, encryption::{Encrypted, Keyring}};
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::{Event, Json, encryption::{Encrypted, Keyring}};
 //!
-//! let mq = acemq::connect("memory://encryption-module").await?;
-//! mq.declare_queue(&Queue::new("notes")).await?;
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct Diagnosed(String);
+//!
+//! impl Event for Diagnosed {
+//!     const EXCHANGE: &str = "clinic";
+//!     const TYPE: &str = "patient.diagnosed";
+//!     const CUSTOM_CODEC: bool = true;
+//! }
+//!
 //! let key = Keyring::generate_key()?; // in production, load it from a secret store
 //! let codec = Encrypted::new(Json, Keyring::new("key-1", &key[..])?);
-//! let publisher = mq.publisher::<String>("", "notes").codec(codec);
-//! publisher.send(&"hello".to_owned()).await?;
-//! # mq.close().await?;
-//! # Ok(()) }
+//! let mq = acemq::connect("memory://encryption-module").event_codec::<Diagnosed>(codec).await?;
+//!
+//! let record = mq.record(&Diagnosed("influenza".to_owned())).await?;
+//! assert_eq!(record.content_type(), "application/vnd.acemq.encrypted");
+//! # mq.close().await
+//! # }
 //! ```
+//!
+//! For a payload that is not an event, call `.codec(…)` on its publisher, consumer or pipeline.
 
 mod codec;
 mod frame;

@@ -1,14 +1,40 @@
 //! Message metadata: ids, type, attempt, origin and headers.
 //!
-//! An [`Envelope`] is stored in headers shared with the AceMQ libraries for Java, Go, .NET, Python
-//! and Ruby. `x-acemq-…` headers are reserved; `acemq-…` headers are visible to the application.
-//! Envelopes are immutable: [`Envelope::causing`] and [`Envelope::next_attempt`] return new ones.
+//! Sends and records write an [`Envelope`], and a handler reads it with
+//! [`Message::envelope`](crate::Message::envelope). Pass it to
+//! [`caused_by`](crate::SendMessage::caused_by) to link a follow-up event to its cause.
 //!
 //! ```
-//! let first = acemq::Envelope::new("order.placed").with_id("o-1");
-//! let retry = first.next_attempt();
-//! assert_eq!((retry.id(), retry.attempt()), ("o-1", 2));
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> acemq::Result<()> {
+//! use acemq::Message;
+//! # #[derive(serde::Serialize, serde::Deserialize)]
+//! # struct OrderPlaced(u32);
+//! # impl acemq::Event for OrderPlaced {
+//! #     const EXCHANGE: &str = "orders";
+//! #     const TYPE: &str = "order.placed";
+//! # }
+//! # #[derive(serde::Serialize)]
+//! # struct OrderPaid(u32);
+//! # impl acemq::Event for OrderPaid {
+//! #     const EXCHANGE: &str = "orders";
+//! #     const TYPE: &str = "order.paid";
+//! # }
+//!
+//! let mq = acemq::connect("memory://envelope-module").await?;
+//! let order = Message::for_test(OrderPlaced(1)); // as a handler receives it
+//! let paid = mq.record(&OrderPaid(1)).caused_by(order.envelope()).await?;
+//! assert_eq!(paid.envelope().causation_id(), Some(order.id()));
+//! # mq.close().await
+//! # }
 //! ```
+//!
+//! Build an envelope yourself only for a test, or for an [outbox record](crate::OutboxRecord::new)
+//! whose body is already encoded. Envelopes are immutable: [`Envelope::causing`] and
+//! [`Envelope::next_attempt`] return new ones.
+//!
+//! An envelope is stored in headers shared with the AceMQ libraries for Java, Go, .NET, Python and
+//! Ruby. `x-acemq-…` headers are reserved; `acemq-…` headers are visible to the application.
 
 mod escape;
 mod names;

@@ -1,36 +1,64 @@
-//! Message deduplication for consumers.
+//! Message deduplication: the inbox.
 //!
-//! The broker delivers at least once. An [`idempotent`](crate::ConsumerBuilder::idempotent)
-//! consumer claims each message's key in an [`IdempotencyStore`] before it runs the handler. It
-//! confirms the key on success and releases it on failure. A message whose key is already confirmed
-//! is acknowledged without running the handler.
+//! The broker delivers at least once. With
+//! [`Subscribe::in_transaction`](crate::Subscribe::in_transaction), acemq opens a transaction,
+//! inserts the message's id into an inbox table and lends the transaction to your handler. The id
+//! and your writes commit together, so they take effect exactly once. A message whose id is already
+//! there is acknowledged without running the handler.
 //!
-//! A claim is a lease: if the consumer crashes, another takes the key over when the lease expires.
-//! A crash between the handler and the confirmation runs the handler again. To commit both
-//! together, use [`start_in_transaction`](crate::ConsumerBuilder::start_in_transaction) with a
-//! store from `acemq-sql`.
+//! ```
+//! use acemq::{Client, Consumer, Message, consume::{Router, TransactionalStore}};
+//! # #[derive(serde::Serialize, serde::Deserialize)]
+//! # struct OrderPlaced(u32);
+//! # impl acemq::Event for OrderPlaced {
+//! #     const EXCHANGE: &str = "orders";
+//! #     const TYPE: &str = "order.placed";
+//! # }
+//! # struct PostgresTx;
+//! # async fn insert_charge(_: &mut PostgresTx, _: &OrderPlaced) -> anyhow::Result<()> { Ok(()) }
+//!
+//! async fn charge(order: Message<OrderPlaced>, tx: &mut PostgresTx) -> anyhow::Result<()> {
+//!     insert_charge(tx, order.payload()).await
+//! }
+//!
+//! // `acemq-sql` provides `PostgresTx`, and the inbox `PostgresIdempotency`.
+//! async fn start(
+//!     mq: &Client,
+//!     inbox: impl TransactionalStore<Transaction = PostgresTx>,
+//! ) -> acemq::Result<Consumer> {
+//!     mq.subscribe("billing", Router::new().on_event(charge)).in_transaction(inbox).await
+//! }
+//! ```
+//!
+//! # When to use `idempotent`
+//!
+//! If the handler's effect is outside the database, such as an email, no transaction can include
+//! it. An [`idempotent`](crate::ConsumerBuilder::idempotent) consumer skips duplicates without
+//! holding one open. It takes a lease on the message's key in an [`IdempotencyStore`], confirms the
+//! key on success and releases it on failure. After a crash, another consumer takes the key over
+//! when the lease expires. A crash between the handler and the confirmation runs the handler again.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! use acemq::{HandlerError, Message, Queue, idempotency::MemoryIdempotencyStore};
+//! use acemq::{Message, consume::Router, idempotency::MemoryIdempotencyStore};
+//! # #[derive(serde::Serialize, serde::Deserialize)]
+//! # struct OrderPlaced(u32);
+//! # impl acemq::Event for OrderPlaced {
+//! #     const EXCHANGE: &str = "orders";
+//! #     const TYPE: &str = "order.placed";
+//! # }
 //!
-//! async fn charge(message: Message<String>) -> Result<(), HandlerError> {
-//!     println!("charging {}", message.payload());
+//! async fn confirm(order: Message<OrderPlaced>) -> anyhow::Result<()> {
+//!     println!("confirming order {} by email", order.payload().0);
 //!     Ok(())
 //! }
 //!
 //! let mq = acemq::connect("memory://idempotency-module").await?;
-//! mq.declare_queue(&Queue::new("payments").dead_letters()).await?;
-//! let consumer = mq
-//!     .consumer::<String>("payments")
-//!     .idempotent(MemoryIdempotencyStore::new()) // keyed by queue and message id
-//!     .start(charge)
-//!     .await?;
-//! mq.send_to_queue("payments", "order-1").await?;
-//! mq.close().await?;
-//! # drop(consumer);
-//! # Ok(())
+//! let store = MemoryIdempotencyStore::new(); // keyed by queue and message id
+//! let mailer = mq.subscribe("mailer", Router::new().on_event(confirm));
+//! let _mailer = mailer.consumer(|consumer| consumer.idempotent(store)).await?;
+//! # mq.close().await
 //! # }
 //! ```
 

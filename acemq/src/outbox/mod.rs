@@ -1,35 +1,46 @@
 //! Transactional outbox: publish a message only if a database transaction commits.
 //!
-//! Create an [`OutboxRecord`] before the transaction, then add it within the transaction through a
-//! store from `acemq-sql`. An [`OutboxRelay`] publishes committed records and marks each one after
-//! the broker has routed and confirmed it.
-//!
-//! Delivery is at least once. After a crash between publishing and marking, the record is published
-//! again with the same message id, which an [`idempotent`](crate::ConsumerBuilder::idempotent)
-//! consumer deduplicates.
+//! Encode an [`Event`](crate::Event) with [`Client::record`](crate::Client::record), and add the
+//! record in your transaction through a store from `acemq-sql`. An [`OutboxRelay`] publishes
+//! committed records and marks each one after the broker has routed and confirmed it.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! use acemq::{OutboxRelay, Queue, outbox::MemoryOutboxStore};
+//! use acemq::{Event, OutboxRelay, outbox::MemoryOutboxStore};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct OrderPlaced(u32);
+//!
+//! impl Event for OrderPlaced {
+//!     const EXCHANGE: &str = "orders";
+//!     const TYPE: &str = "order.placed";
+//! }
 //!
 //! let mq = acemq::connect("memory://outbox-module").await?;
-//! mq.declare_queue(&Queue::new("orders")).await?;
+//! # let ignore = async |_: acemq::Message<OrderPlaced>| anyhow::Ok(());
+//! # let _billing = mq.subscribe("billing", acemq::consume::Router::new().on_event(ignore)).await?;
+//! let outbox = MemoryOutboxStore::new(); // acemq_sql::PostgresOutbox outside of tests
+//! let _relay = OutboxRelay::builder(&mq, outbox.clone()).start(); // one in each replica
 //!
-//! let orders = mq.publisher::<String>("", "orders");
-//! let record = orders.record(&"order-1".to_owned()).await?;
-//! let outbox = MemoryOutboxStore::new();
-//! outbox.add(&record); // a SQL store also takes your transaction
-//!
-//! let relay = OutboxRelay::builder(&mq, outbox).build(); // `start()` runs it in the background
-//! assert_eq!(relay.drain().await?, 1);
-//! mq.close().await?;
-//! # Ok(())
+//! let placed = mq.record(&OrderPlaced(1)).await?;
+//! outbox.add(&placed); // with a SQL store: outbox.add(&mut tx, &placed).await?
+//! # mq.close().await
 //! # }
 //! ```
 //!
-//! [`RelayOrder`] describes the ordering guarantees. [`Maintenance`](crate::Maintenance) purges
-//! published records. To support another database, see [`store`].
+//! Delivery is at least once. After a crash between publishing and marking, the record is published
+//! again with the same message id, which a subscription
+//! [in a transaction](crate::Subscribe::in_transaction) skips.
+//!
+//! By default, later records overtake one that has failed. [`RelayOrder::PerOrderingKey`] keeps each
+//! entity's events in order. [`Maintenance`](crate::Maintenance) purges published records.
+//!
+//! # When to use the building blocks
+//!
+//! [`Publisher::record`](crate::Publisher::record) records a payload that is not an event, and
+//! [`OutboxRecord::new`] a body that is already encoded. [`OutboxRelay::drain`] suits a job that
+//! publishes the backlog and exits. To support another database, see [`store`].
 
 mod due;
 mod erased;

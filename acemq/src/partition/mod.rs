@@ -1,25 +1,46 @@
 //! Per-key ordering across processes.
 //!
-//! Start with [`Subscribe::partitions`](crate::Subscribe::partitions), which needs no change to
+//! An [`ordered`](crate::Subscribe::ordered) subscription has one active replica. If that cannot
+//! keep up, use [`Subscribe::partitions`](crate::Subscribe::partitions) instead. It divides the
+//! [ordering keys](crate::Event::ordering_key) among several queues, and needs no change to
 //! publishers or handlers.
-//!
-//! [`Client::partitions`](crate::Client::partitions) is for publishers that choose the partition
-//! themselves, which saves a hop and works with the other AceMQ libraries. A
-//! [`PartitionedPublisher`] hashes each key to one of a fixed number of queues, and a
-//! [`PartitionedConsumer`] handles each queue in order.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
+//! use acemq::{Event, Message, consume::Router};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct OrderPaid(u32);
+//!
+//! impl Event for OrderPaid {
+//!     const EXCHANGE: &str = "orders";
+//!     const TYPE: &str = "order.paid";
+//!
+//!     fn ordering_key(&self) -> Option<String> {
+//!         Some(self.0.to_string())
+//!     }
+//! }
+//!
+//! async fn ship(order: Message<OrderPaid>) -> anyhow::Result<()> {
+//!     println!("shipping order {}", order.payload().0);
+//!     Ok(())
+//! }
+//!
 //! let mq = acemq::connect("memory://partition-intro").await?;
-//! let orders = mq.partitions("orders", 4).without_delivery_limit().await?;
-//! let publisher = orders.publisher::<String>();
-//! // The same key selects the same queue.
-//! publisher.send("customer-42", &"placed".to_owned()).await?;
-//! publisher.send("customer-42", &"paid".to_owned()).await?;
+//! let _shipping = mq.subscribe("shipping", Router::new().on_event(ship)).partitions(4).await?;
+//! mq.send(&OrderPaid(1)).await?;
 //! # mq.close().await
 //! # }
 //! ```
+//!
+//! # When to use `Client::partitions`
+//!
+//! A subscription forwards each message to its partition, which costs a confirmed publish. With
+//! [`Client::partitions`](crate::Client::partitions), publishers choose the partition themselves.
+//! That saves the forwarding, and works with the other AceMQ libraries. A [`PartitionedPublisher`]
+//! hashes each key to one of a fixed number of queues, and a [`PartitionedConsumer`] handles each
+//! queue in order, without a subscription's presets.
 
 mod batch;
 mod consumer;

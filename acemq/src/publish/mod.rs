@@ -1,21 +1,43 @@
 //! Publishing with confirms.
 //!
-//! A successful [`Publisher::send`] means that the broker confirmed the message and routed it to a
-//! queue. Messages are persistent JSON by default. Use [`Publisher::send_all`] for batches.
-//! [`Publisher::without_confirms`] and [`Publisher::allow_unroutable`] opt out of the guarantees.
+//! Implement [`Event`](crate::Event) for a type, and publish it with
+//! [`Client::send`](crate::Client::send). `Ok` means that the broker confirmed the message and
+//! routed it to a queue. Messages are persistent JSON by default.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! let mq = acemq::connect("memory://publish-module").await?;
-//! mq.declare_queue(&acemq::Queue::new("orders")).await?;
+//! use acemq::Event;
 //!
-//! let orders = mq.publisher::<u64>("", "orders");
-//! let receipt = orders.send(&42).header("x-tenant", "acme").await?;
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct OrderPlaced(u32);
+//!
+//! impl Event for OrderPlaced {
+//!     const EXCHANGE: &str = "orders";
+//!     const TYPE: &str = "order.placed";
+//! }
+//!
+//! let mq = acemq::connect("memory://publish-module").await?;
+//! # let ignore = async |_: acemq::Message<OrderPlaced>| anyhow::Ok(());
+//! # let _billing = mq.subscribe("billing", acemq::consume::Router::new().on_event(ignore)).await?;
+//! // Fails with `Unroutable` unless a queue is bound to the event.
+//! let receipt = mq.send(&OrderPlaced(1)).header("x-tenant", "acme").await?;
 //! assert!(receipt.confirmed());
-//! mq.close().await?;
-//! # Ok(()) }
+//! # mq.close().await
+//! # }
 //! ```
+//!
+//! If the event reports a database write, add it to the [outbox](crate::outbox) instead, so that a
+//! crash cannot separate the two.
+//!
+//! # When to use a `Publisher`
+//!
+//! A [`Publisher`] sends batches with [`send_all`](Publisher::send_all), and can opt out of the
+//! guarantees with [`without_confirms`](Publisher::without_confirms) and
+//! [`allow_unroutable`](Publisher::allow_unroutable).
+//! [`Client::event_publisher`](crate::Client::event_publisher) returns the one for an event. Use
+//! [`Client::publisher`](crate::Client::publisher) if the payload is not an event, or if its
+//! exchange or routing key is only known at run time.
 
 mod batch;
 mod content;

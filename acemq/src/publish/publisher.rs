@@ -29,7 +29,7 @@ type KeyOf<T> = fn(&T) -> Option<String>;
 pub(super) type EventContent<T> = for<'a> fn(&Client, &'a T) -> Content<'a>;
 
 /// Publishes messages of type `T` to one exchange with one routing key. Returned by
-/// [`Client::publisher`]. Cheap to clone.
+/// [`Client::publisher`]. Cheap to clone. For a single event, prefer [`Client::send`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

@@ -1,20 +1,34 @@
 //! Inspecting, replaying and discarding dead letters.
 //!
+//! A [subscription](crate::Client::subscribe) moves a message that has failed for good to
+//! `{queue}.dlq`, and an undecodable one to `{queue}.parked`. Operators list and replay them with
+//! `acemq dlq` or the console. Use this module to do the same in a test or in your own tool.
+//!
 //! [`Client::peek`](crate::Client::peek) reads messages and leaves them in their queue; [`Peek`]
-//! describes the side effects. [`Client::replay`](crate::Client::replay) moves dead-lettered or
-//! parked messages back to the queue in which they failed, at least once. Check the
-//! [`ReplayOutcome`], which reports failures after the start.
+//! describes the side effects. [`Client::replay`](crate::Client::replay) moves them back to the
+//! queue in which they failed, at least once. Check the [`ReplayOutcome`], which reports failures
+//! after the start.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! let mq = acemq::connect("memory://replay-intro").await?;
-//! mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await?;
-//! # mq.send_to_queue("orders.dlq", "o-1").await?;
-//! for message in mq.peek("orders.dlq").messages().await? {
+//! # #[derive(serde::Serialize, serde::Deserialize)]
+//! # struct OrderPlaced(u32);
+//! # impl acemq::Event for OrderPlaced {
+//! #     const EXCHANGE: &str = "orders";
+//! #     const TYPE: &str = "order.placed";
+//! # }
+//! # let broker = acemq::testing::MemoryBroker::new();
+//! # let mq = acemq::connect(broker.url()).await?;
+//! # let refuse = async |_: acemq::Message<OrderPlaced>| Err::<(), _>(acemq::fatal("blocked"));
+//! # let billing = mq.subscribe("billing", acemq::consume::Router::new().on_event(refuse)).await?;
+//! # mq.send(&OrderPlaced(1)).await?;
+//! # broker.wait_until_idle(std::time::Duration::from_secs(60)).await?;
+//! # billing.close().await?;
+//! for message in mq.peek("billing.dlq").messages().await? {
 //!     println!("{}: {:?}", message.id(), message.reason());
 //! }
-//! let outcome = mq.replay("orders").await?;
+//! let outcome = mq.replay("billing").await?;
 //! assert!(outcome.error().is_none());
 //! # mq.close().await
 //! # }

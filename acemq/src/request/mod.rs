@@ -1,5 +1,9 @@
 //! Request/reply (RPC) over queues.
 //!
+//! Use a request only if the caller cannot continue without the answer. Otherwise publish an
+//! [`Event`](crate::Event). A saga asks another service with a
+//! [`message_step`](crate::saga::DurableStepBuilder::message_step), which survives a crash.
+//!
 //! A [`Requester`] receives all replies on one queue and matches them to requests by correlation
 //! id. The server side is a consumer started with [`respond`](crate::ConsumerBuilder::respond).
 //! Requests time out after 30 seconds by default.

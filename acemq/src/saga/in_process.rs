@@ -7,7 +7,8 @@ use tokio_util::task::TaskTracker;
 use super::{execution::Chain, run::RunSaga, step::StepOptions};
 
 /// An in-process saga with input `In` and output `Out`. Steps run in order. If one fails, the
-/// completed steps are compensated in reverse order.
+/// completed steps are compensated in reverse order. It does not survive a crash, so prefer
+/// [`Saga::durable`] if you have a database.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

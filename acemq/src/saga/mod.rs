@@ -1,39 +1,57 @@
 //! Sagas: multi-step workflows with compensation.
 //!
-//! Steps run in order. If one fails, the completed steps are compensated in reverse order. A saga
-//! has no isolation: a payment is visible until a separate refund reverses it.
-//!
-//! [`Saga`] keeps its state in memory and does not survive a crash. [`DurableSaga`] saves its
-//! progress in a [`store`], so that a [`SagaWorker`] in any process can resume it.
+//! Build one with [`Saga::durable`]. Its steps run in order. If one fails for good, the completed
+//! steps are compensated in reverse order. Progress is saved in your database after each step, so a
+//! [`SagaWorker`] in any replica resumes an instance after a crash.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> acemq::Result<()> {
-//! use acemq::{HandlerError, Saga};
+//! use acemq::{Saga, saga::{MemorySagaStore, StepContext}};
 //!
-//! async fn charge(order: u64) -> Result<u64, HandlerError> {
-//!     Ok(order)
+//! async fn charge(order: u32, step: StepContext) -> anyhow::Result<u32> {
+//!     println!("charging, with the idempotency key {}", step.key());
+//!     Ok(order) // the next step's input
 //! }
-//! async fn refund(_order: u64) -> Result<(), HandlerError> {
+//!
+//! async fn book(_order: u32, _: StepContext) -> anyhow::Result<()> {
+//!     anyhow::bail!(acemq::fatal("no courier is available"))
+//! }
+//!
+//! async fn undo(_order: u32, step: StepContext) -> anyhow::Result<()> {
+//!     println!("undoing {}, if it exists", step.key());
 //!     Ok(())
 //! }
-//! async fn ship(_order: u64) -> Result<(), HandlerError> {
-//!     Err(acemq::fatal("out of stock").into())
-//! }
 //!
-//! let checkout = Saga::named("checkout")
-//!     .step("charge", charge)
-//!     .errors_in_doubt() // a failed request may still have charged the card
-//!     .compensate_with(refund)
-//!     .when_in_doubt(refund)
-//!     .step("ship", ship)
+//! let store = MemorySagaStore::new(); // acemq_sql::PostgresSagaStore outside of tests
+//! let checkout = Saga::durable("checkout", store)
+//!     .external_step("charge", charge, undo)
+//!     .external_step("book", book, undo)
 //!     .build()?;
+//! let mq = acemq::connect("memory://saga-module").await?;
+//! let _worker = checkout.worker().owned_by(&mq).start(); // one in each replica
 //!
-//! let result = checkout.run(42).await;
-//! assert_eq!(result.failed_at(), Some("ship"));
+//! let result = checkout.run("order-1", &1).await?;
+//! assert_eq!(result.failed_at(), Some("book"));
 //! assert_eq!(result.compensated(), ["charge"]);
-//! # Ok(()) }
+//! # mq.close().await
+//! # }
 //! ```
+//!
+//! | a step that | use |
+//! |---|---|
+//! | writes to the saga's database, exactly once | [`transactional_step`](DurableStepBuilder::transactional_step) |
+//! | calls another system, at least once | [`external_step`](DurableStepBuilder::external_step) |
+//! | sends a command to another service, and waits for its reply | [`message_step`](DurableStepBuilder::message_step) |
+//! | waits for a webhook or a person | [`wait_until`](DurableStepBuilder::wait_until) |
+//!
+//! A saga has no isolation: a payment is visible until a separate refund reverses it.
+//!
+//! # When to use `Saga::named`
+//!
+//! [`Saga::named`] needs no database, and its steps can pass values that cannot be serialized. It
+//! keeps its state in memory, so a crash leaves the completed steps uncompensated. Choose it only if
+//! starting over is safe. To store durable sagas in another database, see [`store`].
 
 mod attempts;
 mod builder;

@@ -1,5 +1,10 @@
 //! Delayed messages, without a broker plugin.
 //!
+//! If the service has a database, use `set_timer` on an outbox of `acemq-sql`. A timer commits with
+//! your writes, and can be moved or cancelled. For a schedule that repeats, see
+//! [`Recurring`](crate::Recurring). Choose the scheduler if there is no database, or to share
+//! delayed messages with the other AceMQ libraries.
+//!
 //! [`Client::scheduler`](crate::Client::scheduler) starts a [`Scheduler`]. A scheduled message
 //! passes through fixed-TTL queues until it is due. Its headers hold the destination and due time,
 //! so any running scheduler can forward it. Delivery is at least once and never early.

@@ -1,5 +1,8 @@
 //! Schema registries.
 //!
+//! JSON events need no registry. Pass one to `Avro::registered`, and name that as the event's
+//! [codec](crate::Connect::event_codec). Call the registry yourself only in a tool or a custom codec.
+//!
 //! A [`SchemaRegistry`] assigns each schema a permanent ID, which messages carry instead of the
 //! schema. IDs are specific to one registry, so publishers and consumers must share it. `acemq-sql`
 //! provides persistent registries.

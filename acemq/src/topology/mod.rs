@@ -1,6 +1,11 @@
 //! Declaring exchanges, queues and bindings.
 //!
-//! Describe them in a [`Topology`] and pass it to [`Client::declare`](crate::Client::declare). A
+//! [`Client::subscribe`](crate::Client::subscribe) declares its own queue, and the exchanges and
+//! bindings of its events. Use this module for anything else: the exchange of a service that only
+//! publishes, a wildcard or headers binding, or a queue for
+//! [`Client::consumer`](crate::Client::consumer).
+//!
+//! Describe those in a [`Topology`] and pass it to [`Client::declare`](crate::Client::declare). A
 //! [`Queue`] is a durable quorum queue by default. [`Client::plan`](crate::Client::plan) previews
 //! the changes, [`Client::apply`](crate::Client::apply) makes them unless existing objects
 //! conflict, and [`Client::validate`](crate::Client::validate) checks a topology that is managed

@@ -79,7 +79,7 @@ async fn transactional_step_reports_doubt_only_explicitly() {
     assert!(steps().build().unwrap().run("o-1", &1).await.unwrap().needs_attention());
     let error = steps().errors_in_doubt().build().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
-    assert!(error.to_string().contains("plain `step`"), "{error}");
+    assert!(error.to_string().contains("from an `external_step`"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
