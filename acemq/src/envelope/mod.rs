@@ -14,7 +14,7 @@
 //! #     const EXCHANGE: &str = "orders";
 //! #     const TYPE: &str = "order.placed";
 //! # }
-//! # #[derive(serde::Serialize)]
+//! # #[derive(serde::Serialize, serde::Deserialize)]
 //! # struct OrderPaid(u32);
 //! # impl acemq::Event for OrderPaid {
 //! #     const EXCHANGE: &str = "orders";
@@ -24,6 +24,7 @@
 //! let mq = acemq::connect("memory://envelope-module").await?;
 //! let order = Message::for_test(OrderPlaced(1)); // as a handler receives it
 //! let paid = mq.record(&OrderPaid(1)).caused_by(order.envelope()).await?;
+//! let paid: Message<OrderPaid> = paid.to_message().await?; // as its subscribers receive it
 //! assert_eq!(paid.envelope().causation_id(), Some(order.id()));
 //! # mq.close().await
 //! # }

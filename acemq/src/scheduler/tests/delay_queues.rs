@@ -59,7 +59,7 @@ fn next_delay_queue_is_longest_that_is_not_late() {
     }
     assert_eq!(next_delay(7_300), Some("1s"));
     // The furthest apart that two times can be.
-    assert_eq!(CLASSIC.next(i64::MAX, i64::MIN).unwrap().queue, "acemq.schedule.1h");
+    assert_eq!(CLASSIC.next(i64::MAX, i64::MIN).unwrap().name, "acemq.schedule.1h");
     assert_eq!(CLASSIC.next(i64::MIN, i64::MAX), None);
 }
 
