@@ -20,7 +20,7 @@ pub(crate) enum Order {
     Relaxed,
     /// In order per ordering key; one active relay per table
     PerOrderingKey,
-    /// Per exchange and routing key, ignoring ordering keys; one active relay
+    /// Per exchange and routing key, not ordering key; one active relay
     PerKey,
     /// In order across the table; one active relay per table
     Strict,
