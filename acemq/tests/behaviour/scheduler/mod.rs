@@ -5,8 +5,8 @@
 //! broker.
 
 mod delivering;
+mod durability;
 mod fixture;
-mod lasting;
 mod metrics;
 mod refusing;
 mod setup;

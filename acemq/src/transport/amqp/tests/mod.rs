@@ -3,14 +3,14 @@
 mod ack_timeout;
 mod channels;
 mod consuming;
-mod crossing;
 mod declaring;
 mod dialling;
+mod frame_races;
 mod handshake;
-mod parting;
 mod peer;
 mod publishing;
 mod silent;
+mod tls_shutdown;
 mod versions;
 
 use std::{sync::Arc, time::Duration};

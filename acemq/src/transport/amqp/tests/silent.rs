@@ -5,7 +5,7 @@ use std::time::Instant;
 use futures_util::future::join_all;
 
 use super::{
-    crossing::consume,
+    frame_races::consume,
     peer::{CANCEL, CANCEL_OK, CLOSE_OK, Peer, QOS, close, method},
     *,
 };

@@ -1,7 +1,7 @@
 //! Scripted behaviour of RabbitMQ versions and states that the test servers do not cover.
 
 use super::{
-    crossing::consume,
+    frame_races::consume,
     peer::{CANCEL, CLOSE_OK, DECLARE, PUBLISH, Peer, QOS, ack, close, deliver, method},
     *,
 };
