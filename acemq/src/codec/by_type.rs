@@ -105,7 +105,7 @@ impl<T, C> ByType<T, C> {
     /// [`read_version`](Self::read_version) entry. Replaces an earlier entry for the type.
     #[must_use]
     pub fn read<P>(
-        mut self,
+        self,
         message_type: impl Into<String>,
         into: impl Fn(P) -> T + Send + Sync + 'static,
     ) -> Self
@@ -114,9 +114,7 @@ impl<T, C> ByType<T, C> {
         C: Decode<P>,
         P: Send + 'static,
     {
-        self.describe_codec::<P>();
-        self.readers(message_type.into()).others = Some(reader(into));
-        self
+        self.read_cloning(message_type.into(), cloneable(into))
     }
 
     /// Decodes one version of this message type as `P`.
@@ -133,7 +131,7 @@ impl<T, C> ByType<T, C> {
         P: Send + 'static,
     {
         self.describe_codec::<P>();
-        self.readers(message_type.into()).versions.insert(version, reader(into));
+        self.readers(message_type.into()).versions.insert(version, reader(cloneable(into)));
         self
     }
 
@@ -145,6 +143,22 @@ impl<T, C> ByType<T, C> {
         into: impl Fn(&Envelope, Bytes) -> T + Send + Sync + 'static,
     ) -> Self {
         self.otherwise = Some(Box::new(into));
+        self
+    }
+
+    /// Like [`read`](Self::read). A function that is `Clone` needs no `Arc`, which a router would
+    /// compile for each of its handlers.
+    pub(crate) fn read_cloning<P: Send + 'static>(
+        mut self,
+        message_type: String,
+        into: impl Fn(P) -> T + Clone + Send + Sync + 'static,
+    ) -> Self
+    where
+        T: 'static,
+        C: Decode<P>,
+    {
+        self.describe_codec::<P>();
+        self.readers(message_type).others = Some(reader(into));
         self
     }
 
@@ -231,15 +245,19 @@ fn check_accepts<P>(codec: &impl Decode<P>, content_type: Option<&str>) -> Resul
     }
 }
 
-fn reader<T, C, P>(into: impl Fn(P) -> T + Send + Sync + 'static) -> Box<Reader<T, C>>
+fn cloneable<P, T>(function: impl Fn(P) -> T) -> impl Fn(P) -> T + Clone {
+    let function = Arc::new(function);
+    move |payload| function(payload)
+}
+
+fn reader<T, C, P>(into: impl Fn(P) -> T + Clone + Send + Sync + 'static) -> Box<Reader<T, C>>
 where
     T: 'static,
     C: Decode<P>,
     P: Send + 'static,
 {
-    let into = Arc::new(into);
     Box::new(move |codec, body, content_type, _| {
-        let into = Arc::clone(&into);
+        let into = into.clone();
         Box::pin(async move {
             check_accepts(codec, content_type)?;
             Ok(into(codec.decode(body, content_type).await?))

@@ -108,23 +108,10 @@ impl<S, K: Kind, C> Router<S, K, C> {
         T: Send + 'static,
         C: Decode<T>,
     {
-        let route = Arc::new((Arc::new(handler), self.state.clone()));
         let message_type = message_type.into();
-        self.types.push(message_type.clone());
-        let into = move |payload: T| -> Call<K> {
-            let route = Arc::clone(&route);
-            Box::new(move |message, transaction| {
-                Route::call(&route.0, &route.1, message.map(|()| payload), transaction)
-            })
-        };
-        self.routes = self.routes.read(message_type.clone(), into.clone());
-        self.codecs.push(Box::new(move |routes, settings| {
-            match settings.client.options().event_codecs.get::<T, SharedCodec<T>>() {
-                Some(codec) => routes.read_with(message_type, codec, into),
-                None => routes,
-            }
-        }));
-        self
+        let to_call = to_call(handler, self.state.clone());
+        self.codecs.push(use_event_codec::<T, K, C>(message_type.clone(), to_call.clone()));
+        self.add(message_type, to_call)
     }
 
     /// Adds the handler of an [`Event`], which is inferred from the handler's `Message<E>`. If the
@@ -137,14 +124,27 @@ impl<S, K: Kind, C> Router<S, K, C> {
         C: Decode<E>,
     {
         self.bindings.push(event::names::<E>());
-        self.codecs.push(Box::new(|routes, settings| {
-            let codec = settings.client.options().event_codecs.get::<E, SharedCodec<E>>();
-            if E::CUSTOM_CODEC && codec.is_none() {
-                settings.missing_codec = Some(EventCodecs::missing::<E>);
-            }
-            routes
-        }));
-        self.on(E::TYPE, handler)
+        let to_call = to_call(handler, self.state.clone());
+        // The condition is a constant, so a JSON event does not compile a second decoder. That
+        // would add half to the rebuild of a large service.
+        if E::CUSTOM_CODEC {
+            self.codecs.push(require_event_codec::<E, K, C>());
+            self.codecs.push(use_event_codec::<E, K, C>(E::TYPE.to_owned(), to_call.clone()));
+        }
+        self.add(E::TYPE.to_owned(), to_call)
+    }
+
+    fn add<T: Send + 'static>(
+        mut self,
+        message_type: String,
+        to_call: impl Fn(T) -> Call<K> + Clone + Send + Sync + 'static,
+    ) -> Self
+    where
+        C: Decode<T>,
+    {
+        self.types.push(message_type.clone());
+        self.routes = self.routes.read_cloning(message_type, to_call);
+        self
     }
 
     /// Acknowledges messages of this type without handling them. Use it in place of a handler that
@@ -259,6 +259,43 @@ impl ConsumerBuilder<()> {
             message.into_payload()(metadata, transaction)
         })
     }
+}
+
+/// Returns a function that pairs a decoded payload with `handler`.
+fn to_call<S: Send + Sync + 'static, T: Send + 'static, K: Kind, A>(
+    handler: impl Route<S, T, K, A>,
+    state: S,
+) -> impl Fn(T) -> Call<K> + Clone + Send + Sync + 'static {
+    let route = Arc::new((Arc::new(handler), state));
+    move |payload| {
+        let route = Arc::clone(&route);
+        Box::new(move |message, transaction| {
+            Route::call(&route.0, &route.1, message.map(|()| payload), transaction)
+        })
+    }
+}
+
+/// Decodes `message_type` with the client's codec for `T`, if it has one.
+fn use_event_codec<T: Send + 'static, K: Kind, C>(
+    message_type: String,
+    to_call: impl Fn(T) -> Call<K> + Clone + Send + Sync + 'static,
+) -> UseCodec<K, C> {
+    Box::new(move |routes, settings| {
+        match settings.client.options().event_codecs.get::<T, SharedCodec<T>>() {
+            Some(codec) => routes.read_with(message_type, codec, to_call),
+            None => routes,
+        }
+    })
+}
+
+/// Fails the consumer's start if the client has no codec for `E`.
+fn require_event_codec<E: Event, K: Kind, C>() -> UseCodec<K, C> {
+    Box::new(|routes, settings| {
+        if settings.client.options().event_codecs.get::<E, SharedCodec<E>>().is_none() {
+            settings.missing_codec = Some(EventCodecs::missing::<E>);
+        }
+        routes
+    })
 }
 
 /// The message without its payload. A handler of a router ends the message's routing slip, which
