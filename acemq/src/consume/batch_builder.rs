@@ -13,8 +13,8 @@ use crate::{
     codec::{AnyFormat, Decode},
     error::HandlerError,
     handler::{
-        Ack, BatchStages, BatchTransactionalStore, InTurn, Message, Processor, TypedBatchProcessor,
-        TypedProcessor, UserHandler,
+        Ack, BatchStages, BatchTransactionalStore, InTurn, Message, Processor,
+        TransactionalHandler, TypedBatchProcessor, TypedProcessor, UserHandler,
     },
 };
 
@@ -63,6 +63,7 @@ impl<T, C> ConsumerBuilder<T, C> {
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
         let can_share = store.can_share();
+        let handler = TransactionalHandler::new(handler);
         let (settings, processor) = self.into_transactional(store, handler);
         if !can_share {
             tracing::warn!(
@@ -112,10 +113,10 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
     {
         let handler = Arc::new(handler);
         let shared = Arc::clone(&handler);
-        let one = UserHandler(Arc::new(move |message: Message<T>| shared(vec![message])));
+        let one = UserHandler::new(move |message: Message<T>| shared(vec![message]));
         let many = move |batch: Message<Vec<Message<T>>>| handler(batch.into_payload());
         let parts = self.builder.into_plain(one);
-        start(parts, UserHandler(Arc::new(many)), Fill::Fixed { size: self.size, wait: self.wait })
+        start(parts, UserHandler::new(many), Fill::Fixed { size: self.size, wait: self.wait })
     }
 
     /// Starts the consumer with an
@@ -141,8 +142,8 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
             handler(batch.into_payload(), open)
         };
         start(
-            self.builder.into_transactional(store, one),
-            many,
+            self.builder.into_transactional(store, TransactionalHandler::new(one)),
+            TransactionalHandler::new(many),
             Fill::Fixed { size: self.size, wait: self.wait },
         )
     }

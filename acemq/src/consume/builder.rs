@@ -11,7 +11,7 @@ use crate::{
     error::HandlerError,
     handler::{
         Ack, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, PlainStages,
-        TransactionalStages, TransactionalStore, TypedProcessor, UserHandler,
+        TransactionalHandler, TransactionalStages, TransactionalStore, TypedProcessor, UserHandler,
     },
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
     retry::RetryPolicy,
@@ -288,7 +288,7 @@ impl<T, C> ConsumerBuilder<T, C> {
         Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
         R: Into<Ack>,
     {
-        self.start_invoking(UserHandler(Arc::new(handler)))
+        self.start_invoking(UserHandler::new(handler))
     }
 
     pub(crate) fn is_idempotent(&self) -> bool {
@@ -356,15 +356,16 @@ impl<T, C> ConsumerBuilder<T, C> {
         F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
-        let (settings, processor) = self.into_transactional(store, handler);
+        let (settings, processor) =
+            self.into_transactional(store, TransactionalHandler::new(handler));
         StartConsumer::new(settings, processor)
     }
 
-    pub(super) fn into_transactional<S: TransactionalStore, F>(
+    pub(super) fn into_transactional<S: TransactionalStore>(
         self,
         mut store: S,
-        handler: F,
-    ) -> Parts<T, C, TransactionalStages<T, S, F>> {
+        handler: TransactionalHandler<T, S::Transaction>,
+    ) -> Parts<T, C, TransactionalStages<T, S>> {
         let Self { mut settings, store: leases, key, order_key, codec } = self;
         if leases.is_some() {
             settings.fault = Some(
@@ -376,7 +377,7 @@ impl<T, C> ConsumerBuilder<T, C> {
             store.set_handler_timeout(timeout);
         }
         settings.identity.needs_ids |= key.make.is_none();
-        let stages = TransactionalStages { key, store, handler: Arc::new(handler) };
+        let stages = TransactionalStages { key, store, handler };
         (settings, TypedProcessor { codec, stages, order_key })
     }
 }

@@ -13,6 +13,7 @@ mod counters;
 mod decode;
 mod deferrals;
 mod destination;
+mod erased;
 mod follow_up;
 mod forward;
 mod idempotency;
@@ -57,6 +58,7 @@ pub(crate) use self::{
     counters::{Counters, count},
     decode::payload_of,
     destination::Destination,
+    erased::{TransactionalHandler, UserHandler},
     identity::IdentityChecks,
     in_place::Retry,
     invoke::{guard, invoke},
@@ -66,7 +68,7 @@ pub(crate) use self::{
     middleware::Middleware,
     on_failure::AfterFailure,
     pacing::COMMIT,
-    plain::{Invoke, PlainStages, UserHandler},
+    plain::{Invoke, PlainStages},
     sharing::InTurn,
     stages::{KeyError, MakeOrderKey, Processor, TypedProcessor, handle},
     store_outage::{HAND_OVER_AFTER, Outage},

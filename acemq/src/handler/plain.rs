@@ -5,9 +5,10 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 
 use super::{
-    ack::{AckKind, IntoAck},
+    ack::AckKind,
     attempt::Attempt,
     batch::BatchStages,
+    erased::UserHandler,
     forward::forward,
     idempotency::Deduplicator,
     invoke::invoke,
@@ -38,24 +39,14 @@ pub(crate) trait Invoke<T>: Send + Sync {
     }
 }
 
-/// A handler that returns `()` or an [`Ack`](super::Ack).
-pub(crate) struct UserHandler<F>(pub(crate) Arc<F>);
-
-impl<T, F, Fut> Invoke<T> for UserHandler<F>
-where
-    T: Send + 'static,
-    F: Fn(Message<T>) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output: IntoAck> + Send + 'static,
-{
+impl<T: Send + 'static> Invoke<T> for UserHandler<T> {
     async fn invoke(&self, job: &Job<'_>, message: Message<T>) -> Verdict {
-        let (handler, received) = (Arc::clone(&self.0), message.received());
-        // The call is inside the future, because it may panic too.
-        let ack =
-            match invoke(job, &received, async move { handler(message).await.into_ack() }).await {
-                Ok(Ok(ack)) => ack,
-                Ok(Err(error)) => return error.into(),
-                Err(verdict) => return verdict,
-            };
+        let received = message.received();
+        let ack = match invoke(job, &received, self.call(message)).await {
+            Ok(Ok(ack)) => ack,
+            Ok(Err(error)) => return error.into(),
+            Err(verdict) => return verdict,
+        };
         match ack.0 {
             AckKind::Accept => Verdict::Accepted,
             // Boxed, because the future is large and most handlers forward nothing.

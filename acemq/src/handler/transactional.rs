@@ -7,6 +7,7 @@ use tokio::time::{Instant, timeout};
 use super::{
     attempt::Attempt,
     batch::BatchStages,
+    erased::TransactionalHandler,
     invoke::invoke,
     job::Job,
     key::MessageKey,
@@ -21,7 +22,7 @@ use super::{
     verdict::Verdict,
 };
 use crate::{
-    error::{HandlerError, Result, chain},
+    error::{Result, chain},
     idempotency::TypedKey,
     runtime::store_call::{self, bounded},
 };
@@ -34,10 +35,10 @@ const WAIT_WHILE_DEFERRING: Duration = Duration::from_millis(50);
 /// After this, the hold is dropped and the transaction ends with its connection.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) struct TransactionalStages<T, S, F> {
+pub(crate) struct TransactionalStages<T, S: TransactionalStore> {
     pub(crate) key: MessageKey<T>,
     pub(crate) store: S,
-    pub(crate) handler: Arc<F>,
+    pub(crate) handler: TransactionalHandler<T, S::Transaction>,
 }
 
 /// An open transaction that holds the claim.
@@ -87,13 +88,7 @@ pub(super) fn lock_wait(job: &Job<'_>) -> Duration {
     job.cx.in_progress_wait.min(limit)
 }
 
-impl<T, S, F, Fut> Stages<T> for TransactionalStages<T, S, F>
-where
-    T: Send + 'static,
-    S: TransactionalStore,
-    F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
-{
+impl<T: Send + 'static, S: TransactionalStore> Stages<T> for TransactionalStages<T, S> {
     type Claim = Open<S>;
 
     async fn claim(
@@ -145,13 +140,10 @@ where
     }
 }
 
-impl<T, S, F, H, Fut> BatchStages<T, H> for TransactionalStages<T, S, F>
-where
-    T: Send + 'static,
-    S: BatchTransactionalStore,
-    F: Send + Sync,
-    H: Fn(Message<Vec<Message<T>>>, S::Transaction) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
+type BatchHandler<T, X> = TransactionalHandler<Vec<Message<T>>, X>;
+
+impl<T: Send + 'static, S: BatchTransactionalStore> BatchStages<T, BatchHandler<T, S::Transaction>>
+    for TransactionalStages<T, S>
 {
     type Claim = Open<S>;
 
@@ -172,7 +164,7 @@ where
         &self,
         job: &Job<'_>,
         mut open: Open<S>,
-        handler: &Arc<H>,
+        handler: &Arc<BatchHandler<T, S::Transaction>>,
         batch: Message<Vec<Message<T>>>,
         _: &mut Vec<Attempt<'_>>,
     ) -> Verdict {
@@ -196,22 +188,16 @@ impl<S: TransactionalStore> Open<S> {
         (Self { hold, transaction: Some(transaction), cause: None }, keys)
     }
 
-    pub(super) async fn invoke<T, F, Fut>(
+    pub(super) async fn invoke<T: Send + 'static>(
         &mut self,
         job: &Job<'_>,
         store: &S,
-        handler: &Arc<F>,
+        handler: &TransactionalHandler<T, S::Transaction>,
         message: Message<T>,
-    ) -> Verdict
-    where
-        T: Send + 'static,
-        F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
-    {
+    ) -> Verdict {
         let Some(transaction) = self.transaction.take() else { return Verdict::Returned };
-        let (handler, received) = (Arc::clone(handler), message.received());
-        // The call is inside the future, because it may panic too.
-        match invoke(job, &received, async move { handler(message, transaction).await }).await {
+        let received = message.received();
+        match invoke(job, &received, handler.call(message, transaction)).await {
             Ok(Ok(_)) if injects_rollback(job, &received) => {
                 self.cause = Some(Cause::Conflict);
                 Verdict::failed("the memory broker injected a rollback".to_owned())

@@ -27,7 +27,7 @@ use crate::{
     error::{Error, ErrorKind, HandlerError, Result},
     handler::{
         ConsumerState, HandlerContext, KeyScope, Message, MessageKey, OnFailure, PlainStages,
-        Processor, TransactionalStages, TypedProcessor, UserHandler,
+        Processor, TransactionalHandler, TransactionalStages, TypedProcessor, UserHandler,
     },
     runtime::{Phase, RecentFault},
     topology::require_streams,
@@ -261,11 +261,8 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     {
         let Self { settings, codec, .. } = self;
         let fault = settings.fault();
-        let stages = PlainStages::new(
-            UserHandler(Arc::new(handler)),
-            MessageKey::new(KeyScope::Offset),
-            None,
-        );
+        let stages =
+            PlainStages::new(UserHandler::new(handler), MessageKey::new(KeyScope::Offset), None);
         let processor = Arc::new(TypedProcessor { codec, stages, order_key: None });
         StartStreamConsumer { settings, processor, fault }
     }
@@ -315,7 +312,7 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         let stream = Arc::clone(&settings.stream);
         let reader = settings.reader.clone().unwrap_or_default();
         let store = Fenced { store, stream, reader };
-        let handler = Arc::new(handler);
+        let handler = TransactionalHandler::new(handler);
         let stages = TransactionalStages { key: MessageKey::new(KeyScope::Offset), store, handler };
         let processor = Arc::new(TypedProcessor { codec, stages, order_key: None });
         StartStreamConsumer { settings, processor, fault }
