@@ -1,4 +1,7 @@
 //! Every store on every database. One binary, so that the generic code of sqlx is compiled once.
+//!
+//! MariaDB and MySQL are one Rust type, so the suites are compiled only for `mariadb`. `./test --all`
+//! repeats them with `ACEMQ_TEST_MYSQL_AS_MARIADB=1`, which runs them on MySQL.
 
 #![expect(
     clippy::panic,

@@ -76,12 +76,15 @@ pub fn postgres_url() -> Option<String> {
 }
 
 /// The shared MariaDB, or `None` if the test is skipped. Its user may create databases whose names
-/// start with `acemq_test`.
+/// start with `acemq_test`. With `ACEMQ_TEST_MYSQL_AS_MARIADB=1`, it is the shared MySQL instead.
 ///
 /// # Panics
 ///
 /// When `ACEMQ_TEST_MARIADB_URL` is not set and `ACEMQ_TEST_REQUIRE` lists `mariadb`.
 pub fn mariadb_url() -> Option<String> {
+    if variable("ACEMQ_TEST_MYSQL_AS_MARIADB").is_some() {
+        return crate::mysql_url();
+    }
     variable("ACEMQ_TEST_MARIADB_URL").or_else(|| missing(&MARIADB))
 }
 
@@ -112,7 +115,7 @@ pub fn promtool() -> Option<String> {
     variable("ACEMQ_TEST_PROMTOOL").or_else(|| missing(&PROMTOOL))
 }
 
-/// Whether tests may start servers. `./test --quick` forbids it.
+/// Whether tests may start servers. `./test` forbids it, except with `--ci` or `--all`.
 pub(crate) fn may_start_servers() -> bool {
     variable("ACEMQ_TEST_NO_SERVERS").is_none()
 }
@@ -153,10 +156,10 @@ fn absence(server: &Server, required: &str, test: &str) -> Absence {
     let Server { name, title, remedy } = server;
     if required.split(',').any(|listed| listed.trim() == *name) {
         Absence::Fails(format!(
-            "{REQUIRE} lists {name}, but {title} is not there: {remedy}, or run ./test"
+            "{REQUIRE} lists {name}, but {title} is not there: {remedy}, or run ./test --ci"
         ))
     } else {
-        Absence::LeavesOut(format!("LEFT OUT: {test} needs {title} ({remedy}, or run ./test)"))
+        Absence::LeavesOut(format!("LEFT OUT: {test} needs {title} ({remedy}, or run ./test --ci)"))
     }
 }
 
@@ -169,7 +172,7 @@ mod tests {
         assert_eq!(
             absence(&RABBITMQ, "rabbitmq4, postgres", "a_test"),
             Absence::LeavesOut(
-                "LEFT OUT: a_test needs RabbitMQ 3.x (set ACEMQ_TEST_AMQP_URL, or run ./test)"
+                "LEFT OUT: a_test needs RabbitMQ 3.x (set ACEMQ_TEST_AMQP_URL, or run ./test --ci)"
                     .to_owned()
             )
         );
@@ -181,7 +184,7 @@ mod tests {
             absence(&RABBITMQ4, "rabbitmq, rabbitmq4", "a_test"),
             Absence::Fails(
                 "ACEMQ_TEST_REQUIRE lists rabbitmq4, but RabbitMQ 4.x is not there: \
-                 set ACEMQ_TEST_AMQP4_URL, or run ./test"
+                 set ACEMQ_TEST_AMQP4_URL, or run ./test --ci"
                     .to_owned()
             )
         );

@@ -1,5 +1,6 @@
 //! Runs the idempotency suite on every database.
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mariadb {
     use crate::support::mariadb as database;
@@ -12,6 +13,7 @@ mod mariadb {
     mod suite;
 }
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mysql {
     use crate::support::mysql as database;
@@ -19,12 +21,6 @@ mod mysql {
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "mysql_alone.rs"]
     mod alone;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
-    #[path = "server.rs"]
-    mod server;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
-    #[path = "suite/mod.rs"]
-    mod suite;
 }
 
 #[path = "."]

@@ -1,9 +1,11 @@
 //! Runs the outbox suite on every database.
 
+#[cfg(feature = "_mysql")]
 mod deployments;
 mod servers;
 mod startup;
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mariadb {
     use crate::support::mariadb as database;
@@ -14,6 +16,7 @@ mod mariadb {
     mod suite;
 }
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mysql {
     use crate::support::mysql as database;
@@ -21,9 +24,6 @@ mod mysql {
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "mysql_alone.rs"]
     mod alone;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
-    #[path = "suite/mod.rs"]
-    mod suite;
 }
 
 #[path = "."]

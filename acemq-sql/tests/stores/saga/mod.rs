@@ -1,5 +1,6 @@
 //! Runs the saga store suite on every database.
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mariadb {
     use crate::support::mariadb as database;
@@ -11,24 +12,18 @@ mod mariadb {
     #[path = "server.rs"]
     mod server;
     #[path = "suite/mod.rs"]
-    mod suite;
+    pub(super) mod suite;
 }
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mysql {
+    use super::mariadb::suite;
     use crate::support::mysql as database;
-
-    const SERIALIZABLE: &str = "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE";
 
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "mysql_alone.rs"]
     mod alone;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
-    #[path = "server.rs"]
-    mod server;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
-    #[path = "suite/mod.rs"]
-    mod suite;
 }
 
 #[path = "."]

@@ -1,5 +1,6 @@
 //! Runs the schema registry suite on every database.
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mariadb {
     use crate::support::mariadb as database;
@@ -10,6 +11,7 @@ mod mariadb {
     mod suite;
 }
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mysql {
     use crate::support::mysql as database;
@@ -17,9 +19,6 @@ mod mysql {
     #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "mysql_alone.rs"]
     mod alone;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
-    #[path = "suite/mod.rs"]
-    mod suite;
 }
 
 #[path = "."]

@@ -79,6 +79,7 @@ macro_rules! database {
     };
 }
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 pub(crate) mod mariadb {
     use testkit::MariaDbDatabase as ServerDatabase;
@@ -92,6 +93,7 @@ pub(crate) mod mariadb {
     mod shared;
 }
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 pub(crate) mod mysql {
     use testkit::MySqlDatabase as ServerDatabase;

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use acemq::{
-    Envelope, ErrorKind, NewSaga, OutboxRecord, OutboxRelay, Queue, Result, SagaStore as _,
-    SchemaFormat, SchemaRegistry as _, StreamCheckpointStore as _, TransactionClaim,
-    TransactionalStore as _, testing::MemoryBroker,
+    Envelope, NewSaga, OutboxRecord, OutboxRelay, Queue, Result, SagaStore as _, SchemaFormat,
+    SchemaRegistry as _, StreamCheckpointStore as _, TransactionClaim, TransactionalStore as _,
+    testing::MemoryBroker,
 };
 use acemq_sql::{SqlDatabase, SqlOutbox};
 use sqlx::Pool;
 use testkit::{eventually, logs};
 
-use crate::support::{mariadb, postgres};
+use crate::support::postgres;
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -52,8 +52,11 @@ async fn add_follows_column_types_on_postgres() {
 }
 
 // promise: SU-4
+#[cfg(feature = "_mysql")]
 #[tokio::test]
 async fn add_follows_enlarged_column_on_mariadb() {
+    use crate::support::mariadb;
+
     let Some(database) = mariadb::Database::create().await else { return };
     for statement in mariadb::RAILS {
         database.execute(statement).await;
@@ -61,7 +64,7 @@ async fn add_follows_enlarged_column_on_mariadb() {
     let outbox = mariadb::Outbox::new(database.pool.clone());
     let large = "o".repeat(70_000);
     let add_large = async || add(&database.pool, &outbox, &large).await;
-    assert_eq!(add_large().await.unwrap_err().kind(), ErrorKind::TooLarge);
+    assert_eq!(add_large().await.unwrap_err().kind(), acemq::ErrorKind::TooLarge);
 
     database.execute("ALTER TABLE acemq_outbox MODIFY body LONGTEXT NOT NULL").await;
     eventually("it fits", SOON, async || add_large().await.is_ok()).await;

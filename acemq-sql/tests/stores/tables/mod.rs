@@ -2,19 +2,11 @@
 
 mod changes;
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mariadb {
     use crate::support::mariadb as database;
 
-    #[path = "setup.rs"]
-    mod setup;
-}
-
-#[path = "."]
-mod mysql {
-    use crate::support::mysql as database;
-
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "setup.rs"]
     mod setup;
 }

@@ -1,5 +1,6 @@
 //! Runs the transactional consumer suite on every database.
 
+#[cfg(feature = "_mysql")]
 #[path = "."]
 mod mariadb {
     use crate::support::mariadb as database;
@@ -13,25 +14,6 @@ mod mariadb {
 
     #[path = "server.rs"]
     mod server;
-    #[path = "suite/mod.rs"]
-    mod suite;
-}
-
-#[path = "."]
-mod mysql {
-    use crate::support::mysql as database;
-
-    /// A query for the session's lock timeout, and its value in the tests.
-    const LOCK_WAIT: Option<(&str, &str)> =
-        Some(("SELECT CAST(@@innodb_lock_wait_timeout AS CHAR)", "10"));
-    const SERIALIZABLE: &str = "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE";
-    /// A statement that commits.
-    const COMMITS: &str = "CREATE TABLE made_by_a_handler (n INT)";
-
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
-    #[path = "server.rs"]
-    mod server;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }

@@ -50,7 +50,7 @@ pub(super) async fn nothing(_: u32, _: StepContext) -> Result<(), HandlerError> 
 }
 
 /// Three local steps.
-pub(super) fn three_steps(store: Sagas) -> Numbers {
+pub(crate) fn three_steps(store: Sagas) -> Numbers {
     Saga::durable("order", store)
         .step("pay", add)
         .compensate_with(nothing)
