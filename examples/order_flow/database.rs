@@ -79,9 +79,11 @@ macro_rules! query {
     };
 }
 
-// Declared after `query!`, which it uses.
+// Declared after `query!`, which they use.
 #[cfg(feature = "servers")]
-pub mod servers;
+pub mod mysql;
+#[cfg(feature = "postgres")]
+pub mod postgres;
 
 impl Database for Sqlite {
     const CONCURRENCY: usize = 4;

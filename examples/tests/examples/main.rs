@@ -10,7 +10,6 @@ mod booking;
 mod deploys;
 mod frameworks;
 mod fulfilment;
-mod order_flow;
 mod pricing;
 mod support;
 mod web_shop;

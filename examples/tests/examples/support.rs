@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, process::Command};
 
-/// Returns the path of an example, after building it unless `./test` has done so.
+/// Returns the path of an example, after building it unless `./test --ci` has done so.
 pub(crate) fn example(name: &str) -> PathBuf {
     if std::env::var_os("ACEMQ_TEST_EXAMPLES_BUILT").is_none() {
         build(name);

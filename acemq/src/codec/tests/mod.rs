@@ -11,6 +11,7 @@ mod choosing;
 mod compression;
 mod faults;
 mod hostile;
+#[cfg(any(feature = "toml", feature = "xml", feature = "yaml"))]
 mod other_libraries;
 #[cfg(all(
     feature = "avro",

@@ -266,20 +266,20 @@ fn flattened_fields_round_trip() {
     }
 }
 
-#[derive(Debug, Deserialize, Serialize)]
-struct FlatNumber {
-    #[serde(flatten)]
-    number: Number,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-struct Number {
-    number: u64,
-}
-
 #[cfg(feature = "xml")]
 #[test]
 fn flattened_number_in_xml_fails_to_decode() {
+    #[derive(Debug, Deserialize, Serialize)]
+    struct FlatNumber {
+        #[serde(flatten)]
+        number: Number,
+    }
+
+    #[derive(Debug, Deserialize, Serialize)]
+    struct Number {
+        number: u64,
+    }
+
     let flat = FlatNumber { number: Number { number: 7 } };
     let written = write(Format::Xml, flat).unwrap();
     assert_eq!(written, "<Payload><value><number>7</number></value></Payload>");

@@ -1,40 +1,8 @@
-//! PostgreSQL, MySQL and MariaDB.
+//! MySQL and MariaDB.
 
-use sqlx::{
-    AssertSqlSafe, MySql, MySqlConnection, PgConnection, Pool, Postgres, Row,
-    mysql::MySqlPoolOptions, postgres::PgPoolOptions,
-};
+use sqlx::{AssertSqlSafe, MySql, MySqlConnection, Pool, Row, mysql::MySqlPoolOptions};
 
 use super::{ACQUIRE_TIMEOUT, Database, Value};
-
-impl Database for Postgres {
-    const CONCURRENCY: usize = 16;
-
-    async fn run(
-        connection: &mut PgConnection,
-        sql: String,
-        values: &[Value<'_>],
-    ) -> sqlx::Result<()> {
-        query!(sql, values).execute(connection).await.map(drop)
-    }
-
-    async fn insert(
-        connection: &mut PgConnection,
-        sql: &str,
-        values: &[Value<'_>],
-    ) -> sqlx::Result<bool> {
-        let sql = format!("{sql} ON CONFLICT DO NOTHING");
-        Ok(query!(sql, values).execute(connection).await?.rows_affected() > 0)
-    }
-
-    async fn numbers<const N: usize>(
-        connection: &mut PgConnection,
-        sql: String,
-    ) -> sqlx::Result<[i64; N]> {
-        let row = query!(sql, []).fetch_one(connection).await?;
-        Ok(std::array::from_fn(|column| row.get(column)))
-    }
-}
 
 impl Database for MySql {
     const CONCURRENCY: usize = 16;
@@ -83,11 +51,7 @@ fn question_marks(sql: &str) -> String {
     marked
 }
 
-pub async fn open_postgres(url: &str) -> sqlx::Result<Pool<Postgres>> {
-    PgPoolOptions::new().max_connections(40).acquire_timeout(ACQUIRE_TIMEOUT).connect(url).await
-}
-
-pub async fn open_mariadb(url: &str) -> sqlx::Result<Pool<MySql>> {
+pub async fn open(url: &str) -> sqlx::Result<Pool<MySql>> {
     // The default isolation level takes gap locks, so charges for different customers would
     // conflict.
     let level = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";

@@ -1,22 +1,22 @@
 //! Runs the example on the memory broker with SQLite, and on real servers.
 
+#![cfg(unix)]
+#![expect(
+    clippy::expect_used,
+    clippy::panic,
+    reason = "what goes wrong here is a failure of the test"
+)]
+
 use std::{
-    path::PathBuf,
     process::{Command, Output, Stdio},
-    sync::LazyLock,
     time::Duration,
 };
 
 use serde_json::Value;
-use testkit::{
-    BrokerOptions, BrokerVersion, MariaDbDatabase, MySqlDatabase, OwnBroker, PostgresDatabase,
-};
-
-use crate::support::example;
+use testkit::{BrokerOptions, BrokerVersion, OwnBroker, PostgresDatabase};
 
 fn command(arguments: &[&str]) -> Command {
-    static EXAMPLE: LazyLock<PathBuf> = LazyLock::new(|| example("order_flow"));
-    let mut command = Command::new(&*EXAMPLE);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_order-flow"));
     command
         .args(arguments)
         .stdin(Stdio::null())
@@ -83,39 +83,66 @@ fn count_beyond_input_file_wraps_around() {
     assert_eq!(numbers["wrong"], Value::Array(Vec::new()));
 }
 
-#[test]
-fn main_job_runs_on_real_servers() {
-    on_real_servers(|broker, database| {
-        let numbers = numbers(&order_flow(&["--json", "--broker", broker, "--database", database]));
-        for (name, value) in SHIPPED {
-            // A real broker may deliver again; the outcome is the same.
-            let actual = number(&numbers, name);
-            assert!(actual == value || (actual > value && name == "retried"), "{name}: {numbers}");
-        }
-    });
+fn runs_main_job(broker: &str, database: &str) {
+    let numbers = numbers(&order_flow(&["--json", "--broker", broker, "--database", database]));
+    for (name, value) in SHIPPED {
+        // A real broker may deliver again; the outcome is the same.
+        let actual = number(&numbers, name);
+        assert!(actual == value || (actual > value && name == "retried"), "{name}: {numbers}");
+    }
 }
 
-// promise: ID-18
-#[test]
-fn run_after_crash_charges_each_order_once() {
-    on_real_servers(|broker, database| {
-        let run = ["--json", "--count", "400", "--broker", broker, "--database", database];
-        for crash_after in ["60", "120"] {
-            let crashed = order_flow(&[&run[..], &["--crash-after", crash_after]].concat());
-            assert!(!crashed.status.success());
-            assert!(errors(&crashed).contains("crashing after"), "{}", errors(&crashed));
+fn recovers_from_crashes(broker: &str, database: &str) {
+    let run = ["--json", "--count", "400", "--broker", broker, "--database", database];
+    for crash_after in ["60", "120"] {
+        let crashed = order_flow(&[&run[..], &["--crash-after", crash_after]].concat());
+        assert!(!crashed.status.success());
+        assert!(errors(&crashed).contains("crashing after"), "{}", errors(&crashed));
+    }
+    let numbers = numbers(&order_flow(&run));
+    assert_eq!(number(&numbers, "placed") + number(&numbers, "rolled_back"), 400);
+    assert_eq!(number(&numbers, "published"), number(&numbers, "placed"));
+    assert_eq!(
+        number(&numbers, "handled")
+            + number(&numbers, "dead_lettered")
+            + number(&numbers, "parked"),
+        number(&numbers, "placed")
+    );
+    assert_eq!(numbers["wrong"], Value::Array(Vec::new()), "money included");
+}
+
+/// Defines the tests of one broker and one kind of database.
+macro_rules! tests_on {
+    ($broker_url:ident, $Database:ident) => {
+        #[tokio::test]
+        async fn main_job_runs_on_real_servers() {
+            let Some(broker) = testkit::$broker_url() else { return };
+            let Some(database) = testkit::$Database::create().await else { return };
+            super::runs_main_job(&broker, database.url());
         }
-        let numbers = numbers(&order_flow(&run));
-        assert_eq!(number(&numbers, "placed") + number(&numbers, "rolled_back"), 400);
-        assert_eq!(number(&numbers, "published"), number(&numbers, "placed"));
-        assert_eq!(
-            number(&numbers, "handled")
-                + number(&numbers, "dead_lettered")
-                + number(&numbers, "parked"),
-            number(&numbers, "placed")
-        );
-        assert_eq!(numbers["wrong"], Value::Array(Vec::new()), "money included");
-    });
+
+        // promise: ID-18
+        #[tokio::test]
+        async fn run_after_crash_charges_each_order_once() {
+            let Some(broker) = testkit::$broker_url() else { return };
+            let Some(database) = testkit::$Database::create().await else { return };
+            super::recovers_from_crashes(&broker, database.url());
+        }
+    };
+}
+
+mod postgres {
+    tests_on!(amqp4_url, PostgresDatabase);
+}
+
+#[cfg(feature = "servers")]
+mod mariadb {
+    tests_on!(amqp_url, MariaDbDatabase);
+}
+
+#[cfg(feature = "servers")]
+mod mysql {
+    tests_on!(amqp_url, MySqlDatabase);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,6 +190,7 @@ async fn broker_restart_mid_run_charges_each_order_once() {
     assert_eq!(numbers["wrong"], Value::Array(Vec::new()));
 }
 
+#[cfg(feature = "servers")]
 #[test]
 fn invalid_input_exits_1_with_reason() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -187,20 +215,5 @@ fn invalid_input_exits_1_with_reason() {
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {errors}");
         assert!(errors.contains(text), "{arguments:?} does not say {text:?}: {errors}");
         assert!(!errors.contains("secret"), "{errors}");
-    }
-}
-
-/// Runs a test on the shared broker and an empty database of each available kind.
-fn on_real_servers(test: impl Fn(&str, &str)) {
-    let runtime = tokio::runtime::Runtime::new().expect("start a runtime");
-    let Some(broker) = testkit::amqp_url() else { return };
-    if let Some(database) = runtime.block_on(PostgresDatabase::create()) {
-        test(&broker, database.url());
-    }
-    if let Some(database) = runtime.block_on(MariaDbDatabase::create()) {
-        test(&broker, database.url());
-    }
-    if let Some(database) = runtime.block_on(MySqlDatabase::create()) {
-        test(&broker, database.url());
     }
 }
