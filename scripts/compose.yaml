@@ -1,6 +1,6 @@
-# The servers that the tests share, for machines where ./test cannot install them:
+# The servers that the tests share, for machines where ./test --ci cannot install them:
 #
-#     docker compose --file scripts/compose.yaml up --detach --wait && ./test
+#     docker compose --file scripts/compose.yaml up --detach --wait && ./test --ci
 name: acemq-test
 
 services:

@@ -70,19 +70,11 @@ start_postgres() {
         start_unit "postgresql@$version-$cluster" ||
             quietly as_root pg_ctlcluster --skip-systemctl-redirect "$version" "$cluster" start
     fi
-    local psql=(as_user postgres psql -p "$port" -qAt -v ON_ERROR_STOP=1 -c)
-    wait_for PostgreSQL 60 "${psql[@]}" 'SELECT 1'
+    local psql=(as_user postgres psql -p "$port")
+    wait_for PostgreSQL 60 "${psql[@]}" -c 'SELECT 1'
     postgres_answers && return
     say postgres "creating the role and database acemq_test"
-    [ -n "$("${psql[@]}" "SELECT 1 FROM pg_roles WHERE rolname = 'acemq_test'")" ] ||
-        quietly "${psql[@]}" 'CREATE ROLE acemq_test'
-    # The password acemq_test, hashed once. The default 4,096 iterations slow down every connection
-    # of a debug build.
-    local hash='SCRAM-SHA-256$1:YWNlbXFfdGVzdA==$u+WzCldvUHItf5/WeSdRMvTbN6sOq+dNwR9C0qPQ004='
-    hash+=':rAUizFTXb1Ua2fn0MGspxj2yHH2pjPVXoelztLW/Rfc='
-    quietly "${psql[@]}" "ALTER ROLE acemq_test LOGIN CREATEDB PASSWORD '$hash'"
-    [ -n "$("${psql[@]}" "SELECT 1 FROM pg_database WHERE datname = 'acemq_test'")" ] ||
-        quietly "${psql[@]}" 'CREATE DATABASE acemq_test OWNER acemq_test'
+    create_test_database "${psql[@]}"
 }
 
 start_mariadb() {

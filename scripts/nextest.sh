@@ -23,18 +23,46 @@ prepare_nextest() {
     PATH=$nextest_home/bin:$PATH
 }
 
-# Every tier selects the same packages and features, so they share one build. Later calls use its
-# metadata instead of cargo, whose lock the checks hold.
+# ./test and ./test --quick build only the library and the demo, with the features that they test.
+library=(--package=acemq --package=acemq-sql --package=order-flow --features=order-flow/postgres)
+library_targets='acemq/unit --lib
+acemq/behaviour --test=behaviour
+acemq-sql/unit --lib
+acemq-sql/stores --test=stores
+order-flow/demo --test=demo'
+
+tests_workspace() { [[ $tier != default && $tier != quick ]]; }
+
+# Prints cargo's flags for the targets of this tier, or for those that can contain a name.
+# Without a flag, cargo builds the whole workspace with its examples.
+target_flags() {
+    local name
+    if [ $# -eq 0 ]; then
+        tests_workspace || cut -d' ' -f2 <<<"$library_targets"
+    fi
+    for name in "$@"; do
+        python3 "${scripts:?}/test_targets.py" "$name" |
+            if tests_workspace; then cat; else grep -xF "$library_targets" || true; fi | cut -d' ' -f2
+    done
+}
+
+# Builds the tests of this tier, or those that can contain a name: build_tests [NAME…]
+# Later calls use its metadata instead of cargo, whose lock the checks hold.
 build_tests() {
-    cargo-nextest nextest list --workspace --all-features --cargo-quiet \
+    local selection=("${library[@]}") flags flag
+    if tests_workspace; then selection=(--workspace --all-features); fi
+    flags=$(target_flags "$@" | sort -u)
+    [ -n "$flags" ] || [ $# -eq 0 ] || fail "no test matches $*"
+    for flag in $flags; do selection+=("$flag"); done
+    cargo-nextest nextest list "${selection[@]}" --cargo-quiet \
         --list-type binaries-only --message-format json >"${scratch:?}/binaries.json"
 }
 
 nextest() { cargo-nextest nextest "$1" --binaries-metadata "$scratch/binaries.json" "${@:2}"; }
 
-# Prints each test as "PACKAGE/TARGET::PATH FILTERSET". The target of unit tests is `unit`.
+# Prints each test of a profile as "PACKAGE/TARGET::PATH FILTERSET". The target of unit tests is `unit`.
 list_tests() {
-    nextest list --profile all --message-format oneline | awk '{
+    nextest list --profile "$1" --message-format oneline | awk '{
         id = $1
         if (id !~ /::/ || id ~ /::bin\//) sub(/(::.*)?$/, "::unit", id)
         sub(/::/, "/", id)
@@ -42,14 +70,35 @@ list_tests() {
     }'
 }
 
+# Prints the filtersets of the listed tests whose ID contains a name.
+matching() { name=$1 awk 'index($1, ENVIRON["name"]) { print $2 }' "$scratch/tests"; }
+
+# Whether the default tier has a test for each name. It builds the targets that can.
+default_tier_has() {
+    local name
+    for name in "$@"; do
+        [ "$name" != doctests ] && [ -n "$(target_flags "$name")" ] || return 1
+    done
+    step "Build" build_tests "$@"
+    list_tests default >"$scratch/tests" || exit
+    for name in "$@"; do [ -n "$(matching "$name")" ] || return 1; done
+}
+
+# Fails if ./test runs a test that CI does not, or if ./test NAME would not build a test's target.
+check_selection() {
+    list_tests default | grep -F "$(cut -d' ' -f1 <<<"$library_targets" | sed 's/$/::/')" | sort >"$scratch/default"
+    list_tests ci | sort >"$scratch/ci"
+    comm -23 "$scratch/default" "$scratch/ci" | cut -d' ' -f1 | sed 's/^/not in --ci: /' | { ! grep .; } &&
+        list_tests all | cut -d' ' -f1 | python3 "$scripts/test_targets.py" --check
+}
+
 # Runs a tier, or its tests whose ID contains a name: run_tests PROFILE TIMES [NAME…]
 run_tests() {
     local options=(--profile "$1" --test-threads "$RUST_TEST_THREADS") name filter status=0
     if [ -n "$2" ] || [ $# -gt 2 ]; then options+=(--status-level pass); fi
-    [ $# -eq 2 ] || list_tests >"$scratch/tests" || return
+    [ $# -eq 2 ] || list_tests "$1" >"$scratch/tests" || return
     for name in "${@:3}"; do
-        [ "$name" != doctests ] || continue
-        name=$name awk 'index($1, ENVIRON["name"]) { print $2 }' "$scratch/tests" >"$scratch/filters"
+        matching "$name" >"$scratch/filters"
         [ -s "$scratch/filters" ] || fail "no test matches $name"
         while read -r filter; do options+=("-E$filter"); done <"$scratch/filters"
     done
@@ -57,10 +106,16 @@ run_tests() {
     # A test without its server returns early, which nextest counts as a pass.
     local left_out=$scratch/left-out
     : >"$left_out"
-    ACEMQ_TEST_EXAMPLES_BUILT=1 ACEMQ_TEST_LEFT_OUT=$left_out nextest run "${options[@]}" 2>&1 || status=$?
+    ACEMQ_TEST_LEFT_OUT=$left_out nextest run "${options[@]}" 2>&1 || status=$?
     if [ -s "$left_out" ]; then
-        [ "$tier" = quick ] || sort -u "$left_out"
-        echo "$(cut -d' ' -f3 "$left_out" | sort -u | grep -c .) of the passed tests lacked a server and did not run."
+        if tests_workspace || [ $# -gt 2 ]; then sort -u "$left_out"; fi
+        echo "$(cut -d' ' -f3 "$left_out" | sort -u | grep -c .) of the passed tests lacked a server, and ran without it or not at all."
     fi
     return $status
+}
+
+# Repeats the stores' suites, which are compiled only for MariaDB, on MySQL.
+run_suites_on_mysql() {
+    ACEMQ_TEST_MYSQL_AS_MARIADB=1 nextest run --profile all --test-threads "$RUST_TEST_THREADS" \
+        -E 'binary(stores) & test(/::mariadb::(server|setup|suite)::/)' 2>&1
 }

@@ -9,6 +9,8 @@ rabbitmq4_version=4.2.5
 rabbitmq4_root=${ACEMQ_TEST_RABBITMQ4_ROOT:-${cache:?}/rabbitmq-$rabbitmq4_version}
 rabbitmq4_port=${ACEMQ_TEST_RABBITMQ4_PORT:-5673}
 rabbitmq4_node=$cache/node-$rabbitmq4_port
+# Its own port mapper, which can be stopped with it.
+rabbitmq4_epmd_port=$((rabbitmq4_port + 21000))
 lock=
 
 rabbitmq4_is_installed() {
@@ -41,7 +43,8 @@ start_rabbitmq4() {
     (
         close_lock
         setsid env -i HOME="$home" LANG=C.UTF-8 PATH="$rabbitmq4_root/bin:$PATH" detached=true \
-            ERL_EPMD_ADDRESS=127.0.0.1 ERL_FLAGS='-kernel inet_dist_use_interface {127,0,0,1}' \
+            ERL_EPMD_ADDRESS=127.0.0.1 ERL_EPMD_PORT=$rabbitmq4_epmd_port \
+            ERL_FLAGS='-kernel inet_dist_use_interface {127,0,0,1}' \
             RABBITMQ_CONFIG_FILE="$home/rabbitmq" RABBITMQ_ENABLED_PLUGINS_FILE="$home/plugins" \
             RABBITMQ_NODENAME="acemq-test-$rabbitmq4_port@localhost" \
             RABBITMQ_DIST_PORT=$((rabbitmq4_port + 20000)) RABBITMQ_LOG_BASE="$home/log" \
@@ -81,7 +84,7 @@ share_lock() {
 close_lock() { [ -z "$lock" ] || exec {lock}>&-; }
 
 # Stops the node if this run is its last user. Silent, so that test results end the output.
-stop_servers() {
+stop_rabbitmq4() {
     [ -n "$lock" ] && flock -n -x "$lock" || return 0
     local id end=$((SECONDS + 20))
     id=$(cat "$rabbitmq4_node/pid" 2>/dev/null) || return 0
@@ -89,4 +92,5 @@ stop_servers() {
     grep -qF "$rabbitmq4_node" "/proc/$id/cmdline" 2>/dev/null || return 0
     kill "$id"
     while kill -0 "$id" 2>/dev/null && [ $SECONDS -lt $end ]; do sleep 0.1; done
+    "$rabbitmq4_root/lib/erlang/bin/epmd" -port "$rabbitmq4_epmd_port" -kill >/dev/null 2>&1 || true
 }

@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Finds, installs and starts the servers that the tests need. Sourced by ./test, ./bench and ./chaos.
 #
-# A server that answers on its usual port is used. What this script installs and starts
-# from the distribution keeps running; RabbitMQ 4 is stopped by the last run that uses it.
+# `start_own_servers` starts two servers that end with the run. `start_servers` uses a server that
+# answers on its usual port, and what it starts from the distribution keeps running.
 #
 # For ./test --quick on macOS, bash 3.2 must be able to parse this file and those that it sources.
 
@@ -18,6 +18,8 @@ source "$scripts/debian.sh"
 source "$scripts/mysql.sh"
 # shellcheck source=scripts/node.sh
 source "$scripts/node.sh"
+# shellcheck source=scripts/postgres.sh
+source "$scripts/postgres.sh"
 # shellcheck source=scripts/promtool.sh
 source "$scripts/promtool.sh"
 # shellcheck source=scripts/python.sh
@@ -121,6 +123,27 @@ mariadb_answers() {
     fi
 }
 
+# Starts RabbitMQ 4 and PostgreSQL, unless their variables are set. Tests use no other server, so
+# the result does not depend on what the machine has installed.
+start_own_servers() {
+    if [ -z "${ACEMQ_TEST_POSTGRES_URL:-}" ]; then
+        start_own_postgres
+        ACEMQ_TEST_POSTGRES_URL=$(postgres_url)
+    fi
+    if [ -z "${ACEMQ_TEST_AMQP4_URL:-}" ]; then
+        start_rabbitmq4
+        share_lock
+        ACEMQ_TEST_AMQP4_URL=amqp://guest:guest@127.0.0.1:$rabbitmq4_port
+    fi
+    export ACEMQ_TEST_AMQP4_URL ACEMQ_TEST_POSTGRES_URL
+    export ACEMQ_TEST_REQUIRE=rabbitmq4,postgres ACEMQ_TEST_NO_SERVERS=1
+}
+
+stop_servers() {
+    stop_own_postgres
+    stop_rabbitmq4
+}
+
 # Exports the variable of every server, after making sure that it answers.
 start_shared_servers() {
     local missing name
@@ -181,10 +204,10 @@ find_missing() {
 
 explain_missing() {
     fail "These servers are not running: ${missing[*]}.
-On Debian or Ubuntu, run ./test as root or with passwordless sudo, and it installs them.
+On Debian or Ubuntu, run this command as root or with passwordless sudo, and it installs them.
 Elsewhere, run docker compose --file scripts/compose.yaml up --detach --wait, or name
 your own by ACEMQ_TEST_AMQP_URL, ACEMQ_TEST_AMQP4_URL, ACEMQ_TEST_POSTGRES_URL and
-ACEMQ_TEST_MARIADB_URL. ./test --quick needs no servers."
+ACEMQ_TEST_MARIADB_URL. ./test without options starts its own servers."
 }
 
 in_namespaces() { unshare --net --pid --fork --mount-proc "$@" 2>/dev/null; }
@@ -232,10 +255,27 @@ require_servers() {
     fi
 }
 
+print_rabbitmq4_plan() {
+    rabbitmq4_is_installed ||
+        say "will install" "RabbitMQ $rabbitmq4_version from conda-forge into $cache (330 MB)"
+    say "will start" "RabbitMQ 4 on port $rabbitmq4_port, and stop it afterwards"
+}
+
+print_own_servers_plan() {
+    [ -n "${ACEMQ_TEST_AMQP4_URL:-}" ] || print_rabbitmq4_plan
+    [ -z "${ACEMQ_TEST_POSTGRES_URL:-}" ] || return 0
+    postgres_is_installed ||
+        say "will install" "PostgreSQL $postgres_version from conda-forge into $(dirname "$postgres_root") (160 MB)"
+    say "will start" "PostgreSQL on a free port, and stop it afterwards"
+}
+
 # Prints what a tier of ./test will install, start and create. Changes nothing.
 print_plan() {
     local tier=$1 missing=() needs=() packages name
-    [ "$tier" != quick ] || return 0
+    case $tier in
+    quick) return ;;
+    default) print_own_servers_plan && return ;;
+    esac
     if [ "$tier" != lints ]; then
         find_missing
         needs=("${missing[@]}" pgbouncer nginx)
@@ -243,7 +283,7 @@ print_plan() {
         if node_is_missing; then needs+=(node); fi
         if in_namespaces true; then needs+=(chaos); fi
     fi
-    [ "$tier" = default ] || needs+=(shellcheck python node)
+    [ "$tier" = selected ] || needs+=(shellcheck python node)
     if runs_checks; then needs+=(chromium); fi
     [ "$tier" != all ] || needs+=(valgrind)
     packages=$(packages_for "${needs[@]}" | sort -u | paste -sd' ' -)
@@ -253,9 +293,7 @@ print_plan() {
         if ! can_install && has_docker; then
             say "will start" "$name from scripts/compose.yaml, and leave it running"
         elif [ "$name" = rabbitmq4 ]; then
-            rabbitmq4_is_installed ||
-                say "will install" "RabbitMQ $rabbitmq4_version from conda-forge into $cache (330 MB)"
-            say "will start" "RabbitMQ 4 on port $rabbitmq4_port, and stop it afterwards"
+            print_rabbitmq4_plan
         elif can_install; then
             say "will start" "the system's $name if it is stopped, and leave it running"
             [ "$name" = rabbitmq ] || say "will create" "the user and database acemq_test in $name"
@@ -273,6 +311,6 @@ print_plan() {
         say "will install" "promtool from the distribution into $cache, without a server"
     fi
     if [ "$tier" != lints ] && node_is_missing; then say "will install" "amqplib into $cache"; fi
-    [ "$tier" = default ] || say "will install" "ruff, eslint and typescript into $cache, if missing"
+    [ "$tier" = selected ] || say "will install" "ruff, mypy, eslint and typescript into $cache, if missing"
     if runs_checks; then say "will install" "cargo-deny into $cache, if missing"; fi
 }

@@ -34,6 +34,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: /bin/bash ./test --quick
+      - run: cargo run --locked -p acemq-cli -- --version
 
   # The other tests need testkit, which is Unix only.
   windows:
