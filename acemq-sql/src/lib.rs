@@ -28,123 +28,64 @@
 #![cfg(any(feature = "_mysql", feature = "_postgres", feature = "sqlite"))]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod body;
-mod checkpoints;
+// A module imports only from lower layers. `acemq/src/tests.rs` reads this list and checks every import.
+//
+// layer 8: driver
+// layer 7: dialects search
+// layer 6: stores
+// layer 5: transaction
+// layer 4: store_table
+// layer 3: connection
+// layer 2: database
+// layer 1: sql
+
+mod connection;
 mod database;
+mod dialects;
 #[cfg(feature = "_postgres")]
 pub mod driver;
-mod failure;
-mod idempotency;
-mod insert;
-#[cfg(any(feature = "_mysql", feature = "_postgres"))]
-mod leader_lock;
-mod link;
-#[cfg(any(feature = "_mysql", feature = "_postgres"))]
-mod logging;
-#[cfg(feature = "_mysql")]
-mod mysql;
-mod name;
-mod outbox;
-#[cfg(feature = "_postgres")]
-mod postgres;
-mod purge;
-mod saga;
-mod schemas;
 #[doc(hidden)]
 pub mod search;
-mod session;
-#[cfg(feature = "sqlite")]
-mod sqlite;
-mod statement;
+mod sql;
 mod store_table;
-mod syntax;
-mod table;
+mod stores;
 #[cfg(test)]
 mod tests;
-mod time;
 mod transaction;
 
-pub use crate::{
-    checkpoints::SqlStreamCheckpoints,
-    database::SqlDatabase,
-    idempotency::{IdempotencyCounts, SqlIdempotency},
-    outbox::{
-        OutboxEntry, OutboxInspection, RecordState, RecordStatement, SqlOutbox,
-        republish::{Republish, RepublishPreview},
-    },
-    saga::SqlSagaStore,
-    schemas::SqlSchemaRegistry,
-    transaction::{HandlerTransaction, OpenTransaction, Sqlx, TransactionHold, TransactionSource},
+#[cfg(feature = "_mysql")]
+pub use crate::dialects::mysql::{
+    MySqlIdempotency, MySqlOutbox, MySqlSagaStore, MySqlSchemaRegistry, MySqlStreamCheckpoints,
+    MySqlTx,
 };
-
-/// The transaction of a handler or saga step on PostgreSQL.
 #[cfg(feature = "_postgres")]
-pub type PostgresTx = HandlerTransaction<sqlx::Postgres>;
-
-/// The outbox on PostgreSQL.
-#[cfg(feature = "_postgres")]
-pub type PostgresOutbox = SqlOutbox<sqlx::Postgres>;
-
-/// The idempotency store on PostgreSQL.
-#[cfg(feature = "_postgres")]
-pub type PostgresIdempotency = SqlIdempotency<sqlx::Postgres>;
-
-/// The schema registry on PostgreSQL.
-#[cfg(feature = "_postgres")]
-pub type PostgresSchemaRegistry = SqlSchemaRegistry<sqlx::Postgres>;
-
-/// Stream checkpoints on PostgreSQL.
-#[cfg(feature = "_postgres")]
-pub type PostgresStreamCheckpoints = SqlStreamCheckpoints<sqlx::Postgres>;
-
-/// The saga store on PostgreSQL.
-#[cfg(feature = "_postgres")]
-pub type PostgresSagaStore = SqlSagaStore<sqlx::Postgres>;
-
-/// The transaction of a handler or saga step on SQLite.
+pub use crate::dialects::postgres::{
+    PostgresIdempotency, PostgresOutbox, PostgresSagaStore, PostgresSchemaRegistry,
+    PostgresStreamCheckpoints, PostgresTx,
+};
 #[cfg(feature = "sqlite")]
-pub type SqliteTx = HandlerTransaction<sqlx::Sqlite>;
-
-/// The outbox on SQLite.
-#[cfg(feature = "sqlite")]
-pub type SqliteOutbox = SqlOutbox<sqlx::Sqlite>;
-
-/// The idempotency store on SQLite.
-#[cfg(feature = "sqlite")]
-pub type SqliteIdempotency = SqlIdempotency<sqlx::Sqlite>;
-
-/// The schema registry on SQLite.
-#[cfg(feature = "sqlite")]
-pub type SqliteSchemaRegistry = SqlSchemaRegistry<sqlx::Sqlite>;
-
-/// Stream checkpoints on SQLite.
-#[cfg(feature = "sqlite")]
-pub type SqliteStreamCheckpoints = SqlStreamCheckpoints<sqlx::Sqlite>;
-
-/// The saga store on SQLite.
-#[cfg(feature = "sqlite")]
-pub type SqliteSagaStore = SqlSagaStore<sqlx::Sqlite>;
-
-/// The transaction of a handler or saga step on MySQL or MariaDB.
-#[cfg(feature = "_mysql")]
-pub type MySqlTx = HandlerTransaction<sqlx::MySql>;
-
-/// The outbox on MySQL or MariaDB.
-#[cfg(feature = "_mysql")]
-pub type MySqlOutbox = SqlOutbox<sqlx::MySql>;
-
-/// The idempotency store on MySQL or MariaDB.
-#[cfg(feature = "_mysql")]
-pub type MySqlIdempotency = SqlIdempotency<sqlx::MySql>;
-
-/// The schema registry on MySQL or MariaDB.
-#[cfg(feature = "_mysql")]
-pub type MySqlSchemaRegistry = SqlSchemaRegistry<sqlx::MySql>;
-
-/// Stream checkpoints on MySQL or MariaDB.
-#[cfg(feature = "_mysql")]
-pub type MySqlStreamCheckpoints = SqlStreamCheckpoints<sqlx::MySql>;
-
-/// The saga store on MySQL or MariaDB.
-#[cfg(feature = "_mysql")]
-pub type MySqlSagaStore = SqlSagaStore<sqlx::MySql>;
+pub use crate::dialects::sqlite::{
+    SqliteIdempotency, SqliteOutbox, SqliteSagaStore, SqliteSchemaRegistry,
+    SqliteStreamCheckpoints, SqliteTx,
+};
+pub use crate::{
+    database::SqlDatabase,
+    stores::{
+        checkpoints::SqlStreamCheckpoints,
+        idempotency::{SqlIdempotency, counts::IdempotencyCounts},
+        outbox::{
+            RecordStatement, SqlOutbox,
+            entries::OutboxEntry,
+            inspection::OutboxInspection,
+            operations::RecordState,
+            republish::{Republish, RepublishPreview},
+        },
+        saga::SqlSagaStore,
+        schemas::SqlSchemaRegistry,
+    },
+    transaction::{
+        OpenTransaction,
+        handler::{HandlerTransaction, TransactionHold},
+        source::{Sqlx, TransactionSource},
+    },
+};

@@ -3,13 +3,16 @@
 use std::fmt::{Debug, Write as _};
 
 use crate::{
-    checkpoints::sql::{CheckpointsSql, CheckpointsSyntax as _},
     database::{Dialect as _, DialectOf, SqlDatabase},
-    idempotency::sql::{IdempotencySql, IdempotencySyntax as _},
-    outbox::sql::{OutboxOptions, OutboxSql, OutboxSyntax as _},
-    saga::sql::{SagaSql, SagaSyntax as _},
-    schemas::sql::{SchemasSql, SchemasSyntax as _},
-    table::{Column, Layout, Table},
+    sql::{
+        checkpoints::{CheckpointsSql, CheckpointsSyntax as _},
+        idempotency::{IdempotencySql, IdempotencySyntax as _},
+        layout::{Column, Layout},
+        outbox::{OutboxOptions, OutboxSql, OutboxSyntax as _},
+        saga::{SagaSql, SagaSyntax as _},
+        schemas::{SchemasSql, SchemasSyntax as _},
+        table::Table,
+    },
 };
 
 fn all_statements<DB: SqlDatabase>() -> String {

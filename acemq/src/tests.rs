@@ -1,4 +1,4 @@
-//! The import rules of the crate.
+//! The import rules of `acemq` and `acemq-sql`, checked on their source text.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -6,7 +6,7 @@ type ModulePath = Vec<String>;
 /// The imports of each file, as absolute paths.
 type Graph = BTreeMap<ModulePath, Vec<ModulePath>>;
 
-/// The modules whose files must not import each other in a cycle.
+/// The modules of `acemq` whose files must not import each other in a cycle.
 const ACYCLIC: [&str; 6] = ["transport::amqp", "handler", "consume", "streams", "outbox", "saga"];
 
 /// The layers within `transport::amqp`, lowest first.
@@ -15,31 +15,42 @@ const DRIVER_LAYERS: [&str; 9] =
 
 #[test]
 fn imports_follow_layers_without_cycles() {
-    let mut graph = Graph::new();
-    scan(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &["crate".to_owned()], &mut graph);
-    let root_exports = graph.remove(&split("crate::lib")).unwrap();
-    check_layers(&graph, &root_exports);
-    check_driver_layers(&file_graph(&graph, "transport::amqp"));
+    let graph = layered("acemq", &["tests", "conformance"]);
+    check_driver_layers(&file_graph(&graph, "crate::transport::amqp"));
     for root in ACYCLIC {
-        check_acyclic(file_graph(&graph, root));
+        check_acyclic(file_graph(&graph, &format!("crate::{root}")));
     }
 }
 
-/// Checks the imports between top-level modules against the list in `lib.rs`.
-fn check_layers(graph: &Graph, root_exports: &[ModulePath]) {
+#[test]
+fn sql_imports_follow_layers_without_cycles() {
+    check_acyclic(file_graph(&layered("acemq-sql", &["tests"]), "crate"));
+}
+
+/// Returns a crate's imports, after checking them against the layers that its `lib.rs` lists.
+fn layered(package: &str, test_modules: &[&str]) -> Graph {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(package).join("src");
+    let root = fs::read_to_string(source.join("lib.rs")).unwrap();
     let mut layers = BTreeMap::new();
-    for line in include_str!("lib.rs").lines().filter_map(|line| line.strip_prefix("// layer ")) {
+    for line in root.lines().filter_map(|line| line.strip_prefix("// layer ")) {
         let (number, modules) = line.split_once(':').unwrap();
         let number: u32 = number.trim().parse().unwrap();
         layers.extend(modules.split_whitespace().map(|module| (module, number)));
     }
-    for (file, imports) in graph {
+    let mut graph = Graph::new();
+    scan(&source, &split("crate"), test_modules, &mut graph);
+    let root_exports = graph.remove(&split("crate")).unwrap();
+    for (file, imports) in &mut graph {
         let from = file[1].as_str();
         assert!(layers.contains_key(from), "lib.rs lists no layer for {from}");
-        for import in imports.iter().filter(|import| import.len() > 1) {
-            // `crate::Name` counts as the module that the root re-exports it from.
-            let export = root_exports.iter().find(|export| export.last() == import.get(1));
-            let to = export.map_or(&import[1], |export| &export[2]).as_str();
+        for import in imports.iter_mut().filter(|import| import.len() > 1) {
+            // `crate::Name` counts as the path that the root re-exports.
+            if !layers.contains_key(import[1].as_str())
+                && let Some(export) = root_exports.iter().find(|path| path.last() == import.get(1))
+            {
+                import.clone_from(export);
+            }
+            let to = import[1].as_str();
             assert!(
                 to == from || layers.get(to).is_some_and(|layer| *layer < layers[from]),
                 "{} imports {}, which is not in a lower layer",
@@ -48,6 +59,7 @@ fn check_layers(graph: &Graph, root_exports: &[ModulePath]) {
             );
         }
     }
+    graph
 }
 
 fn check_driver_layers(files: &Graph) {
@@ -72,7 +84,7 @@ fn check_acyclic(mut files: Graph) {
 
 /// Which files under `root` each file under `root` imports.
 fn file_graph(graph: &Graph, root: &str) -> Graph {
-    let root = split(&format!("crate::{root}"));
+    let root = split(root);
     let mut graph = graph.clone();
     graph.retain(|file, _| file.starts_with(&root));
     let files: Vec<_> = graph.keys().cloned().collect();
@@ -86,16 +98,16 @@ fn file_graph(graph: &Graph, root: &str) -> Graph {
 }
 
 /// Collects the imports of every file except tests.
-fn scan(directory: &Path, parent: &[String], graph: &mut Graph) {
+fn scan(directory: &Path, parent: &[String], test_modules: &[&str], graph: &mut Graph) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let module = match path.file_stem().unwrap().to_str().unwrap() {
-            "tests" | "conformance" => continue,
-            "mod" => parent.to_vec(),
+            name if test_modules.contains(&name) => continue,
+            "lib" | "mod" => parent.to_vec(),
             name => [parent, &[name.to_owned()]].concat(),
         };
         if path.is_dir() {
-            scan(&path, &module, graph);
+            scan(&path, &module, test_modules, graph);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let imports = imports(&fs::read_to_string(path).unwrap(), &module);
             graph.insert(module, imports);
@@ -103,15 +115,18 @@ fn scan(directory: &Path, parent: &[String], graph: &mut Graph) {
     }
 }
 
-/// The `use` trees and inline `crate::` paths of a file, up to its test module.
+/// The `use` trees and the inline paths into the crate of a file, up to its test module.
 fn imports(source: &str, module: &[String]) -> Vec<ModulePath> {
     let code = source.lines().take_while(|line| *line != "mod tests {");
     let mut lines = code.map(str::trim).filter(|line| !line.starts_with("//"));
+    let is_local = |name: &str| {
+        matches!(name, "crate" | "super" | "self") || source.contains(&format!("mod {name};"))
+    };
     let mut paths = Vec::new();
     while let Some(line) = lines.next() {
-        let statement = match line.split_once(' ') {
-            Some((visibility, rest)) if visibility.starts_with("pub") => rest,
-            _ => line,
+        let statement = match line.strip_prefix("pub(").and_then(|rest| rest.split_once(") ")) {
+            Some((_visibility, rest)) => rest,
+            None => line.trim_start_matches("pub "),
         };
         if let Some(tree) = statement.strip_prefix("use ") {
             let mut tree = tree.to_owned();
@@ -120,8 +135,12 @@ fn imports(source: &str, module: &[String]) -> Vec<ModulePath> {
             }
             paths.extend(expand(&tree, module));
         } else {
-            let words = line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
-            paths.extend(words.filter(|word| word.starts_with("crate::")).map(split));
+            let words = statement.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+            for word in
+                words.filter(|word| word.split_once("::").is_some_and(|(start, _)| is_local(start)))
+            {
+                paths.extend(expand(&format!("{word};"), module));
+            }
         }
     }
     paths

@@ -18,8 +18,11 @@ mod stores;
 
 use acemq::{BoxError, Error, ErrorKind, Result};
 
-use self::{fixture::Fixture, handlers::Fault};
-use super::Driver;
+use self::{
+    fixture::{Checked, Fixture},
+    handlers::Fault,
+};
+use crate::database::driver::Driver;
 
 /// A group of checks. Unless it says otherwise, the message must take effect exactly once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,13 +154,4 @@ impl Check {
         let checked = checked.await;
         checked.and(fixture::bounded(fixture.close()).await)
     }
-}
-
-type Checked<T = ()> = Result<T, BoxError>;
-
-fn expect<T: PartialEq + std::fmt::Debug>(what: &str, found: T, expected: T) -> Checked {
-    if found == expected {
-        return Ok(());
-    }
-    Err(format!("{what}: expected {expected:?}, found {found:?}").into())
 }

@@ -8,23 +8,23 @@ use std::{sync::Arc, time::Duration};
 use sqlx::Postgres;
 use tokio::{runtime::Handle, time::timeout};
 
-use super::{
-    Driver, Execute as _, Source,
-    bridge::{NoTransaction, to_sqlx},
-};
+use super::pool::DriverPool;
 use crate::{
-    link::Link,
-    postgres::{
+    connection::{
+        bridge::{NoTransaction, to_sqlx},
+        link::Link,
+        pool_state::{HandlerPermit, MAX_PERMIT_WAIT},
+    },
+    database::{
+        driver::{Driver, Execute as _},
+        transaction::{Fault, TransactionDialect as _},
+    },
+    dialects::postgres::{
         PostgresDialect, run_if_in_transaction,
         transaction::{limits, sharing},
     },
-    session::pool_state::{HandlerPermit, MAX_PERMIT_WAIT},
-    statement::Statement,
-    transaction::{
-        OwnedTransaction, TAKEN,
-        dialect::{Fault, TransactionDialect as _},
-        guarded::RESTORE_TIMEOUT,
-    },
+    sql::statement::Statement,
+    transaction::{guarded::RESTORE_TIMEOUT, handler::TAKEN, owned::OwnedTransaction},
 };
 
 const ROLLBACK: &str = "ROLLBACK AND CHAIN";
@@ -36,7 +36,7 @@ const STATEMENT_MARGIN: Duration = Duration::from_secs(1);
 
 #[expect(missing_debug_implementations, reason = "users cannot name it")]
 pub struct Owned<D: Driver> {
-    source: Source<D>,
+    pool: DriverPool<D>,
     /// When the work in the transaction is cancelled, if ever.
     timeout: Option<Duration>,
     /// Set by `begin`.
@@ -50,12 +50,12 @@ pub struct Owned<D: Driver> {
 
 impl<D: Driver> Owned<D> {
     pub(super) fn new(
-        source: Source<D>,
+        pool: DriverPool<D>,
         timeout: Option<Duration>,
         permit: Option<HandlerPermit>,
     ) -> Self {
         Self {
-            source,
+            pool,
             timeout,
             transaction: None,
             not_begun: NoTransaction,
@@ -75,8 +75,7 @@ impl<D: Driver> Owned<D> {
     /// Begins, and runs the statements in `more`, each of which follows a semicolon.
     async fn begin_with(&mut self, more: &str) -> sqlx::Result<()> {
         // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
-        let begun =
-            timeout(MAX_PERMIT_WAIT, Box::pin(self.source.driver.begin_transaction())).await;
+        let begun = timeout(MAX_PERMIT_WAIT, Box::pin(self.pool.driver.begin_transaction())).await;
         let begun = begun.map_err(|_| sqlx::Error::PoolTimedOut)?;
         self.transaction = Some(begun.map_err(to_sqlx::<D::Transaction>)?);
         let timeout = self.timeout;
@@ -98,7 +97,7 @@ impl<D: Driver> Owned<D> {
         &mut self,
         sql: impl FnOnce(&limits::Settings) -> String,
     ) -> sqlx::Result<()> {
-        let state = Arc::clone(&self.source.state);
+        let state = Arc::clone(&self.pool.state);
         let settings = match state.settings.get() {
             Some(settings) => settings,
             // Not under the cell's lock, where one silent connection would block the others.

@@ -1,49 +1,33 @@
 //! A driver as a store's source of transactions.
 
-use std::{
-    any::TypeId,
-    error::Error as StdError,
-    fmt,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{error::Error as StdError, fmt, time::Duration};
 
-use parking_lot::Mutex;
 use sqlx::{PgPool, Postgres};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Driver, Execute, Tx, TxHold, owned::Owned};
-use crate::{
-    postgres::transaction::fault_of,
-    session::pool_state::{MAX_PERMIT_WAIT, PoolState},
-    transaction::{TransactionSource, dialect::Fault, fault::causes, source::Sealed},
+use super::{
+    owned::Owned,
+    pool::DriverPool,
+    tx::{Tx, TxHold},
 };
-
-/// The state of each pool in use. A source keeps its pool alive, so a live id is never reused.
-static POOLS: Mutex<Vec<(PoolId, Weak<PoolState>)>> = Mutex::new(Vec::new());
-
-type PoolId = (TypeId, usize);
+use crate::{
+    connection::pool_state::MAX_PERMIT_WAIT,
+    database::{
+        driver::{Driver, Execute},
+        fault::causes,
+        transaction::Fault,
+    },
+    dialects::postgres::transaction::fault_of,
+    transaction::source::{Sealed, TransactionSource},
+};
 
 /// The [`TransactionSource`] of a store after its `driver` method. Handlers receive a [`Tx`].
 #[derive(Clone)]
-pub struct Source<D> {
-    /// First, so that it is dropped before the pool.
-    pub(super) state: Arc<PoolState>,
-    pub(super) driver: D,
-}
+pub struct Source<D>(DriverPool<D>);
 
 impl<D: Driver> Source<D> {
-    pub(crate) fn new(driver: D) -> Self {
-        let (id, size) = ((TypeId::of::<D>(), driver.pool_id()), driver.pool_size());
-        let mut pools = POOLS.lock();
-        pools.retain(|(_, state)| state.strong_count() > 0);
-        let known = pools.iter().filter(|(known, _)| *known == id).find_map(|it| it.1.upgrade());
-        let state = known.unwrap_or_else(|| {
-            let state = Arc::new(PoolState::new(size));
-            pools.push((id, Arc::downgrade(&state)));
-            state
-        });
-        Self { state, driver }
+    pub(super) fn new(driver: D) -> Self {
+        Self(DriverPool::new(driver))
     }
 }
 
@@ -57,8 +41,8 @@ impl<D: Driver> TransactionSource<Postgres> for Source<D> {
     const IS_DRIVER: bool = true;
 
     async fn acquire(&self, _: &PgPool, timeout: Option<Duration>) -> sqlx::Result<Owned<D>> {
-        let permit = self.state.handler_permit(Some(self.driver.pool_size()), MAX_PERMIT_WAIT);
-        Ok(Owned::new(self.clone(), timeout, Some(permit.await?)))
+        let permit = self.0.state.handler_permit(Some(self.0.driver.pool_size()), MAX_PERMIT_WAIT);
+        Ok(Owned::new(self.0.clone(), timeout, Some(permit.await?)))
     }
 
     // PostgreSQL has concurrent writers, so there is no write permit.
@@ -87,11 +71,11 @@ impl<D: Driver> TransactionSource<Postgres> for Source<D> {
     }
 
     fn is_exhausted(&self, _: &PgPool, error: &(dyn StdError + 'static)) -> bool {
-        causes(error).any(|it| self.driver.is_exhausted(it))
+        causes(error).any(|it| self.0.driver.is_exhausted(it))
     }
 
     fn pool_size(&self, _: &PgPool) -> Option<usize> {
-        Some(self.driver.pool_size())
+        Some(self.0.driver.pool_size())
     }
 }
 

@@ -9,10 +9,14 @@ use std::{
 
 use acemq::{BoxError, Result};
 
-use super::{Driver, Execute, Query, Row, Source, owned::Owned};
+use super::{owned::Owned, pool::DriverPool};
 use crate::{
-    failure::failed,
-    transaction::{OwnedTransaction as _, TAKEN, slot::Slot},
+    connection::failure::failed,
+    database::{
+        driver::{Driver, Execute},
+        query::{Query, Row},
+    },
+    transaction::{handler::TAKEN, owned::OwnedTransaction as _, slot::Slot},
 };
 
 /// The transaction of a handler or saga step, from your client's pool `D`.
@@ -39,7 +43,7 @@ impl<D: Driver> Tx<D> {
     /// # Cancellation
     /// Dropping the future leaves no transaction open.
     pub async fn for_test(pool: &D) -> Result<Self> {
-        let mut owned = Owned::new(Source::new(pool.clone()), None, None);
+        let mut owned = Owned::new(DriverPool::new(pool.clone()), None, None);
         owned.begin().await.map_err(failed(|| "cannot begin a transaction".to_owned()))?;
         Ok(Self::new(owned).0)
     }

@@ -5,14 +5,15 @@ use std::time::{Duration, SystemTime};
 use acemq::Result;
 use sqlx::Pool;
 
-use super::{Query, Searched, prelude, query};
+use super::searched::{Query, Searched, prelude, query};
 use crate::{
+    connection::rows::RowRef,
     database::{Dialect, DialectOf, SqlDatabase},
-    idempotency::sql::IdempotencySql,
-    statement::Statement,
+    sql::{
+        columns::columns, idempotency::IdempotencySql, layout::Layout, shape::Shape,
+        statement::Statement, syntax::Syntax, table::Table,
+    },
     store_table::StoreSql,
-    syntax::Syntax,
-    table::{Layout, Shape, Table},
 };
 
 /// A row of the idempotency table.
@@ -53,6 +54,8 @@ pub fn inbox<DB: SqlDatabase>(
     Ok(Box::new(Searched::<DB, Sql>::new(pool, table, timeout)?))
 }
 
+columns!(KeyColumns { key, is_confirmed, is_expired, tag, recorded_at, expires_at });
+
 struct Sql {
     prelude: String,
     /// Ends with `WHERE`.
@@ -77,17 +80,17 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
 
     fn new(table: &Table, layout: &Layout, (): &()) -> Self {
         let syntax = DialectOf::<DB>::syntax(table, layout);
-        let columns = [
-            syntax.text("message_id"),
-            syntax.flag("state = 'CONFIRMED'"),
-            syntax.flag(&format!("expires_at <= {}", syntax.now())),
-            syntax.text("claimed_by"),
-            syntax.time("recorded_at"),
-            syntax.time("expires_at"),
-        ];
+        let columns = KeyColumns {
+            key: &syntax.text("message_id"),
+            is_confirmed: &syntax.flag("state = 'CONFIRMED'"),
+            is_expired: &syntax.flag(&format!("expires_at <= {}", syntax.now())),
+            tag: &syntax.text("claimed_by"),
+            recorded_at: &syntax.time("recorded_at"),
+            expires_at: &syntax.time("expires_at"),
+        };
         Self {
             prelude: prelude(&syntax),
-            keys: format!("{} FROM {} WHERE", columns.join(", "), syntax.table()),
+            keys: format!("{columns} FROM {} WHERE", syntax.table()),
             is_listed: syntax.in_list("message_id"),
         }
     }
@@ -97,14 +100,15 @@ impl<DB: SqlDatabase> Searched<DB, Sql> {
     async fn read(&self, statement: impl FnOnce(&Sql) -> Statement + Send) -> Result<Vec<Key>> {
         let sql = self.table.inspected("search").await?;
         let rows = self.select(&sql.prelude, statement(&sql)).await?;
-        let key = |row: &DB::Row| Key {
-            key: DialectOf::<DB>::text(row, 0).unwrap_or_default(),
-            is_confirmed: DialectOf::<DB>::integer(row, 1) == Some(1),
-            is_expired: DialectOf::<DB>::integer(row, 2) == Some(1),
-            message_type: DialectOf::<DB>::text(row, 3)
+        let key = |row: RowRef<'_, DB>| Key {
+            key: row.text(KeyColumns::key).unwrap_or_default(),
+            is_confirmed: row.flag(KeyColumns::is_confirmed),
+            is_expired: row.flag(KeyColumns::is_expired),
+            message_type: row
+                .text(KeyColumns::tag)
                 .and_then(|tag| tag.strip_prefix("type:").map(str::to_owned)),
-            recorded_at: DialectOf::<DB>::read_time(row, 4),
-            expires_at: DialectOf::<DB>::read_time(row, 5),
+            recorded_at: row.time(KeyColumns::recorded_at),
+            expires_at: row.time(KeyColumns::expires_at),
         };
         Ok(rows.iter().map(key).collect())
     }

@@ -8,13 +8,12 @@ use std::{
 use acemq::{Result, SagaStatus};
 use sqlx::Pool;
 
-use super::{Candidates, Query, Searched, Window, may_contain, prelude, query};
+use super::searched::{Candidates, Query, Searched, Window, may_contain, prelude, query};
 use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
-    saga::Prepared,
+    sql::{layout::Layout, shape::Shape, syntax::Syntax, table::Table},
     store_table::StoreSql,
-    syntax::Syntax,
-    table::{Layout, Shape, Table},
+    stores::saga::Prepared,
 };
 
 /// How many of the newest instances per status supply the names of the sagas. No index has them all.

@@ -10,47 +10,25 @@ use std::{
 };
 
 use acemq::{ErrorKind, Result};
-use parking_lot::Mutex;
+
 use tokio::{runtime::Handle, time::timeout};
 
-use super::{StoreSql, StoreTable, on_all_tables};
+use super::{Inspected, StoreSql, StoreTable, on_all_tables};
 use crate::{
-    database::{Dialect, DialectOf, SqlDatabase},
-    failure::failed,
-    session::Session,
-    statement::{Planned, Statement},
-    table::{Layout, Shape, Table},
+    connection::{failure::failed, session::Session},
+    database::{Catalog, DialectOf, SqlDatabase},
+    sql::{
+        layout::Layout,
+        shape::Shape,
+        statement::{Planned, Statement},
+        table::Table,
+    },
 };
 
 /// How often a store that is in use reads its table's layout.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Longer than a pool's default wait for a connection.
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// What a store and its clones know of their table.
-pub(super) struct Inspection<S> {
-    /// Set once the table is validated.
-    current: Mutex<Option<Inspected<S>>>,
-    /// Locked while a recheck runs. Holds the last fault that one has logged.
-    recheck: Arc<tokio::sync::Mutex<Option<String>>>,
-}
-
-struct Inspected<S> {
-    sql: Arc<S>,
-    /// Named statements would stay behind in a pooler's sessions, and collide there.
-    is_pooled: bool,
-    /// A hash of the layouts that `sql` was built for.
-    version: u64,
-    /// Whether connections may have prepared statements for an earlier layout.
-    has_changed: bool,
-    recheck_at: Instant,
-}
-
-impl<S> Default for Inspection<S> {
-    fn default() -> Self {
-        Self { current: Mutex::default(), recheck: Arc::default() }
-    }
-}
 
 impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     /// The statements, if the table has been validated.

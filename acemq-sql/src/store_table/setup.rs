@@ -9,13 +9,9 @@ use acemq::{Error, ErrorKind, Result};
 
 use super::{StoreSql, StoreTable, on_all_tables};
 use crate::{
-    database::{Dialect, DialectOf, SqlDatabase},
-    failure::failed,
-    session::Session,
-    statement::Statement,
-    syntax::Syntax as _,
-    table::{Layout, Table},
-    transaction::dialect::Fault,
+    connection::{failure::failed, session::Session},
+    database::{Catalog, Dialect, DialectOf, SqlDatabase, transaction::Fault},
+    sql::{layout::Layout, statement::Statement, syntax::Syntax as _, table::Table},
 };
 
 /// How often a statement waits for its lock. The writers that queued behind one attempt run before

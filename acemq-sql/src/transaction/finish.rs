@@ -5,8 +5,12 @@ use std::error::Error as StdError;
 use acemq::{CommitError, Error, ErrorKind};
 use sqlx::Pool;
 
-use super::{OwnedTransaction as _, TransactionSource, dialect::Fault};
-use crate::{database::SqlDatabase, failure::failed, table::Table};
+use super::{owned::OwnedTransaction as _, source::TransactionSource};
+use crate::{
+    connection::failure::failed,
+    database::{SqlDatabase, transaction::Fault},
+    sql::table::Table,
+};
 
 /// Commits the transaction that a handler returned.
 pub(crate) async fn commit<DB: SqlDatabase, D: TransactionSource<DB>>(

@@ -2,10 +2,10 @@
 
 use acemq::Result;
 
-use super::{OwnedTransaction as _, TransactionSource};
+use super::{owned::OwnedTransaction as _, source::TransactionSource};
 use crate::{
+    connection::failure::failed,
     database::SqlDatabase,
-    failure::failed,
     store_table::{StoreSql, StoreTable},
 };
 

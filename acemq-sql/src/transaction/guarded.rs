@@ -9,20 +9,21 @@ use sqlx::Pool;
 use sqlx_core::transaction::TransactionManager;
 use tokio::{runtime::Handle, time::timeout};
 
-use super::{
-    OwnedTransaction,
-    dialect::{Fault, TransactionDialect},
-    limits::TransactionLimits,
-    sharing::SharedTransactions as _,
-};
+use super::owned::OwnedTransaction;
 use crate::{
-    database::{DialectOf, SqlDatabase},
-    link::Link,
-    session::{
-        Pooled, close_idle,
+    connection::{
+        link::Link,
         pool_state::{self, HandlerPermit, PoolState},
+        pooled::Pooled,
+        session::close_idle,
     },
-    statement::Statement,
+    database::{
+        DialectOf, SqlDatabase,
+        limits::TransactionLimits,
+        sharing::SharedTransactions as _,
+        transaction::{Fault, TransactionDialect},
+    },
+    sql::statement::Statement,
 };
 
 /// acemq cancels a call to a store after this long.

@@ -6,11 +6,18 @@ use sqlx::Pool;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
-    Guarded, HandlerTransaction, TransactionHold,
-    dialect::Fault,
-    fault::{causes, displays_as},
+    guarded::Guarded,
+    handler::{HandlerTransaction, TransactionHold},
+    owned::OwnedTransaction,
 };
-use crate::{database::SqlDatabase, link::Link, session::pool_state};
+use crate::{
+    connection::pool_state,
+    database::{
+        SqlDatabase,
+        fault::{causes, displays_as},
+        transaction::Fault,
+    },
+};
 
 /// Supplies the transactions that a store passes to handlers: [`Sqlx`] by default, or another
 /// PostgreSQL client after the store's `driver` method.
@@ -70,45 +77,6 @@ pub trait TransactionSource<DB: SqlDatabase>: Sealed + Clone + Send + Sync + 'st
 }
 
 pub trait Sealed {}
-
-/// A transaction that a store begins and ends. Dropping it rolls back, and the pool never hands out
-/// its connection while it is open.
-pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
-    fn link(&mut self) -> Link<'_, DB>;
-
-    fn begin(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
-
-    /// Begins a transaction that several handlers use in turn.
-    fn begin_shared(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
-
-    /// Follows the store's own statements, which may wait for longer than a handler may run.
-    fn before_handler(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send {
-        async { Ok(()) }
-    }
-
-    /// The nesting depth: 1 in a transaction, plus 1 per savepoint.
-    fn depth(&mut self) -> usize;
-
-    /// Checks that the transaction is still open. Only the store's statements may follow.
-    fn before_commit(&mut self) -> impl Future<Output = sqlx::Result<bool>> + Send;
-
-    /// Commits, or returns `false` if the transaction has already ended. Closes the connection
-    /// unless it commits.
-    fn commit_if_open(self) -> impl Future<Output = sqlx::Result<bool>> + Send;
-
-    /// Closes the connection on failure.
-    fn commit(self) -> impl Future<Output = sqlx::Result<()>> + Send;
-
-    /// Closes the connection on failure, which also rolls back.
-    fn roll_back(self) -> impl Future<Output = ()> + Send;
-
-    /// Rolls back after a failure. The connection is closed if its server has become read-only.
-    /// Returns whether the connection was lost.
-    fn recover(self) -> impl Future<Output = bool> + Send;
-
-    /// Classifies the error of one of our own statements, and rolls back or closes the connection.
-    fn recover_from(self, error: &sqlx::Error) -> impl Future<Output = Fault> + Send;
-}
 
 /// The default [`TransactionSource`]: the store's own pool. Handlers receive a
 /// [`HandlerTransaction`].

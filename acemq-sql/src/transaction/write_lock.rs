@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::dialect::TransactionDialect;
-use crate::database::{DialectOf, SqlDatabase};
+use crate::database::{DialectOf, SqlDatabase, transaction::TransactionDialect};
 
 /// A fair lock shared by clones, so that writers queue instead of polling for the database's lock.
 /// It does nothing on a database with concurrent writers.

@@ -1,4 +1,4 @@
-//! The row of one idempotency key, and the statements of `acemq-sql/src/idempotency/sql.rs`.
+//! The row of one idempotency key, and the statements of `acemq-sql/src/sql/idempotency.rs`.
 
 use crate::lease::Lease;
 

@@ -1,6 +1,6 @@
 //! Relays that race for one outbox record.
 //!
-//! Follows `acemq/src/outbox/relay` and the statements of `acemq-sql/src/outbox/sql.rs`. A task is
+//! Follows `acemq/src/outbox/relay` and the statements of `acemq-sql/src/sql/outbox.rs`. A task is
 //! one pass of a relay, from its claim to its last statement; one relay has several at a time.
 
 use stateright::{Model, Property};

@@ -11,9 +11,10 @@ use tokio_postgres::{
 };
 
 use super::DEADPOOL_TIMEOUT;
-use crate::{
-    driver::{Driver, Execute, Query, Row},
-    transaction::fault::displays_as,
+use crate::database::{
+    driver::{Driver, Execute},
+    fault::displays_as,
+    query::{Query, Row},
 };
 
 /// The client's errors that mean a lost connection. It exposes their kind only as text.

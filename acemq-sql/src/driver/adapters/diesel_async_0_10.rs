@@ -23,9 +23,10 @@ use diesel_async::{
 };
 
 use super::{DEADPOOL_TIMEOUT, last_debug};
-use crate::{
-    driver::{Driver, Execute, Query, Row},
-    transaction::fault::displays_as,
+use crate::database::{
+    driver::{Driver, Execute},
+    fault::displays_as,
+    query::{Query, Row},
 };
 
 const RELEASED: &str = "the connection is taken only on release";

@@ -10,7 +10,10 @@ use sea_orm::{
 use sqlx::{PgPool, Row as _, ValueRef as _};
 
 use super::last_debug;
-use crate::driver::{Driver, Execute, Query, Row};
+use crate::database::{
+    driver::{Driver, Execute},
+    query::{Query, Row},
+};
 
 const NOT_POSTGRES: &str = "the SeaORM connection does not lead to PostgreSQL";
 

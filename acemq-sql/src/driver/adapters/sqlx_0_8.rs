@@ -22,9 +22,10 @@ use sqlx_postgres_0_8::{
     Postgres,
 };
 
-use crate::{
-    driver::{Driver, Execute, Query, Row},
-    transaction::fault::displays_as,
+use crate::database::{
+    driver::{Driver, Execute},
+    fault::displays_as,
+    query::{Query, Row},
 };
 
 impl Driver for PgPool {

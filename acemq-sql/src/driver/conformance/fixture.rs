@@ -2,16 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use acemq::{Envelope, OutboxRecord};
+use acemq::{BoxError, Envelope, OutboxRecord};
 use parking_lot::Mutex;
 use sqlx::{AssertSqlSafe, PgPool, Row as _, postgres::PgConnectOptions};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use super::{Checked, proxy::Proxy};
+use super::proxy::Proxy;
 use crate::{
     PostgresIdempotency, PostgresOutbox, PostgresSagaStore, PostgresStreamCheckpoints,
-    driver::{self, Driver, Execute, Query},
+    database::{
+        driver::{Driver, Execute},
+        query::Query,
+    },
+    driver,
 };
 
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -135,4 +139,13 @@ pub(super) async fn pause() {
 pub(super) async fn bounded<T>(work: impl Future<Output = Checked<T>>) -> Checked<T> {
     let hung = |_| format!("no result within {DEADLINE:?}; a transaction may have stayed open");
     timeout(DEADLINE, work).await.map_err(hung)?
+}
+
+pub(super) type Checked<T = ()> = Result<T, BoxError>;
+
+pub(super) fn expect<T: PartialEq + std::fmt::Debug>(what: &str, found: T, expected: T) -> Checked {
+    if found == expected {
+        return Ok(());
+    }
+    Err(format!("{what}: expected {expected:?}, found {found:?}").into())
 }

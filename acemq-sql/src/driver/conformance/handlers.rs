@@ -14,11 +14,11 @@ use std::{
 use acemq::{BoxError, HandlerError, Message, Queue, RetryPolicy};
 use sqlx::AssertSqlSafe;
 
-use super::{
-    Checked, expect,
-    fixture::{Fixture, pause, record},
+use super::fixture::{Checked, Fixture, expect, pause, record};
+use crate::{
+    database::driver::{Driver, Execute as _},
+    driver::tx::Tx,
 };
-use crate::driver::{Driver, Execute as _, Tx};
 
 const QUEUE: &str = "orders";
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(1);

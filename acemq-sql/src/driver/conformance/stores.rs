@@ -9,11 +9,11 @@ use acemq::{
     saga::{SagaBegun, StepContext},
 };
 
-use super::{
-    Checked, expect,
-    fixture::{Fixture, pause, record},
+use super::fixture::{Checked, Fixture, expect, pause, record};
+use crate::{
+    database::driver::{Driver, Execute as _},
+    driver::tx::Tx,
 };
-use crate::driver::{Driver, Execute as _, Tx};
 
 const WAIT: Duration = Duration::from_millis(50);
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -1,0 +1,10 @@
+//! Runs statements on a pool or in a transaction, and converts their rows and errors.
+
+#[cfg(feature = "_postgres")]
+pub(crate) mod bridge;
+pub(crate) mod failure;
+pub(crate) mod link;
+pub(crate) mod pool_state;
+pub(crate) mod pooled;
+pub(crate) mod rows;
+pub(crate) mod session;

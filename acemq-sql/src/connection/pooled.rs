@@ -1,0 +1,120 @@
+//! Acquiring and releasing pool connections, any of which may have gone silent.
+//!
+//! sqlx pings a connection at both points. On acquire, each silent connection costs the whole
+//! acquire timeout. On release the ping has no timeout, so the pool loses that slot for good.
+
+use std::{
+    ops::{Deref, DerefMut},
+    pin::pin,
+    time::Duration,
+};
+
+use sqlx::{Pool, pool::PoolConnection};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::database::{DialectOf, SqlDatabase, limits::TransactionLimits as _};
+
+/// A connection that takes longer to answer a ping is suspected to be silent.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A connection that returns to its pool when dropped, or is closed if it is silent.
+pub(crate) struct Pooled<DB: SqlDatabase> {
+    pool: Pool<DB>,
+    connection: PoolConnection<DB>,
+    acquired: Instant,
+    close_on_drop: bool,
+}
+
+impl<DB: SqlDatabase> Pooled<DB> {
+    pub(crate) async fn acquire(pool: &Pool<DB>) -> sqlx::Result<Self> {
+        // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
+        let acquire = || Box::pin(pool.acquire());
+        // The first attempt keeps running, because it may only be waiting for its turn.
+        let second_attempt = async {
+            sleep(PING_TIMEOUT).await;
+            Self::ping_idle(pool);
+            acquire().await
+        };
+        let connection = tokio::select! {
+            biased;
+            first = acquire() => first?,
+            second = second_attempt, if DialectOf::<DB>::IS_REMOTE => second?,
+        };
+        Ok(Self::new(pool, connection))
+    }
+
+    /// Tests all idle connections at once, in the background, by releasing them again.
+    pub(crate) fn ping_idle(pool: &Pool<DB>) {
+        drop(Self::idle(pool));
+    }
+
+    /// Takes the pool's idle connections without testing them.
+    pub(super) fn idle(pool: &Pool<DB>) -> Vec<Self> {
+        let idle = (0..pool.num_idle()).map_while(|_| pool.try_acquire());
+        idle.map(|connection| Self::new(pool, connection)).collect()
+    }
+
+    fn new(pool: &Pool<DB>, connection: PoolConnection<DB>) -> Self {
+        Self { pool: pool.clone(), connection, acquired: Instant::now(), close_on_drop: false }
+    }
+
+    pub(crate) fn set_close_on_drop(&mut self, close: bool) {
+        self.close_on_drop = close;
+    }
+
+    pub(crate) fn pool(&self) -> &Pool<DB> {
+        &self.pool
+    }
+
+    /// Waits until a cancelled statement has ended, or the connection turns out to be silent.
+    pub(crate) async fn drain(&mut self) {
+        let ping = sqlx::Connection::ping(&mut *self.connection);
+        unless_silent(&self.pool, self.acquired, ping).await;
+    }
+}
+
+/// Waits for a ping, for as long as a statement sent since `acquired` may be what delays it.
+/// Closing that connection would let the pool replace a session that is still in use on the server.
+async fn unless_silent<DB: SqlDatabase>(pool: &Pool<DB>, acquired: Instant, ping: impl Future) {
+    let (mut ping, released) = (pin!(ping), Instant::now());
+    while timeout(PING_TIMEOUT, &mut ping).await.is_err() {
+        if pool.is_closed()
+            || !Box::pin(DialectOf::<DB>::may_be_running(pool, acquired..released)).await
+        {
+            tracing::warn!("a database connection does not respond; closing it");
+            return;
+        }
+    }
+}
+
+impl<DB: SqlDatabase> Deref for Pooled<DB> {
+    type Target = DB::Connection;
+
+    fn deref(&self) -> &DB::Connection {
+        &self.connection
+    }
+}
+
+impl<DB: SqlDatabase> DerefMut for Pooled<DB> {
+    fn deref_mut(&mut self) -> &mut DB::Connection {
+        &mut self.connection
+    }
+}
+
+impl<DB: SqlDatabase> Drop for Pooled<DB> {
+    fn drop(&mut self) {
+        if self.close_on_drop {
+            self.connection.close_on_drop();
+        } else if DialectOf::<DB>::IS_REMOTE
+            && let Ok(runtime) = Handle::try_current()
+        {
+            // This is the future that sqlx would spawn. Dropping it closes the connection.
+            let release = self.connection.return_to_pool();
+            let (pool, acquired) = (self.pool.clone(), self.acquired);
+            runtime.spawn(async move { unless_silent(&pool, acquired, release).await });
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Outbox SQL for MySQL and MariaDB.
+
+use super::syntax::{MySqlSyntax, NOW, OPTIONS, READ_COMMITTED, cast};
+use crate::sql::{
+    outbox::{
+        ORDERING_KEY, OutboxOptions, OutboxSyntax,
+        insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
+        terms::Terms,
+        variant::Leasing,
+    },
+    statement::Batch,
+    syntax::Syntax,
+};
+
+impl OutboxSyntax for MySqlSyntax<'_> {
+    fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String> {
+        let max_attempts = options.max_attempts;
+        let (t, name, due) = (self.table(), self.table.name(), due_column(max_attempts));
+        let mut statements = vec![format!(
+            "CREATE TABLE IF NOT EXISTS {t} (\
+             id VARCHAR(64) NOT NULL PRIMARY KEY, \
+             exchange_name VARCHAR(255) NOT NULL, \
+             routing_key VARCHAR(255) NOT NULL, \
+             body LONGTEXT NOT NULL, \
+             body_encoding VARCHAR(16) NOT NULL, \
+             content_type VARCHAR(255) NOT NULL, \
+             headers LONGTEXT NOT NULL, \
+             created_at DATETIME(6) NOT NULL, \
+             published_at DATETIME(6), \
+             attempts INTEGER NOT NULL DEFAULT 0, \
+             last_error VARCHAR(1000), \
+             locked_by VARCHAR(64), \
+             locked_until DATETIME(6), \
+             {due} TINYINT AS (IF(published_at IS NULL AND attempts < {max_attempts}, 1, NULL)) \
+             STORED INVISIBLE, \
+             INDEX `{name}_pending` (published_at, created_at), \
+             INDEX `{name}_due` ({due}, created_at, id)) {OPTIONS}"
+        )];
+        if options.indexed_by_key {
+            statements.push(format!(
+                "CREATE INDEX /*M! IF NOT EXISTS */ `{name}_key` ON {t} \
+                 (published_at, exchange_name, routing_key, created_at, id)"
+            ));
+        }
+        statements
+    }
+
+    fn insert(&self, _: &OutboxOptions) -> Insert {
+        let template = |columns: &str, times: &str| {
+            let head = format!("INSERT INTO {} {columns} VALUES ", self.table());
+            Template::new(head, &format!("(?, ?, ?, ?, ?, ?, ?, {times}, 0)"), "")
+        };
+        let now = format!("{NOW} + INTERVAL # MICROSECOND");
+        let due = format!(
+            "GREATEST(CAST(? AS DATETIME(6)), {now} + INTERVAL CAST(? AS SIGNED) MICROSECOND)"
+        );
+        let immediate = template(COLUMNS, &format!("COALESCE(NULLIF(?, ''), {now})"));
+        let delayed = template(DELAYED_COLUMNS, &format!("{due}, {due}"));
+        Insert::new(immediate, delayed, self, self.layout)
+            // This clause counts an existing row like a new one, so `add` cannot use it. INSERT IGNORE
+            // would truncate values that are too long.
+            .failing_on_duplicates(" ON DUPLICATE KEY UPDATE id = id")
+    }
+
+    fn due(&self, terms: &Terms, max_attempts: u32) -> String {
+        let due = due_column(max_attempts);
+        if self.layout.has(&due) { format!("{due} = 1") } else { terms.waiting.clone() }
+    }
+
+    fn ordering_key(&self) -> String {
+        let key = cast(&format!("JSON_UNQUOTE(JSON_EXTRACT(headers, '$.\"{ORDERING_KEY}\"'))"));
+        format!("CASE WHEN JSON_VALID(headers) THEN {key} END")
+    }
+
+    fn take(&self, terms: &Terms, rows: &str) -> String {
+        let (t, lease) = (self.table_by_id(), terms.set_lease("$2", &self.after("$3")));
+        let select = format!("SELECT {} FROM {t}", terms.record);
+        match terms.lease {
+            // No lock is held between the two statements. The first relay to update wins the row,
+            // and one that stalls in between blocks no other.
+            // The limit keeps the subquery from being merged into the update, which would wait.
+            Leasing::Fenced => format!(
+                "{READ_COMMITTED}UPDATE (SELECT id AS picked FROM {t} WHERE {rows} LIMIT {} \
+                 FOR UPDATE SKIP LOCKED) AS free STRAIGHT_JOIN {t} ON id = picked SET {lease}; \
+                 {select} WHERE id IN ($1) AND locked_by = $2",
+                i32::MAX
+            ),
+            // Without a token, only row locks identify the claimed rows, so none can be skipped.
+            Leasing::Anonymous | Leasing::None => format!(
+                "{READ_COMMITTED}START TRANSACTION; {select} WHERE {rows} FOR UPDATE; \
+                 UPDATE {t} SET {lease} WHERE {rows}; COMMIT"
+            ),
+        }
+    }
+
+    fn fail(&self, terms: &Terms) -> String {
+        format!(
+            "{READ_COMMITTED}UPDATE {} SET {} WHERE id IN ($1) AND {} AND {}",
+            self.table_by_id(),
+            terms.set_failed(&for_this_row("$3"), &self.after(&for_this_row("$4"))),
+            terms.held_by(&for_this_row("$2")),
+            terms.unpublished
+        )
+    }
+
+    fn purge(&self, old: &str, order: &str) -> Batch {
+        Batch::picked(
+            format!(
+                "SELECT {} FROM {} WHERE {old} ORDER BY {order} LIMIT $1",
+                cast("id"),
+                self.table()
+            ),
+            format!("{READ_COMMITTED}{} WHERE id IN ($1) AND {old}", self.delete_by_id()),
+        )
+    }
+}
+
+/// A generated column that is 1 for records with attempts left, so that a claim never scans
+/// exhausted ones. Its name includes the attempt limit in its definition.
+fn due_column(max_attempts: u32) -> String {
+    format!("due_{max_attempts}")
+}
+
+/// The element of `list` at the position of the row's id in `$1`.
+fn for_this_row(list: &str) -> String {
+    format!("ELT(FIELD(id, $1), {list})")
+}

@@ -1,0 +1,208 @@
+//! Transactional claims on MySQL and MariaDB.
+
+mod limits;
+
+use std::time::Duration;
+
+use sqlx::{MySql, error::DatabaseError, mysql::MySqlDatabaseError};
+
+use super::{
+    MySqlDialect,
+    syntax::{NOW, READ_COMMITTED, cast},
+};
+use crate::{
+    database::transaction::{Fault, TransactionDialect},
+    sql::{
+        checkpoints::CheckpointsSql,
+        idempotency::{BatchClaimSql, ClaimSql, ConfirmedColumns, KeyColumns, NewRows, tags::TAG},
+        layout::Layout,
+        statement::Statement,
+        table::Table,
+    },
+};
+
+/// A placeholder for the variable number of rows in a batch insert.
+const ROWS: &str = "<rows>";
+
+impl TransactionDialect<MySql> for MySqlDialect {
+    // See `with_lock_timeout`.
+    const AFTER_FAILURE: Option<&'static str> = Some(
+        "SET innodb_lock_wait_timeout = \
+         CAST(COALESCE(@acemq_lock_wait, @@innodb_lock_wait_timeout) AS UNSIGNED), \
+         @acemq_lock_wait = NULL; \
+         SELECT CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only",
+    );
+
+    fn claim_row(
+        sql: &ClaimSql,
+        key: &str,
+        token: String,
+        retention: i64,
+        wait: Duration,
+    ) -> Statement {
+        let statement = Statement::new(&sql.insert).text(key).text(token);
+        statement.integer(retention).integer(seconds(wait))
+    }
+
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement {
+        let row = |key| format!("(${key}, $5, $4, {NOW}, {NOW} + INTERVAL $3 MICROSECOND)");
+        let values: Vec<String> = (6..).take(rows.keys.len()).map(row).collect();
+        let sql = sql.insert.replacen(ROWS, &values.join(", "), 1).into();
+        let statement = Statement::new(&sql).list(rows.keys.clone()).integer(seconds(wait));
+        let statement = statement.integer(rows.span).text(rows.token).text(rows.state);
+        rows.keys.into_iter().fold(statement, Statement::text)
+    }
+
+    fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement {
+        Statement::new(&sql.select).text(key).integer(seconds(wait))
+    }
+
+    fn advance_row(
+        sql: &CheckpointsSql,
+        (stream, reader): (&str, &str),
+        offset: i64,
+        wait: Duration,
+    ) -> Statement {
+        let statement = Statement::new(&sql.advance).text(stream).text(reader);
+        statement.integer(offset).integer(seconds(wait))
+    }
+
+    fn create_row(
+        sql: &CheckpointsSql,
+        (stream, reader): (&str, &str),
+        wait: Duration,
+    ) -> Statement {
+        // An offset of -1 means that no message has been handled.
+        let statement = Statement::new(&sql.create).text(stream).text(reader).integer(-1);
+        statement.integer(seconds(wait))
+    }
+
+    fn refusal(error: &dyn DatabaseError) -> Fault {
+        match error.try_downcast_ref::<MySqlDatabaseError>().map(MySqlDatabaseError::number) {
+            // A deadlock; a row that changed after the transaction's snapshot; a conflict in
+            // group replication; a table that was altered meanwhile.
+            Some(1213 | 3058 | 1020 | 3101 | 1412) => Fault::Conflict,
+            // MariaDB reports `NOWAIT` as the first, and MySQL as the second.
+            Some(1205 | 3572) => Fault::LockTimeout,
+            // A Galera node without a quorum; a temporary engine error; offline mode.
+            Some(1047 | 1297 | 3032) => Fault::Unavailable,
+            // One statement has filled its own temporary table, as it may on every run.
+            Some(1114) if ["#sql", "(temporary)"].iter().any(|it| error.message().contains(it)) => {
+                Fault::Lost
+            }
+            // The disk, a table or the undo log is full.
+            Some(1021 | 1114 | 3019) => Fault::Unavailable,
+            // Too many connections, threads, queries or transactions.
+            Some(1040 | 1203 | 1135 | 1226 | 1637) => Fault::Unavailable,
+            // The server is shutting down, or the query or session was killed.
+            Some(1053 | 1317 | 1927 | 3169 | 3782 | 4031) => Fault::Lost,
+            // Network errors. Class 08 also has 1153, for a packet that is too large.
+            Some(1152 | 1154..=1161 | 1184) => Fault::Lost,
+            // The engine or replication failed a statement, commit or rollback.
+            Some(1030 | 1180 | 1181 | 3100) => Fault::Lost,
+            // Out of memory; a prepared statement was evicted.
+            Some(1037 | 1041 | 3015 | 3950 | 3985 | 1615) => Fault::Lost,
+            // ER_OPTION_PREVENTS_STATEMENT also stands for other options.
+            Some(1290) if error.message().contains("read-only") => Fault::ReadOnly,
+            Some(1036 | 1792 | 1836 | 1874 | 3989) => Fault::ReadOnly,
+            _ => Fault::Other,
+        }
+    }
+}
+
+/// A statement that waits at most `seconds` for locks. The handler's statements do not inherit that.
+pub(super) fn with_lock_timeout(layout: &Layout, seconds: &str, statement: &str) -> String {
+    if layout.is_mariadb {
+        return format!("SET STATEMENT innodb_lock_wait_timeout = {seconds} FOR {statement}");
+    }
+    // MySQL sets it per session only. If the statement fails, `AFTER_FAILURE` restores it.
+    format!(
+        "SET @acemq_lock_wait = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = {seconds}; \
+         {statement}; SET innodb_lock_wait_timeout = @acemq_lock_wait, @acemq_lock_wait = NULL"
+    )
+}
+
+pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
+    let t = table.quoted('`');
+    let after = |span: &str| format!("{NOW} + INTERVAL {span} MICROSECOND");
+    let insert = format!(
+        "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+         VALUES ($1, 'CONFIRMED', $2, {NOW}, {}) ON DUPLICATE KEY UPDATE message_id = message_id",
+        after("$3")
+    );
+    let key = KeyColumns {
+        state: &cast("state"),
+        is_expired: &format!("expires_at <= {NOW}"),
+        tag: &cast("claimed_by"),
+    };
+    let select = format!("SELECT {key} FROM {t} WHERE message_id = $1 FOR UPDATE");
+    ClaimSql {
+        // The first statement writes and the later reads lock, so the transaction takes no snapshot
+        // that could hide recent commits from the handler. Only the token identifies a new row,
+        // because sqlx counts matched rows.
+        insert: format!(
+            "{}; SELECT 1 FROM {t} WHERE message_id = $1 AND claimed_by = $2 FOR UPDATE; \
+             UPDATE {t} SET claimed_by = NULLIF($5, '') WHERE message_id = $1 AND claimed_by = $2",
+            with_lock_timeout(layout, "$4", &insert)
+        )
+        .into(),
+        select: with_lock_timeout(layout, "$2", &select).into(),
+        confirm: format!(
+            "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULLIF($3, ''), recorded_at = {NOW}, \
+             expires_at = {} WHERE message_id = $1",
+            after("$2")
+        )
+        .into(),
+        batch: batch_claim_sql(table, layout, true),
+    }
+}
+
+/// The token identifies the new rows. In a transaction the reads lock, as in [`claim_sql`].
+pub(super) fn batch_claim_sql(
+    table: &Table,
+    layout: &Layout,
+    in_transaction: bool,
+) -> BatchClaimSql {
+    let t = table.quoted('`');
+    let insert = format!(
+        "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+         VALUES {ROWS} ON DUPLICATE KEY UPDATE message_id = message_id"
+    );
+    let insert = with_lock_timeout(layout, "$2", &insert);
+    let by_key = format!("{t} FORCE INDEX (PRIMARY)");
+    let columns = ConfirmedColumns { key: &cast("message_id"), tag: &cast("claimed_by") };
+    let select = format!("SELECT {columns} FROM {by_key} WHERE message_id IN ($1)");
+    let owned = format!("{select} AND claimed_by = $4");
+    let confirmed = format!("{select} AND state = 'CONFIRMED' AND expires_at > {NOW}");
+    if !in_transaction {
+        let insert = format!("{READ_COMMITTED}{insert}; {owned}");
+        return BatchClaimSql { insert: insert.into(), confirmed: confirmed.into() };
+    }
+    BatchClaimSql {
+        insert: format!(
+            "{insert}; {owned} FOR UPDATE; \
+             UPDATE {by_key} SET claimed_by = {TAG} WHERE message_id IN ($1) AND claimed_by = $4"
+        )
+        .into(),
+        confirmed: format!("{confirmed} FOR UPDATE").into(),
+    }
+}
+
+/// Whole seconds, rounded up, from 1 to the largest `innodb_lock_wait_timeout`.
+fn seconds(wait: Duration) -> i64 {
+    let seconds = wait.as_nanos().div_ceil(1_000_000_000);
+    i64::try_from(seconds).unwrap_or(i64::MAX).clamp(1, 100_000_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_wait_rounds_up_within_server_range() {
+        assert_eq!(seconds(Duration::ZERO), 1);
+        assert_eq!(seconds(Duration::from_secs(2)), 2);
+        assert_eq!(seconds(Duration::from_millis(2_001)), 3);
+        assert_eq!(seconds(Duration::MAX), 100_000_000);
+    }
+}

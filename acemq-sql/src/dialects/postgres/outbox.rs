@@ -1,0 +1,158 @@
+//! Outbox SQL for PostgreSQL.
+
+use super::{notify::channel, syntax::PostgresSyntax};
+use crate::sql::{
+    layout::{ColumnKind, Times},
+    outbox::{
+        ORDERING_KEY, OutboxOptions, OutboxSyntax,
+        insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
+        terms::Terms,
+    },
+    statement::{Batch, ClaimQuery},
+    syntax::Syntax,
+};
+
+impl OutboxSyntax for PostgresSyntax<'_> {
+    fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String> {
+        let (t, name, max_attempts) = (self.table(), self.table.name(), options.max_attempts);
+        let mut statements = vec![
+            // A claim changes no indexed column. With free space in the page it is a HOT update,
+            // which halves its cost.
+            format!(
+                "CREATE TABLE IF NOT EXISTS {t} (\
+                 id VARCHAR(64) PRIMARY KEY, \
+                 exchange_name VARCHAR(255) NOT NULL, \
+                 routing_key VARCHAR(255) NOT NULL, \
+                 body TEXT NOT NULL, \
+                 body_encoding VARCHAR(16) NOT NULL, \
+                 content_type VARCHAR(255) NOT NULL, \
+                 headers TEXT NOT NULL, \
+                 created_at TIMESTAMPTZ NOT NULL, \
+                 published_at TIMESTAMPTZ, \
+                 attempts INTEGER NOT NULL DEFAULT 0, \
+                 last_error VARCHAR(1000), \
+                 locked_by VARCHAR(64), \
+                 locked_until TIMESTAMPTZ) WITH (fillfactor = 50)"
+            ),
+            format!(
+                "CREATE INDEX IF NOT EXISTS \"{name}_pending\" ON {t} (published_at, created_at)"
+            ),
+            // Excludes exhausted records, which every claim would otherwise scan.
+            format!(
+                "CREATE INDEX IF NOT EXISTS \"{name}_due\" ON {t} (published_at, created_at, id) \
+                 WHERE published_at IS NULL AND attempts < {max_attempts}"
+            ),
+        ];
+        if options.indexed_by_key {
+            statements.push(format!(
+                "CREATE INDEX IF NOT EXISTS \"{name}_key\" ON {t} \
+                 (exchange_name, routing_key, created_at, id) WHERE published_at IS NULL"
+            ));
+        }
+        statements
+    }
+
+    fn insert(&self, options: &OutboxOptions) -> Insert {
+        // Notifying in the same statement saves a round trip. It returns a row per new record, and
+        // PostgreSQL merges equal notifications.
+        let (with, notify) = if options.notify {
+            (
+                "WITH added AS (",
+                format!(" RETURNING 1) SELECT pg_notify('{}', '') FROM added", channel(self.table)),
+            )
+        } else {
+            ("", String::new())
+        };
+        let id = if self.layout.is("id", ColumnKind::Uuid) { "?::text::uuid" } else { "?" };
+        let headers = match self.layout.column("headers") {
+            Some(column) if column.kinds == [ColumnKind::Json] => {
+                format!("?::text::{}", column.declared)
+            }
+            _ => "?".to_owned(),
+        };
+        let stored = |time: String| match self.layout.times {
+            Times::Zoned | Times::Session => time,
+            Times::Zoneless => format!("({time} AT TIME ZONE 'UTC')"),
+        };
+        let now = "statement_timestamp() + INTERVAL '# microseconds'";
+        let created_at = stored(format!("COALESCE(NULLIF(?::text, '')::timestamptz, {now})"));
+        let due = stored(format!(
+            "GREATEST(?::text::timestamptz, {now} + ?::text::bigint * INTERVAL '1 microsecond')"
+        ));
+        let key = if self.layout.is_keyed_by_time() { "id, created_at" } else { "id" };
+        let template = |columns: &str, times: &str| {
+            Template::new(
+                format!("{with}INSERT INTO {} {columns} VALUES ", self.table()),
+                &format!("({id}, ?, ?, ?, ?, ?, {headers}, {times}, 0)"),
+                &format!(" ON CONFLICT ({key}) DO NOTHING{notify}"),
+            )
+        };
+        let delayed = template(DELAYED_COLUMNS, &format!("{due}, {due}"));
+        Insert::new(template(COLUMNS, &created_at), delayed, self, self.layout)
+    }
+
+    // The size of a body is known without reading it. A locked row is found again by its ctid,
+    // which costs a third of an index lookup, and by its id, because each partition has its own
+    // ctids. A row that another relay changed before it was locked is left to the next claim.
+    fn claim(&self, terms: &Terms, _: String) -> ClaimQuery {
+        let Terms { waiting, free, horizon, oldest_first, size, record, .. } = terms;
+        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
+        let by_index = self.by_index();
+        let claim = format!(
+            "{by_index}WITH due AS MATERIALIZED (SELECT ctid AS spot, id, created_at, \
+             {size} AS size FROM {t} WHERE {waiting} AND {free}{horizon} \
+             {oldest_first} LIMIT $1 FOR UPDATE SKIP LOCKED), \
+             fitting AS MATERIALIZED (SELECT spot, id AS picked \
+             FROM (SELECT spot, id, created_at, \
+             row_number() OVER oldest AS place, sum(size) OVER oldest AS total FROM due \
+             WINDOW oldest AS (ORDER BY created_at, id ROWS UNBOUNDED PRECEDING)) AS sized \
+             WHERE place = 1 OR total <= $4) \
+             UPDATE {t} AS o SET {lease} FROM fitting \
+             WHERE o.ctid = fitting.spot AND o.id = fitting.picked \
+             RETURNING {record}"
+        );
+        ClaimQuery::AtOnce(claim.into())
+    }
+
+    // A cast to JSON would fail on one bad row, and is slower. If the name occurs twice, one of them
+    // is in a nested table, and the key is unknown.
+    fn ordering_key(&self) -> String {
+        let part = |number| format!("split_part(headers::text, '\"{ORDERING_KEY}\":', {number})");
+        format!("CASE WHEN {} = '' THEN split_part({}, '\"', 2) END", part(3), part(2))
+    }
+
+    fn take(&self, terms: &Terms, rows: &str) -> String {
+        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
+        let by_index = self.by_index();
+        format!(
+            "{by_index}WITH free AS MATERIALIZED (SELECT ctid AS spot, id AS picked FROM {t} \
+             WHERE {rows} FOR UPDATE SKIP LOCKED) UPDATE {t} AS o SET {lease} FROM free \
+             WHERE o.ctid = free.spot AND o.id = free.picked RETURNING {}",
+            terms.record
+        )
+    }
+
+    fn fail(&self, terms: &Terms) -> String {
+        let by_index = self.by_index();
+        format!(
+            "{by_index}UPDATE {} AS o SET {} FROM jsonb_to_recordset($1::jsonb) \
+             AS f(id {}, token text, reason text, wait bigint) WHERE o.id = f.id AND {} AND {}",
+            self.table(),
+            terms.set_failed("f.reason", &self.after("f.wait")),
+            self.id_type(),
+            terms.held_by("f.token"),
+            self.unindexed(terms.unpublished)
+        )
+    }
+
+    fn purge(&self, old: &str, order: &str) -> Batch {
+        // Checked twice, because the id of a partitioned table may not be unique.
+        let (t, still_old) = (self.table(), self.unindexed(old));
+        let by_index = self.by_index();
+        Batch::at_once(format!(
+            "{by_index}WITH old AS MATERIALIZED (SELECT id FROM {t} WHERE {old} \
+             ORDER BY {order} LIMIT $1 FOR UPDATE SKIP LOCKED) \
+             DELETE FROM {t} AS o USING old AS picked WHERE o.id = picked.id AND {still_old}"
+        ))
+    }
+}

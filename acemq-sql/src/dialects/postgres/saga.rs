@@ -1,0 +1,50 @@
+//! Saga SQL for PostgreSQL.
+
+use super::syntax::PostgresSyntax;
+use crate::sql::{saga::SagaSyntax, statement::ClaimQuery, syntax::Syntax};
+
+impl SagaSyntax for PostgresSyntax<'_> {
+    fn saga_ddl(&self) -> Vec<String> {
+        let (t, name) = (self.table(), self.table.name());
+        vec![
+            format!(
+                "CREATE TABLE IF NOT EXISTS {t} (\
+                 instance VARCHAR(255) PRIMARY KEY, \
+                 saga VARCHAR(100) NOT NULL, \
+                 steps VARCHAR(64) NOT NULL, \
+                 status VARCHAR(16) NOT NULL, \
+                 state TEXT NOT NULL, \
+                 version BIGINT NOT NULL, \
+                 claims BIGINT NOT NULL, \
+                 locked_by VARCHAR(64), \
+                 due_at TIMESTAMPTZ, \
+                 deadline_at TIMESTAMPTZ, \
+                 created_at TIMESTAMPTZ NOT NULL, \
+                 updated_at TIMESTAMPTZ NOT NULL)"
+            ),
+            format!(
+                "CREATE INDEX IF NOT EXISTS \"{name}_due\" ON {t} (saga, steps, due_at) \
+                 WHERE due_at IS NOT NULL"
+            ),
+            format!("CREATE INDEX IF NOT EXISTS \"{name}_status\" ON {t} (status, updated_at)"),
+        ]
+    }
+
+    fn claim_due(&self, pick: String, columns: &str) -> ClaimQuery {
+        let (t, claimed) = (self.table(), self.set_claimed("$4", "$5"));
+        let claim = format!(
+            "WITH due (picked) AS MATERIALIZED ({pick} FOR UPDATE SKIP LOCKED) \
+             UPDATE {t} AS s SET {claimed} FROM due WHERE s.instance = due.picked \
+             RETURNING {columns}"
+        );
+        ClaimQuery::AtOnce(claim.into())
+    }
+
+    fn take_instances(&self, columns: &str) -> String {
+        let (t, now, claimed) = (self.table(), self.now(), self.set_claimed("$2", "$3"));
+        format!(
+            "UPDATE {t} SET {claimed} WHERE instance = ANY($1) AND steps = $4 \
+             AND due_at <= {now} RETURNING {columns}"
+        )
+    }
+}

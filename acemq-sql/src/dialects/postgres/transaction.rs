@@ -1,0 +1,167 @@
+//! Transactional claims on PostgreSQL.
+
+pub(crate) mod limits;
+pub(crate) mod sharing;
+
+use std::time::Duration;
+
+use sqlx::{Postgres, error::DatabaseError, postgres::PgDatabaseError};
+
+use super::{
+    PostgresDialect,
+    syntax::{compared, written},
+};
+use crate::{
+    connection::bridge::Refusal,
+    database::transaction::{Fault, TransactionDialect},
+    sql::{
+        checkpoints::CheckpointsSql,
+        idempotency::{BatchClaimSql, ClaimSql, ConfirmedColumns, KeyColumns, NewRows, tags::TAG},
+        layout::Layout,
+        statement::Statement,
+        table::Table,
+    },
+};
+
+impl TransactionDialect<Postgres> for PostgresDialect {
+    const SELECTS_COUNT: bool = true;
+    const AFTER_FAILURE: Option<&'static str> =
+        Some("SELECT (current_setting('transaction_read_only') = 'on')::int::bigint");
+
+    fn claim_row(
+        sql: &ClaimSql,
+        key: &str,
+        _: String,
+        retention: i64,
+        wait: Duration,
+    ) -> Statement {
+        Statement::new(&sql.insert).text(key).integer(milliseconds(wait)).integer(retention)
+    }
+
+    fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement {
+        let statement = Statement::new(&sql.insert).list(rows.keys).integer(milliseconds(wait));
+        statement.integer(rows.span).text(rows.token).text(rows.state)
+    }
+
+    fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement {
+        Statement::new(&sql.select).text(key).integer(milliseconds(wait))
+    }
+
+    fn advance_row(
+        sql: &CheckpointsSql,
+        (stream, reader): (&str, &str),
+        offset: i64,
+        wait: Duration,
+    ) -> Statement {
+        let statement = Statement::new(&sql.advance).text(stream).integer(milliseconds(wait));
+        statement.text(reader).integer(offset)
+    }
+
+    fn create_row(
+        sql: &CheckpointsSql,
+        (stream, reader): (&str, &str),
+        wait: Duration,
+    ) -> Statement {
+        Statement::new(&sql.create).text(stream).integer(milliseconds(wait)).text(reader)
+    }
+
+    fn refusal(error: &dyn DatabaseError) -> Fault {
+        let is_postgres = error.try_downcast_ref::<PgDatabaseError>().is_some()
+            || error.try_downcast_ref::<Refusal>().is_some();
+        error.code().filter(|_| is_postgres).map_or(Fault::Other, |code| fault_of(&code))
+    }
+}
+
+/// The effect of an error with this SQLSTATE.
+pub(crate) fn fault_of(code: &str) -> Fault {
+    // https://www.postgresql.org/docs/current/errcodes-appendix.html
+    match code {
+        "40000" | "40001" | "40P01" => Fault::Conflict,
+        "55P03" => Fault::LockTimeout,
+        // The server ended the session, or the statement's outcome is unknown.
+        "40003" | "57P01" | "57P02" | "57P04" | "57P05" | "25P03" | "25P04" => Fault::Lost,
+        // Out of memory; snapshot too old.
+        "53200" | "72000" => Fault::Lost,
+        // Out of resources, disk space or connections; starting up; a system or I/O error.
+        "53000" | "53100" | "53300" | "57P03" | "58000" | "58030" => Fault::Unavailable,
+        "25006" => Fault::ReadOnly,
+        code if code.starts_with("08") => Fault::Lost,
+        _ => Fault::Other,
+    }
+}
+
+pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
+    let t = table.quoted('"');
+    let (now, seen) = (written(layout.times), compared(layout.times));
+    let columns = "(message_id, state, claimed_by, recorded_at, expires_at)";
+    let confirmed = |retention: &str, tag: &str| {
+        let expiry = format!("{now} + {retention} * INTERVAL '1 microsecond'");
+        format!("$1, 'CONFIRMED', NULLIF({tag}, ''), {now}, {expiry}")
+    };
+    let insert = format!(
+        "INSERT INTO {t} {columns} SELECT {} FROM lock_wait \
+         ON CONFLICT (message_id) DO NOTHING RETURNING 1",
+        confirmed("$3", "$4")
+    );
+    let select = format!(
+        "SELECT i.state, (i.expires_at <= {seen})::int::bigint AS expired, i.claimed_by \
+         FROM lock_wait, {t} AS i WHERE i.message_id = $1 FOR UPDATE OF i"
+    );
+    let key =
+        KeyColumns { state: "max(state)", is_expired: "max(expired)", tag: "max(claimed_by)" };
+    ClaimSql {
+        insert: with_lock_timeout(&insert, "count(*)", "").into(),
+        // Without `HAVING`, the aggregate would return a row for a missing key.
+        select: with_lock_timeout(&select, &key.to_string(), "HAVING count(*) > 0").into(),
+        confirm: format!(
+            "INSERT INTO {t} {columns} VALUES ({}) ON CONFLICT (message_id) DO UPDATE \
+             SET state = EXCLUDED.state, claimed_by = EXCLUDED.claimed_by, \
+             recorded_at = EXCLUDED.recorded_at, expires_at = EXCLUDED.expires_at",
+            confirmed("$2", "$3")
+        )
+        .into(),
+        batch: batch_claim_sql(table, layout),
+    }
+}
+
+pub(super) fn batch_claim_sql(table: &Table, layout: &Layout) -> BatchClaimSql {
+    let t = table.quoted('"');
+    let (now, seen) = (written(layout.times), compared(layout.times));
+    let insert = format!(
+        "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+         SELECT message_id, $5::text, \
+         CASE WHEN $5::text = 'CLAIMED' THEN $4::text ELSE {TAG} END, {now}, \
+         {now} + $3 * INTERVAL '1 microsecond' FROM lock_wait, unnest($1) AS message_id \
+         ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
+    );
+    BatchClaimSql {
+        // Without a row, `lock_timeout` is not restored. The transaction then ends unused.
+        insert: with_lock_timeout(&insert, "unnest(array_agg(message_id))", "").into(),
+        confirmed: format!(
+            "SELECT {} FROM {t} \
+             WHERE message_id = ANY($1) AND state = 'CONFIRMED' AND expires_at > {seen}",
+            ConfirmedColumns { key: "message_id", tag: "claimed_by" }
+        )
+        .into(),
+    }
+}
+
+/// At least 1, because a `lock_timeout` of 0 disables it.
+fn milliseconds(wait: Duration) -> i64 {
+    i64::try_from(wait.as_millis()).unwrap_or(i64::MAX).clamp(1, i32::MAX.into())
+}
+
+/// Limits a statement's lock waits to `$2` milliseconds, and then restores the session's setting
+/// for the handler. The statement must read from `lock_wait`.
+pub(super) fn with_lock_timeout(statement: &str, result: &str, condition: &str) -> String {
+    // Each CTE reads the previous one, which fixes their order. The aggregate in `result` consumes
+    // all of `done` before the setting is restored.
+    format!(
+        "WITH original AS MATERIALIZED (SELECT current_setting('lock_timeout') AS setting), \
+         lock_wait AS MATERIALIZED \
+         (SELECT set_config('lock_timeout', $2::bigint::text, true) FROM original), \
+         done AS ({statement}) \
+         SELECT {result}, set_config('lock_timeout', (SELECT setting FROM original), true) \
+         FROM done {condition}"
+    )
+}

@@ -1,0 +1,200 @@
+//! Transaction limits on PostgreSQL. They are all `SET LOCAL`, so they work through a pooler.
+
+use std::{fmt::Write as _, ops::Range, time::Duration};
+
+use sqlx::{
+    AssertSqlSafe, PgConnection, PgPool, Postgres, SqlSafeStr as _, postgres::PgTransactionManager,
+};
+use sqlx_core::transaction::TransactionManager as _;
+use tokio::time::Instant;
+
+use crate::{
+    connection::{
+        link::Link,
+        pool_state::{PoolState, on_extra_connection},
+        rows::RowRef,
+    },
+    database::{
+        Dialect as _,
+        limits::{TransactionLimits, idle_limit},
+    },
+    dialects::postgres::{PostgresDialect, run_if_in_transaction},
+    sql::{columns::columns, statement::Statement, time::micros},
+};
+
+const IDLE_TIMEOUT: &str = "idle_in_transaction_session_timeout";
+const STATEMENT_TIMEOUT: &str = "statement_timeout";
+
+/// How often a running statement checks that its client is still connected, in milliseconds.
+const CONNECTION_CHECK: (&str, u64) = ("client_connection_check_interval", 250);
+
+/// Detects a dead host after 30 seconds. A slow handler does not affect keepalives.
+const KEEPALIVE: [(&str, u64); 3] =
+    [("tcp_keepalives_idle", 15), ("tcp_keepalives_interval", 5), ("tcp_keepalives_count", 3)];
+
+/// Without the empty transaction that is chained, the client's own commit would log a warning.
+pub(crate) const COMMIT: &str = "COMMIT AND CHAIN";
+
+/// Whether a statement of this user is running that began between `$1` and `$2` microseconds ago,
+/// give or take a second of latency.
+const RUNNING: &str = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' \
+    AND usename = session_user AND datname = current_database() AND query_start \
+    BETWEEN now() - ($1 + 1000000) * INTERVAL '1 microsecond' \
+    AND now() - ($2 - 1000000) * INTERVAL '1 microsecond'";
+
+columns!(SettingColumns { name, value });
+
+/// The settings that the server supports, with the session's own values.
+pub(crate) type Settings = [(String, u64)];
+
+#[derive(Debug)]
+pub struct Scope {
+    checks_connection: bool,
+    /// The statements that commit.
+    pub(super) commit: &'static str,
+}
+
+impl TransactionLimits<Postgres> for PostgresDialect {
+    type Scope = Scope;
+
+    async fn begin(
+        connection: &mut PgConnection,
+        pool: &PgPool,
+        timeout: Option<Duration>,
+    ) -> sqlx::Result<Scope> {
+        begin_with(connection, pool, timeout, "").await
+    }
+
+    async fn before_commit(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
+        Self::in_transaction(connection).await
+    }
+
+    async fn commit_if_open(
+        connection: &mut PgConnection,
+        scope: &mut Scope,
+    ) -> sqlx::Result<bool> {
+        run_if_in_transaction(&mut Link::Sqlx(connection), scope.commit).await
+    }
+
+    async fn cancel(_: &PgPool, scope: &Scope) -> bool {
+        scope.checks_connection
+    }
+
+    async fn may_be_running(pool: &PgPool, sent: Range<Instant>) -> bool {
+        let running = on_extra_connection(pool, async |connection| {
+            let (from, to) = (micros(sent.start.elapsed()), micros(sent.end.elapsed()));
+            let count = Statement::new(&RUNNING.into()).inlined().integer(from).integer(to);
+            let rows = Self::fetch(connection, count).await?;
+            Ok(rows.first().and_then(|row| Self::integer(row, 0)) != Some(0))
+        });
+        // While the server accepts no connection, the pool has no use for a free slot either.
+        running.await.unwrap_or(true)
+    }
+}
+
+/// Begins, and runs the statements in `more`, each of which follows a semicolon.
+pub(super) async fn begin_with(
+    connection: &mut PgConnection,
+    pool: &PgPool,
+    timeout: Option<Duration>,
+    more: &str,
+) -> sqlx::Result<Scope> {
+    let state = PoolState::of(pool);
+    let settings = match state.settings.get() {
+        Some(settings) => settings,
+        // Not under the cell's lock, where one silent connection would block the others.
+        None => {
+            let link = &mut Link::Sqlx(&mut *connection);
+            let can_check = Box::pin(try_connection_check(link)).await?;
+            let settings = Box::pin(read_settings(link, can_check)).await?;
+            state.settings.get_or_init(|| async { settings }).await
+        }
+    };
+    let sql =
+        AssertSqlSafe(format!("BEGIN{}{more}", local_settings(settings, timeout))).into_sql_str();
+    PgTransactionManager::begin(connection, Some(sql)).await?;
+    Ok(Scope { checks_connection: checks_connection(settings), commit: COMMIT })
+}
+
+/// The statements that follow `BEGIN`, each after a semicolon. They run no query, so the transaction
+/// has no snapshot yet and can still choose its isolation level.
+pub(crate) fn local_settings(settings: &Settings, timeout: Option<Duration>) -> String {
+    let idle = timeout.and_then(|timeout| time_limit(IDLE_TIMEOUT, idle_limit(timeout)));
+    tighten(settings, KEEPALIVE.into_iter().chain([CONNECTION_CHECK]).chain(idle))
+}
+
+/// Like [`local_settings`], to end each statement after `limit`.
+pub(crate) fn local_statement_timeout(settings: &Settings, limit: Duration) -> String {
+    tighten(settings, time_limit(STATEMENT_TIMEOUT, limit))
+}
+
+/// Whether a running statement stops when its connection closes.
+pub(crate) fn checks_connection(settings: &Settings) -> bool {
+    settings.iter().any(|(name, _)| name == CONNECTION_CHECK.0)
+}
+
+/// `None` if the setting cannot hold the limit.
+fn time_limit(name: &'static str, limit: Duration) -> Option<(&'static str, u64)> {
+    Some((name, i32::try_from(limit.as_millis()).ok()?.unsigned_abs().into()))
+}
+
+/// Leaves out a setting that the server lacks, or that is stricter already.
+fn tighten(settings: &Settings, limits: impl IntoIterator<Item = (&'static str, u64)>) -> String {
+    let mut sql = String::new();
+    for (name, limit) in limits {
+        if settings.iter().any(|(known, value)| known == name && !(1..=limit).contains(value)) {
+            let _ = write!(sql, "; SET LOCAL {name} = {limit}");
+        }
+    }
+    sql
+}
+
+/// Whether the server accepts the connection check. It needs PostgreSQL 14, and some operating
+/// systems reject it. An open transaction must be rolled back afterwards.
+pub(crate) async fn try_connection_check(link: &mut Link<'_, Postgres>) -> sqlx::Result<bool> {
+    let (check, interval) = CONNECTION_CHECK;
+    match link.script(&format!("SELECT set_config('{check}', '{interval}', true)")).await {
+        Ok(()) => Ok(true),
+        // undefined_object, invalid_parameter_value
+        Err(sqlx::Error::Database(error))
+            if matches!(error.code().as_deref(), Some("42704" | "22023")) =>
+        {
+            Ok(false)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Reads the settings that this server supports.
+pub(crate) async fn read_settings(
+    link: &mut Link<'_, Postgres>,
+    can_check_connection: bool,
+) -> sqlx::Result<Vec<(String, u64)>> {
+    let mut names = vec![IDLE_TIMEOUT, STATEMENT_TIMEOUT];
+    names.extend(KEEPALIVE.map(|(name, _)| name));
+    names.extend(can_check_connection.then_some(CONNECTION_CHECK.0));
+    let names = names.join("', '");
+    let columns = SettingColumns { name: "name", value: "setting::bigint" };
+    let read = format!("SELECT {columns} FROM pg_settings WHERE name IN ('{names}')");
+    let rows = link.fetch(Statement::new(&read.into()).inlined()).await?;
+    let setting = |row: RowRef<'_, Postgres>| {
+        Some((
+            row.text(SettingColumns::name)?,
+            row.integer(SettingColumns::value)?.try_into().ok()?,
+        ))
+    };
+    Ok(rows.iter().filter_map(setting).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn local_settings_skip_missing_and_stricter_settings() {
+        let settings = [(IDLE_TIMEOUT.to_owned(), 20_000), ("tcp_keepalives_idle".to_owned(), 10)];
+        let sql = |seconds| local_settings(&settings, Some(Duration::from_secs(seconds)));
+        assert_eq!(sql(10), format!("; SET LOCAL {IDLE_TIMEOUT} = 15000"));
+        assert_eq!([sql(60), sql(u64::MAX), local_settings(&settings, None)], [""; 3]);
+    }
+}

@@ -1,0 +1,113 @@
+//! Outbox SQL for SQLite.
+
+use super::syntax::{NOW, SqliteSyntax};
+use crate::sql::{
+    outbox::{
+        ORDERING_KEY, OutboxOptions, OutboxSyntax,
+        insert::{COLUMNS, DELAYED_COLUMNS, Insert, Template},
+        terms::Terms,
+    },
+    statement::Batch,
+    syntax::Syntax,
+};
+
+impl OutboxSyntax for SqliteSyntax<'_> {
+    fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String> {
+        let (t, schema, name) = (self.table(), self.table.prefix('"'), self.table.name());
+        let max_attempts = options.max_attempts;
+        let mut statements = vec![
+            format!(
+                "CREATE TABLE IF NOT EXISTS {t} (\
+                 id VARCHAR(64) NOT NULL PRIMARY KEY, \
+                 exchange_name VARCHAR(255) NOT NULL, \
+                 routing_key VARCHAR(255) NOT NULL, \
+                 body TEXT NOT NULL, \
+                 body_encoding VARCHAR(16) NOT NULL, \
+                 content_type VARCHAR(255) NOT NULL, \
+                 headers TEXT NOT NULL, \
+                 created_at TIMESTAMP NOT NULL, \
+                 published_at TIMESTAMP, \
+                 attempts INTEGER NOT NULL DEFAULT 0, \
+                 last_error VARCHAR(1000), \
+                 locked_by VARCHAR(64), \
+                 locked_until TIMESTAMP)"
+            ),
+            format!(
+                "CREATE INDEX IF NOT EXISTS {schema}\"{name}_pending\" \
+                 ON \"{name}\" (published_at, created_at)"
+            ),
+            // Excludes exhausted records, which every claim would otherwise scan.
+            format!(
+                "CREATE INDEX IF NOT EXISTS {schema}\"{name}_due\" \
+                 ON \"{name}\" (published_at, created_at, id) \
+                 WHERE published_at IS NULL AND attempts < {max_attempts}"
+            ),
+        ];
+        if options.indexed_by_key {
+            // Without the leading `published_at`, the planner would prefer the first index.
+            statements.push(format!(
+                "CREATE INDEX IF NOT EXISTS {schema}\"{name}_key\" ON \"{name}\" \
+                 (published_at, exchange_name, routing_key, created_at, id) \
+                 WHERE published_at IS NULL"
+            ));
+        }
+        statements
+    }
+
+    fn insert(&self, _: &OutboxOptions) -> Insert {
+        let t = self.table();
+        // SQLite's clock has milliseconds. The remaining digits continue from the last record of
+        // the current millisecond, which the write lock keeps stable.
+        let first = format!(
+            "SELECT COALESCE(substr(max(created_at), 24) + 1, 0) AS micros FROM {t} \
+             WHERE published_at IS NULL \
+             AND created_at BETWEEN {NOW} AND strftime('%Y-%m-%d %H:%M:%f999', 'now')"
+        );
+        let time = "strftime('%Y-%m-%d %H:%M:%f', 'now', \
+            printf('%+.3f seconds', (micros + column9) / 1000 / 1000.0)) \
+            || printf('%03d', (micros + column9) % 1000)";
+        let template = |columns: &str, times: &str, row: &str| {
+            let head = format!(
+                "INSERT INTO {t} {columns} SELECT column1, column2, column3, column4, column5, \
+                 column6, column7, {times}, 0 FROM ({first}) CROSS JOIN (VALUES "
+            );
+            // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
+            Template::new(head, row, ") WHERE true ON CONFLICT (id) DO NOTHING")
+        };
+        let created_at = format!("COALESCE(NULLIF(column8, ''), {time})");
+        let immediate = template(COLUMNS, &created_at, "(?, ?, ?, ?, ?, ?, ?, ?, #)");
+        // The delay starts with the next millisecond, because the clock is truncated.
+        let times =
+            format!("max(column8, {time}), max(column10, {})", time.replace("column9", "column11"));
+        let row = "(?, ?, ?, ?, ?, ?, ?, ?, ? + 1000 + #, ?, ? + 1000 + #)";
+        Insert::new(immediate, template(DELAYED_COLUMNS, &times, row), self, self.layout)
+    }
+
+    fn ordering_key(&self) -> String {
+        format!("CASE WHEN json_valid(headers) THEN headers ->> '$.\"{ORDERING_KEY}\"' END")
+    }
+
+    fn take(&self, terms: &Terms, rows: &str) -> String {
+        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
+        format!("UPDATE {t} SET {lease} WHERE {rows} RETURNING {}", terms.record)
+    }
+
+    fn fail(&self, terms: &Terms) -> String {
+        format!(
+            "UPDATE {} AS o SET {} FROM json_each($1) AS f \
+             WHERE o.id = f.value ->> 'id' AND {} AND {}",
+            self.table(),
+            terms.set_failed("f.value ->> 'reason'", &self.after("(f.value ->> 'wait')")),
+            terms.held_by("f.value ->> 'token'"),
+            self.unindexed(terms.unpublished)
+        )
+    }
+
+    fn purge(&self, old: &str, order: &str) -> Batch {
+        let (t, still_old) = (self.table(), self.unindexed(old));
+        Batch::at_once(format!(
+            "DELETE FROM {t} WHERE {still_old} \
+             AND id IN (SELECT id FROM {t} WHERE {old} ORDER BY {order} LIMIT $1)"
+        ))
+    }
+}

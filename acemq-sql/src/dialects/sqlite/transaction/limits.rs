@@ -1,0 +1,111 @@
+//! Transaction limits on SQLite. A statement that is left running would keep the write lock.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use sqlx::{
+    SqlSafeStr as _, Sqlite, SqliteConnection, SqlitePool, sqlite::SqliteTransactionManager,
+};
+use sqlx_core::transaction::TransactionManager as _;
+
+use crate::{
+    connection::link::Link,
+    database::{Dialect as _, limits::TransactionLimits, sharing::SharedTransactions},
+    dialects::sqlite::SqliteDialect,
+};
+
+/// How many virtual machine instructions run between two checks for cancellation.
+const CHECK_INTERVAL: i32 = 10_000;
+
+#[derive(Debug)]
+pub struct Scope {
+    /// Set to interrupt the running statement. It exists only with a timeout, because it replaces
+    /// the application's progress handler.
+    cancelled: Option<Arc<AtomicBool>>,
+    has_commit_hook: bool,
+}
+
+impl TransactionLimits<Sqlite> for SqliteDialect {
+    const IS_REMOTE: bool = false;
+
+    type Scope = Scope;
+
+    async fn begin(
+        connection: &mut SqliteConnection,
+        _: &SqlitePool,
+        timeout: Option<Duration>,
+    ) -> sqlx::Result<Self::Scope> {
+        // Takes the write lock at once: a transaction that reads first cannot always write.
+        SqliteTransactionManager::begin(connection, Some("BEGIN IMMEDIATE".into_sql_str())).await?;
+        let scope = Scope { cancelled: timeout.map(|_| Arc::default()), has_commit_hook: false };
+        if let Some(cancelled) = scope.cancelled.clone() {
+            let proceed = move || !cancelled.load(Ordering::Relaxed);
+            connection.lock_handle().await?.set_progress_handler(CHECK_INTERVAL, proceed);
+        }
+        Ok(scope)
+    }
+
+    async fn before_commit(
+        connection: &mut SqliteConnection,
+        _: &mut Self::Scope,
+    ) -> sqlx::Result<bool> {
+        Self::in_transaction(connection).await
+    }
+
+    async fn commit_if_open(
+        connection: &mut SqliteConnection,
+        scope: &mut Self::Scope,
+    ) -> sqlx::Result<bool> {
+        let is_open = Self::in_transaction(connection).await?;
+        if is_open {
+            if scope.has_commit_hook {
+                connection.lock_handle().await?.remove_commit_hook();
+            }
+            SqliteTransactionManager::commit(connection).await?;
+        }
+        Ok(is_open)
+    }
+
+    fn needs_restore(scope: &Self::Scope) -> bool {
+        scope.cancelled.is_some() || scope.has_commit_hook
+    }
+
+    async fn restore(connection: &mut SqliteConnection, scope: &Self::Scope) -> sqlx::Result<()> {
+        let mut handle = connection.lock_handle().await?;
+        if scope.cancelled.is_some() {
+            handle.remove_progress_handler();
+        }
+        if scope.has_commit_hook {
+            handle.remove_commit_hook();
+        }
+        Ok(())
+    }
+
+    async fn cancel(_: &SqlitePool, scope: &Self::Scope) -> bool {
+        if let Some(cancelled) = &scope.cancelled {
+            cancelled.store(true, Ordering::Relaxed);
+        }
+        true
+    }
+}
+
+impl SharedTransactions<Sqlite> for SqliteDialect {
+    const CAN_SHARE: bool = true;
+
+    // The hook is the guard. It also refuses the writes that follow a handler's ROLLBACK.
+    async fn begin_shared(
+        connection: &mut SqliteConnection,
+        pool: &SqlitePool,
+        timeout: Option<Duration>,
+    ) -> sqlx::Result<Scope> {
+        let scope = Self::begin(connection, pool, timeout).await?;
+        Link::<Sqlite>::Sqlx(&mut *connection).script("SAVEPOINT acemq_shared").await?;
+        connection.lock_handle().await?.set_commit_hook(|| false);
+        Ok(Scope { has_commit_hook: true, ..scope })
+    }
+}

@@ -1,0 +1,85 @@
+//! Runs the PostgreSQL stores in the transactions of another database client.
+//!
+//! | feature | pool for `driver` | a [`Tx`] dereferences to | your own transaction |
+//! |---|---|---|---|
+//! | `deadpool-postgres-0_15` | `deadpool_postgres::Pool` | `deadpool_postgres::Client` | deadpool's or tokio-postgres's `Transaction` |
+//! | `diesel-async-0_10` | diesel-async's deadpool `Pool` | `AsyncPgConnection` | `AsyncPgConnection`, inside `transaction` |
+//! | `sea-orm-2` | `DatabaseConnection` | `DatabaseTransaction` | `DatabaseTransaction` |
+//! | `sqlx-0_8` | `PgPool` | `PgConnection` | `PgTransaction` |
+//!
+//! Create the stores on the small pool from [`connect`]. It relays, purges and validates the tables.
+//! Pass your own transaction wherever an [`OpenTransaction`](crate::OpenTransaction) is expected,
+//! and call a store's `driver` method so that handlers and saga steps get your client's type.
+//!
+//! ```
+//! # #[cfg(feature = "deadpool-postgres-0_15")]
+//! # mod example {
+//! use acemq::Message;
+//! use acemq_sql::{PostgresIdempotency, driver::{self, Tx}};
+//! use deadpool_postgres::Pool;
+//!
+//! async fn book(message: Message<i64>, tx: &mut Tx<Pool>) -> anyhow::Result<()> {
+//!     tx.execute("INSERT INTO bookings (cents) VALUES ($1)", &[message.payload()]).await?;
+//!     Ok(())
+//! }
+//!
+//! async fn inbox(url: &str, pool: Pool) -> acemq::Result<driver::Idempotency<Pool>> {
+//!     Ok(PostgresIdempotency::new(driver::connect(url).await?).driver(pool))
+//! }
+//! # }
+//! ```
+//!
+//! For another client, implement [`Execute`] and [`Driver`], and test them with the `conformance`
+//! feature. acemq supplies the SQL, decides whether to commit and classifies the errors.
+
+mod adapters;
+#[cfg(feature = "conformance")]
+pub mod conformance;
+mod owned;
+mod pool;
+mod source;
+mod stores;
+mod tx;
+
+use acemq::{Error, ErrorKind, Result};
+use sqlx::{
+    PgPool,
+    postgres::{PgConnectOptions, PgPoolOptions},
+};
+
+pub use self::{
+    source::Source,
+    stores::{Idempotency, SagaStore, StreamCheckpoints},
+    tx::{Tx, TxHold},
+};
+use crate::connection::failure::failed;
+pub use crate::database::{
+    driver::{Driver, Execute},
+    query::{Query, Row},
+};
+
+/// Enough for a relay, a saga worker's renewals and a purge at once.
+const POOL_SIZE: u32 = 4;
+
+/// Opens a pool of up to 4 connections for the stores' own work. Clone it for each store.
+///
+/// `url` is a `postgres://` URL with one host. It must lead to the same tables as your client's
+/// pool, which each store checks on first use. TLS needs the feature `postgres` or `postgres-ring`.
+///
+/// # Errors
+/// [`ErrorKind::Config`] if the URL is invalid. Also fails if the server refuses, or if it is
+/// unreachable for 30 seconds.
+///
+/// # Cancellation
+/// Dropping the future closes the connection.
+pub async fn connect(url: &str) -> Result<PgPool> {
+    let options: PgConnectOptions = url.parse().map_err(|cause: sqlx::Error| {
+        let text = format!(
+            "cannot connect to PostgreSQL: {cause}; use a postgres:// URL with one host, because \
+             sqlx reads neither `host=…` strings nor lists of hosts"
+        );
+        Error::new(ErrorKind::Config, text).with_quoted_source(cause)
+    })?;
+    let pool = PgPoolOptions::new().max_connections(POOL_SIZE).connect_with(options).await;
+    pool.map_err(failed(|| "cannot connect to PostgreSQL".to_owned()))
+}

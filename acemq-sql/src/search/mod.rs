@@ -1,0 +1,16 @@
+//! Read-only queries for `acemq trace`. Not part of the stable API.
+//!
+//! Every statement follows an existing index, takes no row lock, and has a row limit and a timeout.
+//! A text search only selects candidates. The caller decodes and matches them.
+
+mod inbox;
+mod outbox;
+mod sagas;
+mod searched;
+
+pub use self::{
+    inbox::{InboxSearch, Key, inbox},
+    outbox::{Description, Needle, OutboxSearch, Record, outbox},
+    sagas::{SagaSearch, sagas},
+    searched::{Candidates, Query, Window},
+};

@@ -1,0 +1,161 @@
+//! The statements of the idempotency store.
+
+pub(crate) mod tags;
+pub(crate) mod variant;
+
+use std::sync::Arc;
+
+use self::tags::TAG;
+use super::{
+    columns::columns,
+    shape::{Access, Shape, text, time},
+    statement::Batch,
+    syntax::Syntax,
+};
+
+/// Shared with AceMQ for Java and Ruby.
+pub(crate) static SHAPE: Shape = Shape {
+    role: "idempotency",
+    columns: &[
+        text("message_id", 255),
+        text("state", 9),
+        text("claimed_by", 64),
+        time("recorded_at"),
+        time("expires_at"),
+    ],
+    access: Access::Store { key: 1 },
+};
+
+columns!(KeyColumns { state, is_expired, tag });
+columns!(ConfirmedColumns { key, tag });
+
+/// The idempotency statements that have a different structure on each database.
+pub trait IdempotencySyntax: Syntax {
+    fn idempotency_ddl(&self) -> Vec<String>;
+
+    /// Appended to the insert of a claim, so that it returns a row only if the key was new.
+    fn returning_if_claimed(&self) -> String {
+        " RETURNING 1".to_owned()
+    }
+
+    /// The upsert clause that confirms an existing row.
+    fn or_confirm(&self) -> &'static str {
+        "ON CONFLICT (message_id) DO UPDATE SET state = EXCLUDED.state, \
+         claimed_by = EXCLUDED.claimed_by, \
+         recorded_at = EXCLUDED.recorded_at, expires_at = EXCLUDED.expires_at"
+    }
+
+    /// See [`IdempotencySql::claim_batch`].
+    fn claim_batch(&self) -> BatchClaimSql;
+
+    /// See [`IdempotencySql::in_transaction`].
+    fn claim_in_transaction(&self) -> ClaimSql;
+}
+
+/// Durations are in microseconds.
+#[derive(Debug)]
+pub(crate) struct IdempotencySql {
+    /// `$1` key, `$2` token, `$3` lease. Keeps an existing row. Returns a row if the key was new.
+    pub(crate) insert: Arc<str>,
+    /// `$1` key. Returns the [`KeyColumns`].
+    pub(crate) select: Arc<str>,
+    /// `$1` key, `$2` token, `$3` lease. Updates only an expired row.
+    pub(crate) take_over: Arc<str>,
+    /// `$1` key, `$2` retention, `$3` tag or empty. Inserts the row if it is missing.
+    pub(crate) confirm: Arc<str>,
+    /// `$1` keys, `$2` retention, [`TAG`]. Skips keys that have no row.
+    pub(crate) confirm_batch: Arc<str>,
+    /// `$1` key, `$2` token.
+    pub(crate) release: Arc<str>,
+    /// `$1` key, `$2` token, `$3` lease.
+    pub(crate) renew: Arc<str>,
+    pub(crate) purge: Batch,
+    /// Whether `message_id` is in the list `$1`.
+    pub(crate) is_listed: String,
+    pub(crate) size: Arc<str>,
+    /// Leases several keys, outside a transaction.
+    pub(crate) claim_batch: BatchClaimSql,
+    /// Claims keys in a handler's transaction.
+    pub(crate) in_transaction: ClaimSql,
+}
+
+impl IdempotencySql {
+    pub(crate) fn build<S: IdempotencySyntax>(syntax: &S) -> Self {
+        let (t, now, isolation) = (syntax.table(), syntax.written(), S::ISOLATION);
+        let (retention, lease) = (syntax.after("$2"), syntax.after("$3"));
+        let insert = format!(
+            "{isolation}INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at)"
+        );
+        let expired = format!("expires_at <= {}", syntax.now());
+        let fenced = "message_id = $1 AND claimed_by = $2 AND state = 'CLAIMED'";
+        let key = KeyColumns {
+            state: &syntax.text("state"),
+            is_expired: &syntax.flag(&expired),
+            tag: &syntax.text("claimed_by"),
+        };
+        Self {
+            insert: format!(
+                "{insert} VALUES ($1, 'CLAIMED', $2, {now}, {lease}) {}{}",
+                syntax.or_ignore("message_id", "message_id"),
+                syntax.returning_if_claimed()
+            )
+            .into(),
+            select: format!("SELECT {key} FROM {t} WHERE message_id = $1").into(),
+            take_over: format!(
+                "{isolation}UPDATE {t} SET state = 'CLAIMED', claimed_by = $2, \
+                 recorded_at = {now}, expires_at = {lease} WHERE message_id = $1 AND {expired}"
+            )
+            .into(),
+            confirm: format!(
+                "{insert} VALUES ($1, 'CONFIRMED', NULLIF($3, ''), {now}, {retention}) {}",
+                syntax.or_confirm()
+            )
+            .into(),
+            confirm_batch: format!(
+                "{isolation}UPDATE {} SET state = 'CONFIRMED', claimed_by = {TAG}, \
+                 recorded_at = {now}, expires_at = {retention} WHERE {}",
+                syntax.table_by_primary_key(),
+                syntax.in_list("message_id")
+            )
+            .into(),
+            release: format!("{isolation}DELETE FROM {t} WHERE {fenced}").into(),
+            renew: format!("{isolation}UPDATE {t} SET expires_at = {lease} WHERE {fenced}").into(),
+            purge: syntax.delete_batch("message_id", &expired, " ORDER BY expires_at"),
+            is_listed: syntax.in_list("message_id"),
+            size: format!("SELECT count(*) FROM {t}").into(),
+            claim_batch: syntax.claim_batch(),
+            in_transaction: syntax.claim_in_transaction(),
+        }
+    }
+}
+
+/// The statements of a claim in a transaction.
+#[derive(Debug)]
+pub struct ClaimSql {
+    /// Bound by `TransactionDialect::claim_row`.
+    pub(crate) insert: Arc<str>,
+    /// Bound by `TransactionDialect::lock_row`.
+    pub(crate) select: Arc<str>,
+    /// `$1` key, `$2` retention in microseconds, `$3` tag or empty. Confirms a row that is already locked.
+    pub(crate) confirm: Arc<str>,
+    pub(crate) batch: BatchClaimSql,
+}
+
+/// The statements that claim several keys.
+#[derive(Debug)]
+pub struct BatchClaimSql {
+    /// Bound by `TransactionDialect::claim_rows`.
+    pub(crate) insert: Arc<str>,
+    /// `$1` keys. Returns the [`ConfirmedColumns`] of those that are confirmed and have not expired.
+    pub(crate) confirmed: Arc<str>,
+}
+
+/// The rows of a batch's claim.
+#[derive(Debug)]
+pub struct NewRows<'a> {
+    pub(crate) keys: Vec<String>,
+    pub(crate) state: &'a str,
+    pub(crate) token: &'a str,
+    /// How long until they expire, in microseconds.
+    pub(crate) span: i64,
+}

@@ -1,0 +1,302 @@
+//! Builds the `INSERT` statements for outbox records.
+
+use std::{
+    fmt::Write as _,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::store::Due};
+use uuid::Uuid;
+
+use super::rows::{KnownColumns, SettingColumns};
+use crate::sql::{
+    body,
+    layout::{ColumnKind, Layout},
+    statement::{Parameters, Statement},
+    syntax::Syntax,
+    time::{micros, not_before},
+};
+
+/// Keeps an insert far below the databases' parameter limits.
+const MAX_ROWS: usize = 1_000;
+/// The size limit of an insert's values. A larger record is inserted alone.
+const MAX_BYTES: u64 = 1 << 20;
+/// An upper bound on the size of a statement without its values.
+const STATEMENT_OVERHEAD: u64 = 4_096;
+
+/// A multi-row insert: `head`, then `row` for each record, then `tail`.
+#[derive(Debug)]
+pub(crate) struct Template {
+    head: String,
+    /// One row, with `?` for each value and `#` for the row's position.
+    ///
+    /// Unless its time is explicit, a row gets the statement's time plus its position in
+    /// microseconds. Inserting a row takes longer than that, so the next statement starts later.
+    row: String,
+    tail: String,
+    /// The complete statement for one row.
+    one: Arc<str>,
+}
+
+impl Template {
+    pub(crate) fn new(head: String, row: &str, tail: &str) -> Self {
+        let mut template =
+            Self { head, row: row.to_owned(), tail: tail.to_owned(), one: Arc::from("") };
+        template.one = template.rows(1);
+        template
+    }
+
+    fn statement(&self, rows: Vec<Values>) -> Statement {
+        let statement = match rows.len() {
+            1 => Statement::new(&self.one),
+            count => Statement::new(&self.rows(count)).uncached(),
+        };
+        rows.into_iter().flatten().fold(statement, Statement::text)
+    }
+
+    fn rows(&self, count: usize) -> Arc<str> {
+        let values = self.row.matches('?').count();
+        let row = |row: usize| {
+            let (mut parts, mut text) = (self.row.split('?'), String::new());
+            text.extend(parts.next());
+            for (part, number) in parts.zip(row * values + 1..) {
+                _ = write!(text, "${number}{part}");
+            }
+            text.replace('#', &row.to_string())
+        };
+        let rows: Vec<String> = (0..count).map(row).collect();
+        format!("{}{}{}", self.head, rows.join(", "), self.tail).into()
+    }
+}
+
+/// The statements that run in the writer's transaction.
+#[derive(Debug)]
+pub struct Insert {
+    immediate: Template,
+    /// Sets `created_at` and `locked_until` to the due time, which every relay already honours.
+    delayed: Template,
+    /// The fractional digits of `locked_until`, if declared.
+    due_precision: Option<u64>,
+    /// `$1` id. Deletes a delayed record that no relay has claimed.
+    pub(crate) cancel: Arc<str>,
+    /// `$1` first id, `$2` last id, `$3` limit. Returns the highest ids in that range, each with a
+    /// flag for whether `cancel` applies to it. It takes no locks.
+    pub(crate) settings: Arc<str>,
+    /// `$1` ids. Like `known`, for the rows that `cancel` no longer applies to.
+    pub(crate) fired: Arc<str>,
+    /// If a known id fails the statement: the clause that ignores it instead, for other clients.
+    ignore_duplicates: Option<&'static str>,
+    has_uuids: bool,
+    /// The columns with a size limit.
+    limited: Vec<LimitedColumn>,
+    /// The database's statement size limit, in bytes.
+    max_statement: Option<u64>,
+    /// Whether different ids can collide under the table's collation.
+    pub(crate) has_loose_ids: bool,
+    /// `$1` ids. Returns the rows that an insert collided with.
+    pub(crate) known: Arc<str>,
+    /// Like `known`, but run before the insert, if the table's key allows duplicate ids.
+    pub(crate) existing: Option<Arc<str>>,
+}
+
+pub(crate) const COLUMNS: &str = "(id, exchange_name, routing_key, body, body_encoding, \
+    content_type, headers, created_at, attempts)";
+pub(crate) const DELAYED_COLUMNS: &str = "(id, exchange_name, routing_key, body, body_encoding, \
+    content_type, headers, created_at, locked_until, attempts)";
+
+/// Matches a delayed record until a relay first claims it. Every release clears `locked_until`, and
+/// every failure counts an attempt.
+pub(crate) const IS_DELAYED: &str =
+    "locked_by IS NULL AND attempts = 0 AND locked_until IS NOT NULL";
+
+/// A record's id, exchange, routing key, body, body encoding, content type, headers and explicit
+/// time, which may be empty.
+///
+/// Instead of that time, a delayed record has a time and a delay in microseconds for each of its two
+/// columns. It is due when both have passed.
+pub(crate) type Values = Vec<String>;
+const BODY: usize = 3;
+const HEADERS: usize = 6;
+const TIME: usize = 7;
+
+#[derive(Debug)]
+struct LimitedColumn {
+    name: &'static str,
+    value: usize,
+    bytes: u64,
+    declared: String,
+}
+
+impl Insert {
+    pub(crate) fn new<S: Syntax>(
+        immediate: Template,
+        delayed: Template,
+        syntax: &S,
+        layout: &Layout,
+    ) -> Self {
+        let known = KnownColumns {
+            id: &syntax.text("id"),
+            exchange: &syntax.text("exchange_name"),
+            routing_key: &syntax.text("routing_key"),
+            headers: &syntax.text("headers"),
+        };
+        let (table, in_list) = (syntax.table_by_id(), syntax.id_in_list());
+        let find = format!("SELECT {known} FROM {table} WHERE {in_list}");
+        let limited =
+            [("body", BODY), ("headers", HEADERS)].into_iter().filter_map(|(name, value)| {
+                let column = layout.column(name)?;
+                let declared = column.declared.clone();
+                Some(LimitedColumn { name, value, bytes: column.bytes?, declared })
+            });
+        let (delete, id_is) = (syntax.delete_by_id(), syntax.id_is());
+        let unpublished = syntax.unindexed("published_at IS NULL");
+        let waiting = format!("{unpublished} AND {IS_DELAYED}");
+        // A locking read of part of a key would also lock gaps.
+        let latest = if layout.is_keyed_by_time() { "" } else { S::LATEST };
+        Self {
+            immediate,
+            delayed,
+            due_precision: layout.column("locked_until").and_then(|column| column.precision),
+            cancel: format!("{delete} WHERE {id_is} AND {unpublished} AND {IS_DELAYED}").into(),
+            settings: format!(
+                "SELECT {} FROM {table} WHERE id BETWEEN $1 AND $2 ORDER BY id DESC LIMIT $3",
+                SettingColumns { id: known.id, is_waiting: &syntax.flag(&waiting) }
+            )
+            .into(),
+            fired: format!("{find} AND NOT ({waiting}){latest}").into(),
+            ignore_duplicates: None,
+            has_uuids: layout.is("id", ColumnKind::Uuid),
+            limited: limited.collect(),
+            max_statement: layout.max_statement_bytes,
+            has_loose_ids: layout.column("id").is_some_and(|id| id.loose.is_some()),
+            known: format!("{find}{}", S::LATEST).into(),
+            existing: layout.is_keyed_by_time().then(|| find.into()),
+        }
+    }
+
+    /// Declares that a known id undoes the statement with an error, but leaves the transaction
+    /// usable. `ignore` is the clause that prevents the error.
+    #[cfg(feature = "_mysql")]
+    pub(crate) fn failing_on_duplicates(self, ignore: &'static str) -> Self {
+        Self { ignore_duplicates: Some(ignore), ..self }
+    }
+
+    /// Whether an error is how this insert reports a known id.
+    pub(crate) fn is_duplicate(&self, error: &sqlx::Error) -> bool {
+        self.ignore_duplicates.is_some()
+            && error.as_database_error().is_some_and(|error| error.is_unique_violation())
+    }
+
+    /// The insert of one record for another client. It ignores a known id.
+    pub(crate) fn one<P: Parameters>(&self, record: &OutboxRecord) -> Result<(String, Values)> {
+        let values = values::<P>(record);
+        self.check::<P>(record, &values)?;
+        let one = &self.template(record).one;
+        Ok((format!("{one}{}", self.ignore_duplicates.unwrap_or_default()), values))
+    }
+
+    /// Groups records into inserts. Validates all of them before any is sent.
+    pub(crate) fn batches<'r, P: Parameters>(
+        &self,
+        records: &'r [OutboxRecord],
+    ) -> Result<Vec<(&'r [OutboxRecord], Statement)>> {
+        let mut batches = Vec::new();
+        let limit = self.max_statement.unwrap_or(u64::MAX).saturating_sub(STATEMENT_OVERHEAD);
+        let limit = limit.min(MAX_BYTES);
+        let (mut first, mut rows, mut bytes) = (0, Vec::new(), 0);
+        for (n, record) in records.iter().enumerate() {
+            let values = values::<P>(record);
+            let more = self.check::<P>(record, &values)?;
+            let is_alike = record.due().is_some() == records[first].due().is_some();
+            if rows.len() == MAX_ROWS || (bytes + more > limit && n > first) || !is_alike {
+                let statement = self.template(&records[first]).statement(std::mem::take(&mut rows));
+                batches.push((&records[first..n], statement));
+                (first, bytes) = (n, 0);
+            }
+            rows.push(values);
+            bytes += more;
+        }
+        if !rows.is_empty() {
+            batches.push((&records[first..], self.template(&records[first]).statement(rows)));
+        }
+        Ok(batches)
+    }
+
+    /// Whether the id column can hold `id`. Comparing it with another value is an error.
+    pub(crate) fn may_hold(&self, id: &str) -> bool {
+        !self.has_uuids || Uuid::try_parse(id).is_ok_and(|uuid| uuid.to_string() == id)
+    }
+
+    fn template(&self, record: &OutboxRecord) -> &Template {
+        if record.due().is_some() { &self.delayed } else { &self.immediate }
+    }
+
+    /// Returns the record's size on the wire, or rejects it if it exceeds a limit. The database
+    /// might otherwise truncate it, abort the transaction or close the connection.
+    fn check<P: Parameters>(&self, record: &OutboxRecord, values: &[String]) -> Result<u64> {
+        let too_large = |fault: String| {
+            let context = format!("cannot add record {} to the outbox", record.id());
+            Error::new(ErrorKind::TooLarge, format!("{context}: {fault}"))
+        };
+        // The column would reject another id, or change its spelling.
+        let id = record.id();
+        if !self.may_hold(id) {
+            let text = format!(
+                "cannot add record {id} to the outbox: column id holds UUIDs; use a lower-case \
+                 hyphenated UUID as the message id, or leave it unset"
+            );
+            return Err(Error::new(ErrorKind::Encode, text));
+        }
+        if let (Some(_), Some(digits @ ..6)) = (record.due(), self.due_precision) {
+            let text = format!(
+                "cannot add delayed record {id} to the outbox: column locked_until has {digits} \
+                 fractional digits, so the record could be published early; change the column to \
+                 microsecond precision"
+            );
+            return Err(Error::new(ErrorKind::Unsupported, text));
+        }
+        for LimitedColumn { name, value, bytes, declared } in &self.limited {
+            let length = values[*value].len() as u64;
+            if length > *bytes {
+                return Err(too_large(format!(
+                    "column {name} needs {length} bytes, but its type {declared} holds {bytes}; \
+                     enlarge the column or send a smaller message"
+                )));
+            }
+        }
+        let sent = values.iter().map(|value| P::sent_bytes(value)).sum::<u64>();
+        match self.max_statement {
+            Some(max_statement) if sent + STATEMENT_OVERHEAD > max_statement => {
+                Err(too_large(format!(
+                    "the INSERT is {sent} bytes plus overhead, over the database's limit of \
+                     {max_statement}; raise max_allowed_packet or send a smaller message"
+                )))
+            }
+            _ => Ok(sent),
+        }
+    }
+}
+
+fn values<P: Parameters>(record: &OutboxRecord) -> Values {
+    let (body, encoding) = body::write(record.body());
+    let mut values = vec![
+        record.id().to_owned(),
+        record.exchange().to_owned(),
+        record.routing_key().to_owned(),
+        body,
+        encoding.to_owned(),
+        record.content_type().to_owned(),
+        record.headers_json(),
+        record.explicit_time().map(P::time).unwrap_or_default(),
+    ];
+    if let Some(due) = record.due() {
+        let (time, delay) = match due {
+            Due::At(time) => (time, Duration::ZERO),
+            Due::After(delay) => (UNIX_EPOCH, delay),
+        };
+        let (time, delay) = (P::time(not_before(time)), micros(delay).to_string());
+        values.splice(TIME.., [time.clone(), delay.clone(), time, delay]);
+    }
+    values
+}

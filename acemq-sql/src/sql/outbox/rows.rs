@@ -1,0 +1,25 @@
+//! The result columns of the outbox's queries.
+
+use crate::sql::columns::columns;
+
+columns! {
+    /// A record with its content. Only the tables of Java and .NET have the last three.
+    RecordColumns {
+        id, exchange, routing_key, body, body_encoding, content_type, headers, created_at, attempts,
+        message_type, correlation_id, causation_id,
+    }
+}
+columns!(EntryColumns { ..record: RecordColumns, last_error });
+columns!(StuckColumns { id, exchange, routing_key, attempts, last_error, created_at });
+
+columns!(PickColumns { id, size });
+columns!(CandidateColumns { id, exchange, routing_key, is_free, size });
+columns!(KeyedColumns { id, is_free, size, headers });
+
+columns!(CountColumns { waiting, claimed, exhausted, oldest, scheduled });
+columns!(SampleColumns { backlog, oldest, stuck, scheduled });
+columns!(ClockColumns { now, latest_record });
+
+columns!(KnownColumns { id, exchange, routing_key, headers });
+columns!(SettingColumns { id, is_waiting });
+columns!(ScheduledColumns { id, due, now });

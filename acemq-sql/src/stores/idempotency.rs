@@ -1,0 +1,395 @@
+//! The idempotency table.
+//!
+//! A key's state is read from its row, never from a driver error. A claim inserts the row if
+//! absent, otherwise reads it, and takes it over only if it has expired.
+
+mod batch;
+pub(crate) mod counts;
+mod transactional;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use acemq::{
+    Claim, Error, ErrorKind, IdempotencyStore, Lease, Result,
+    idempotency::{TypedClaim, TypedKey},
+};
+use sqlx::Pool;
+
+use super::name::HolderName;
+use crate::{
+    connection::{failure::failed, rows::RowRef, session::Session},
+    database::{Dialect, DialectOf, SqlDatabase},
+    sql::{
+        idempotency::{
+            IdempotencySql, IdempotencySyntax, KeyColumns, SHAPE, tags::with_tags, variant::Variant,
+        },
+        layout::Layout,
+        shape::Shape,
+        statement::Statement,
+        table::Table,
+        time::micros,
+    },
+    store_table::{StoreSql, StoreTable, table_methods},
+    transaction::{
+        source::{Sqlx, TransactionSource},
+        write_lock::WriteLock,
+    },
+};
+
+const DEFAULT_LEASE: Duration = Duration::from_secs(5 * 60);
+const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+/// With a lease or retention of zero, every claim would succeed.
+const MIN_DURATION: Duration = Duration::from_millis(1);
+/// The width of the key column, in bytes.
+const MAX_KEY: usize = 255;
+/// Bounds the retries of a claim that races with other consumers.
+const MAX_ATTEMPTS: usize = 3;
+const CONFIRMED: &str = "CONFIRMED";
+
+/// An idempotency store in the application's database. Cheap to clone.
+///
+/// Pass it to [`idempotent`](acemq::ConsumerBuilder::idempotent) for deduplication, or to
+/// [`start_in_transaction`](acemq::ConsumerBuilder::start_in_transaction) if the handler writes to
+/// the same database.
+///
+/// By default the lease is 5 minutes and the retention 24 hours, by the database's clock. Claiming
+/// a new key, or a batch of them, takes one statement. Expired rows stay until you call
+/// [`purge_expired`](IdempotencyStore::purge_expired).
+///
+/// ```
+/// # #[cfg(feature = "sqlite")]
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use acemq::idempotency::{Claim, IdempotencyStore};
+/// use acemq_sql::SqliteIdempotency;
+///
+/// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
+/// let store = SqliteIdempotency::new(pool);
+/// store.create_table_if_absent().await?;      // in production, a migration does this
+///
+/// let Claim::Owned(lease) = store.try_claim("order-1").await? else { panic!("a new key") };
+/// store.confirm(&lease).await?;
+/// assert_eq!(store.try_claim("order-1").await?, Claim::AlreadyConfirmed);
+/// # Ok(()) }
+/// # #[cfg(not(feature = "sqlite"))] fn main() {}
+/// ```
+pub struct SqlIdempotency<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
+    source: D,
+    table: StoreTable<DB, IdempotencySql>,
+    lease: Duration,
+    retention: Duration,
+    name: HolderName,
+    write_lock: WriteLock,
+    handler_timeout: Option<Duration>,
+}
+
+impl<DB: SqlDatabase> SqlIdempotency<DB> {
+    /// Creates a store on the table `acemq_idempotency`.
+    #[must_use]
+    pub fn new(pool: Pool<DB>) -> Self {
+        Self {
+            source: Sqlx,
+            table: StoreTable::new(pool),
+            lease: DEFAULT_LEASE,
+            retention: DEFAULT_RETENTION,
+            name: HolderName::new(),
+            write_lock: WriteLock::of::<DB>(),
+            handler_timeout: None,
+        }
+    }
+
+    #[cfg(feature = "_postgres")]
+    pub(crate) fn with_source<D: TransactionSource<DB>>(self, source: D) -> SqlIdempotency<DB, D> {
+        let Self { source: Sqlx, table, lease, retention, name, write_lock, handler_timeout } =
+            self;
+        SqlIdempotency { source, table, lease, retention, name, write_lock, handler_timeout }
+    }
+}
+
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
+    table_methods!("acemq_idempotency", "the table and its index");
+
+    /// Sets how long a claim lasts before another consumer may take it over. Default 5 minutes; at
+    /// least 1 ms, at most the retention.
+    #[must_use]
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.lease = lease.max(MIN_DURATION);
+        self
+    }
+
+    /// Sets how long confirmed keys are kept. Default 24 hours; at least 1 ms, at most 100 years.
+    #[must_use]
+    pub fn retention(mut self, retention: Duration) -> Self {
+        self.retention = retention.max(MIN_DURATION);
+        self
+    }
+
+    /// Like [`purge_expired`](IdempotencyStore::purge_expired), but calls `progress` with the
+    /// running total after each batch of up to 1,000 rows.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    ///
+    /// # Cancellation
+    /// Completed batches stay committed if the future is dropped. Call again to finish.
+    pub async fn purge_expired_with(&self, progress: impl FnMut(u64) + Send) -> Result<u64> {
+        self.table.purge("purge expired keys", |sql| Some(&sql.purge), None, progress).await
+    }
+
+    fn effective_lease(&self) -> Duration {
+        self.lease.min(self.retention)
+    }
+
+    fn warn_about_takeover(&self, key: &str) {
+        tracing::warn!(
+            key,
+            table = %self.table.table(),
+            "took over an expired claim: its consumer crashed or outlasted the lease"
+        );
+    }
+
+    async fn state_of(
+        &self,
+        session: &mut Session<DB>,
+        sql: &IdempotencySql,
+        key: &str,
+    ) -> Result<Option<KeyRow>> {
+        let rows = session
+            .fetch(self.table.statement(&sql.select).text(key))
+            .await
+            .map_err(failed(|| self.table.context(&format!("look up key {key:?}"))))?;
+        Ok(rows.first().map(KeyRow::read))
+    }
+}
+
+struct KeyRow {
+    confirmed: bool,
+    expired: bool,
+    tag: Option<String>,
+}
+
+impl KeyRow {
+    fn read<DB: SqlDatabase>(row: RowRef<'_, DB>) -> Self {
+        Self {
+            confirmed: row.text(KeyColumns::state).as_deref() == Some(CONFIRMED),
+            expired: row.flag(KeyColumns::is_expired),
+            tag: row.text(KeyColumns::tag),
+        }
+    }
+}
+
+impl<DB: SqlDatabase, D: TransactionSource<DB>> IdempotencyStore for SqlIdempotency<DB, D> {
+    async fn claim(&self, key: &str) -> Result<bool> {
+        Ok(matches!(self.try_claim(key).await?, Claim::Owned(_)))
+    }
+
+    async fn is_confirmed(&self, key: &str) -> Result<bool> {
+        check_key(key)?;
+        let (mut session, sql) = self.table.prepared("look up a key").await?;
+        let row = self.state_of(&mut session, &sql, key).await?;
+        Ok(row.is_some_and(|row| row.confirmed && !row.expired))
+    }
+
+    async fn confirm(&self, lease: &Lease) -> Result<()> {
+        check_key(lease.key())?;
+        let (mut session, sql) = self.table.prepared("confirm a key").await?;
+        let confirm =
+            self.table.statement(&sql.confirm).text(lease.key()).integer(micros(self.retention));
+        session
+            .run(confirm.text(lease.typed_key().tag().unwrap_or_default()))
+            .await
+            .map_err(failed(|| self.table.context(&format!("confirm key {:?}", lease.key()))))?;
+        Ok(())
+    }
+
+    async fn confirm_batch(&self, leases: &[Lease]) -> Result<()> {
+        if leases.is_empty() {
+            return Ok(());
+        }
+        for lease in leases {
+            check_key(lease.key())?;
+        }
+        let (mut session, sql) = self.table.prepared("confirm keys").await?;
+        let keys = leases.iter().map(|lease| lease.key().to_owned()).collect();
+        let confirm =
+            Statement::new(&sql.confirm_batch).inlined().list(keys).integer(micros(self.retention));
+        let confirmed = session
+            .run(with_tags(confirm, &sql.is_listed, leases.iter().map(Lease::typed_key)))
+            .await
+            .map_err(failed(|| {
+                self.table.context(&match leases {
+                    [lease] => format!("confirm key {:?}", lease.key()),
+                    _ => format!("confirm {} keys", leases.len()),
+                })
+            }))?;
+        drop(session);
+        if confirmed != leases.len() as u64 {
+            // Some rows were purged in the meantime, and must be inserted again.
+            for lease in leases {
+                self.confirm(lease).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn release(&self, lease: &Lease) -> Result<()> {
+        let (mut session, sql) = self.table.prepared("release a key").await?;
+        let release = self.table.statement(&sql.release).text(lease.key()).text(lease.token());
+        session
+            .run(release)
+            .await
+            .map_err(failed(|| self.table.context(&format!("release key {:?}", lease.key()))))?;
+        Ok(())
+    }
+
+    async fn try_claim(&self, key: &str) -> Result<Claim> {
+        Ok(self.try_claim_typed(&TypedKey::untyped(key)).await?.unwrap_or(Claim::AlreadyConfirmed))
+    }
+
+    async fn try_claim_typed(&self, typed: &TypedKey) -> TypedClaim<Claim> {
+        let key = typed.key();
+        check_key(key)?;
+        let context = || self.table.context(&format!("claim key {key:?}"));
+        let (mut session, sql) = self.table.prepared("claim a key").await?;
+        let token = self.name.token();
+        let with_values = |sql: &Arc<str>| {
+            let statement = self.table.statement(sql).text(key).text(token.as_str());
+            statement.integer(micros(self.effective_lease()))
+        };
+        for _ in 0..MAX_ATTEMPTS {
+            let inserted = session.fetch(with_values(&sql.insert)).await;
+            if !inserted.map_err(failed(context))?.is_empty() {
+                return Ok(Ok(Claim::Owned(Lease::typed(typed.clone(), token))));
+            }
+            let Some(KeyRow { confirmed, expired, tag }) =
+                self.state_of(&mut session, &sql, key).await?
+            else {
+                continue;
+            };
+            if !expired {
+                let claim = if confirmed { Claim::AlreadyConfirmed } else { Claim::InProgress };
+                return Ok(typed.check(tag.as_deref()).map(|()| claim));
+            }
+            let taken = session.run(with_values(&sql.take_over)).await;
+            if taken.map_err(failed(context))? == 1 {
+                if !confirmed {
+                    self.warn_about_takeover(key);
+                }
+                return Ok(Ok(Claim::Owned(Lease::typed(typed.clone(), token))));
+            }
+        }
+        // The key is contended, so another consumer is working on it.
+        Ok(Ok(Claim::InProgress))
+    }
+
+    async fn try_claim_batch(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+        self.claim_leases(&untyped(keys)).await
+    }
+
+    async fn try_claim_batch_typed(&self, keys: &[TypedKey]) -> Result<Vec<Option<Claim>>> {
+        self.claim_leases(keys).await
+    }
+
+    async fn renew(&self, lease: &Lease) -> Result<bool> {
+        let (mut session, sql) = self.table.prepared("renew a claim").await?;
+        let renew = self.table.statement(&sql.renew).text(lease.key()).text(lease.token());
+        let renewed = session.run(renew.integer(micros(self.effective_lease()))).await.map_err(
+            failed(|| self.table.context(&format!("renew the claim on key {:?}", lease.key()))),
+        )?;
+        Ok(renewed == 1)
+    }
+
+    async fn check(&self) -> Result<()> {
+        self.table.prepared("inspect the table").await.map(drop)
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        Some(self.effective_lease())
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        Some(self.retention)
+    }
+
+    async fn purge_expired(&self) -> Result<u64> {
+        self.purge_expired_with(drop).await
+    }
+
+    async fn size(&self) -> Result<u64> {
+        let (mut session, sql) = self.table.prepared("count the keys").await?;
+        let rows = session
+            .fetch(self.table.statement(&sql.size))
+            .await
+            .map_err(failed(|| self.table.context("count the keys")))?;
+        Ok(rows.count())
+    }
+}
+
+impl<DB: SqlDatabase> StoreSql<DB> for IdempotencySql {
+    const DEFAULT_TABLE: &'static str = "acemq_idempotency";
+    const LABEL: &'static str = "idempotency table";
+
+    type Options = ();
+
+    fn shape(layout: &mut Layout) -> &'static Shape {
+        if let Some(language) = Variant::of(layout).language {
+            layout.faults.push(format!("acemq can only count the keys of AceMQ for {language}"));
+        }
+        &SHAPE
+    }
+
+    fn schema(table: &Table, (): &()) -> Vec<String> {
+        DialectOf::<DB>::syntax(table, &Layout::default()).idempotency_ddl()
+    }
+
+    fn new(table: &Table, layout: &Layout, (): &()) -> Self {
+        Self::build(&DialectOf::<DB>::syntax(table, layout))
+    }
+}
+
+impl<DB: SqlDatabase, D: TransactionSource<DB>> Clone for SqlIdempotency<DB, D> {
+    fn clone(&self) -> Self {
+        Self {
+            source: self.source.clone(),
+            table: self.table.clone(),
+            lease: self.lease,
+            retention: self.retention,
+            name: self.name.clone(),
+            write_lock: self.write_lock.clone(),
+            handler_timeout: self.handler_timeout,
+        }
+    }
+}
+
+impl<DB: SqlDatabase, D: TransactionSource<DB>> fmt::Debug for SqlIdempotency<DB, D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.table
+            .debug("SqlIdempotency", f)
+            .field("lease", &self.effective_lease())
+            .field("retention", &self.retention)
+            .finish_non_exhaustive()
+    }
+}
+
+fn untyped(keys: &[&str]) -> Vec<TypedKey> {
+    keys.iter().copied().map(TypedKey::untyped).collect()
+}
+
+fn check_key(key: &str) -> Result<()> {
+    let (kind, fault) = if key.is_empty() {
+        (ErrorKind::Config, "it is empty; give every message an id".to_owned())
+    } else if key.len() > MAX_KEY {
+        let fault = format!(
+            "it is {} bytes, over the limit of {MAX_KEY}; use a shorter key or a hash of it",
+            key.len()
+        );
+        (ErrorKind::TooLarge, fault)
+    } else if key.contains('\0') {
+        (
+            ErrorKind::Encode,
+            "it contains U+0000, which SQL text cannot store; use a hash of it".to_owned(),
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(kind, format!("invalid idempotency key: {fault}")))
+}

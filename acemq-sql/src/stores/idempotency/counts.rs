@@ -1,0 +1,124 @@
+//! Counts the keys in the idempotency table of any AceMQ library.
+
+use std::sync::Arc;
+
+use acemq::Result;
+
+use super::{DEFAULT_LEASE, SqlIdempotency};
+use crate::{
+    database::{Dialect, DialectOf, SqlDatabase},
+    sql::{
+        columns::columns,
+        idempotency::{
+            IdempotencySql,
+            variant::{Expiry, Variant},
+        },
+        layout::Layout,
+        shape::Shape,
+        statement::Statement,
+        syntax::Syntax,
+        table::Table,
+        time::micros,
+    },
+    store_table::StoreSql,
+    transaction::source::TransactionSource,
+};
+
+/// The number of keys in each state, from [`SqlIdempotency::counts`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct IdempotencyCounts {
+    /// Handled and within the retention.
+    pub confirmed: u64,
+    /// Held by a consumer.
+    pub claimed: u64,
+    /// Claimed by a consumer that crashed or outlasted its lease. A purge deletes them.
+    pub abandoned: u64,
+    /// Handled and past the retention. A purge deletes them.
+    pub expired: u64,
+    /// `Go`, `Python` or `.NET` for that AceMQ library's table, which acemq can only count.
+    pub language: Option<&'static str>,
+}
+
+impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
+    /// Counts the keys in each state, by the database's clock. Scans the whole table.
+    ///
+    /// This also reads the tables of AceMQ for Go, Python and .NET. Those of Go and .NET store no
+    /// expiry: a claim counts as abandoned after 5 minutes, and no key as expired.
+    ///
+    /// ```
+    /// # use acemq_sql::{SqlDatabase, SqlIdempotency};
+    /// # async fn example(store: SqlIdempotency<impl SqlDatabase>) -> acemq::Result<()> {
+    /// println!("{} messages are being handled", store.counts().await?.claimed);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    pub async fn counts(&self) -> Result<IdempotencyCounts> {
+        let mut counts = IdempotencyCounts::default();
+        let table = self.table.with_statements::<CountsSql>();
+        let rows = table.fetch("count the keys", |sql| {
+            counts.language = sql.language;
+            Statement::new(&sql.counts)
+        });
+        for row in rows.await?.iter() {
+            let count =
+                match (row.flag(CountColumns::is_confirmed), row.flag(CountColumns::is_expired)) {
+                    (true, false) => &mut counts.confirmed,
+                    (false, false) => &mut counts.claimed,
+                    (false, true) => &mut counts.abandoned,
+                    (true, true) => &mut counts.expired,
+                };
+            *count += row.count(CountColumns::keys);
+        }
+        Ok(counts)
+    }
+}
+
+columns!(CountColumns { is_confirmed, is_expired, keys });
+
+struct CountsSql {
+    language: Option<&'static str>,
+    /// Returns a row for each combination of flags that has keys.
+    counts: Arc<str>,
+}
+
+impl<DB: SqlDatabase> StoreSql<DB> for CountsSql {
+    const DEFAULT_TABLE: &'static str = <IdempotencySql as StoreSql<DB>>::DEFAULT_TABLE;
+    const LABEL: &'static str = <IdempotencySql as StoreSql<DB>>::LABEL;
+
+    type Options = ();
+
+    fn shape(layout: &mut Layout) -> &'static Shape {
+        &Variant::of(layout).shape
+    }
+
+    fn schema(table: &Table, (): &()) -> Vec<String> {
+        <IdempotencySql as StoreSql<DB>>::schema(table, &())
+    }
+
+    fn new(table: &Table, layout: &Layout, (): &()) -> Self {
+        let Variant { language, confirmed, expiry, .. } = Variant::of(layout);
+        let syntax = DialectOf::<DB>::syntax(table, layout);
+        let expired = match expiry {
+            Expiry::Time => format!("expires_at <= {}", syntax.now()),
+            Expiry::Millis => format!("{} >= 0", syntax.age_of_millis("expires_at")),
+            Expiry::ClaimedAt(column) => {
+                format!("NOT ({confirmed}) AND {} >= {}", syntax.age(column), micros(DEFAULT_LEASE))
+            }
+        };
+        let columns = CountColumns {
+            is_confirmed: &syntax.flag(confirmed),
+            is_expired: &syntax.flag(&expired),
+            keys: "count(*)",
+        };
+        let counts = format!(
+            "SELECT {columns} FROM {} GROUP BY {}, {}",
+            syntax.table(),
+            CountColumns::is_confirmed + 1,
+            CountColumns::is_expired + 1
+        );
+        Self { language: *language, counts: counts.into() }
+    }
+}

@@ -1,0 +1,422 @@
+//! The outbox table and the API for adding records.
+
+mod add;
+mod cancel;
+mod claim;
+mod clock;
+pub(crate) mod entries;
+pub(crate) mod inspection;
+mod local_leases;
+pub(crate) mod operations;
+mod recurring;
+pub(crate) mod republish;
+mod row;
+
+mod store;
+mod testing;
+mod timers;
+
+use std::{
+    fmt,
+    sync::{Arc, Once},
+};
+
+use acemq::{
+    Error, ErrorKind, OutboxRecord, OutboxSignal, RelayLock, Result, outbox::TransactionalOutbox,
+};
+use sqlx::Pool;
+use tokio::sync::Mutex;
+
+use self::{claim::last::LastClaim, local_leases::LocalLeases};
+use super::name::HolderName;
+use crate::{
+    connection::{failure::failed, link::Link},
+    database::{Dialect, DialectOf, SqlDatabase},
+    sql::{
+        layout::Layout,
+        outbox::{
+            OutboxOptions, OutboxSql, OutboxSyntax,
+            insert::Insert,
+            variant::{ADDING, Variant},
+        },
+        shape::Shape,
+        table::Table,
+    },
+    store_table::{StoreSql, StoreTable},
+    transaction::{OpenTransaction, handler::HandlerTransaction},
+};
+
+/// A transactional outbox in the application's database.
+///
+/// [`add`](Self::add) inserts a record in your transaction, so both commit or roll back together.
+/// The relay uses the pool. The table can be one that AceMQ for Ruby created through Rails. It is
+/// validated on first use, for what that operation needs, and later changes are followed.
+///
+/// The outboxes of AceMQ for Java, Go, Python and .NET can be relayed and administered, but not
+/// added to. Those of Go and Python have no leases: the relay must replace the service's own, and
+/// holds the leader lock until it is dropped.
+///
+/// Cheap to clone. Clones share the pool and the relay's wake-up signal, but claim under different
+/// names.
+///
+/// ```
+/// # #[cfg(feature = "sqlite")]
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use acemq::{Envelope, OutboxRecord, outbox::OutboxStore};
+/// use acemq_sql::SqliteOutbox;
+///
+/// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
+/// let outbox = SqliteOutbox::new(pool.clone());
+/// outbox.create_table_if_absent().await?;     // in production, a migration does this
+///
+/// let envelope = Envelope::new("order.placed");
+/// let record = OutboxRecord::new("orders", "order.placed", "text/plain", "o-1", &envelope)?;
+/// let mut transaction = pool.begin().await?;
+/// // … the application's own writes …
+/// outbox.add(&mut transaction, &record).await?;
+/// transaction.commit().await?;
+/// outbox.wake();                              // optional: the relay also polls
+/// assert_eq!(outbox.pending_count().await?, 1);
+/// # Ok(()) }
+/// # #[cfg(not(feature = "sqlite"))] fn main() {}
+/// ```
+pub struct SqlOutbox<DB: SqlDatabase> {
+    table: StoreTable<DB, OutboxSql>,
+    /// The same table, which has to meet more requirements for inserts.
+    adding: StoreTable<DB, Insert>,
+    name: HolderName,
+    signal: OutboxSignal,
+    last_claim: LastClaim,
+    local_leases: LocalLeases,
+    /// The leader lock of a relaxed relay on a table without leases.
+    lock: Mutex<Option<RelayLock>>,
+    warned: Once,
+    /// The leader lock of an in-memory database.
+    local_lock: Arc<Mutex<()>>,
+}
+
+/// The `INSERT` for one record, for a database client other than `sqlx`. All values are text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordStatement {
+    /// The SQL, with placeholders `$1`, `$2`, … (`?` on MySQL and MariaDB).
+    pub sql: String,
+    /// The values in the placeholders' order.
+    pub values: Vec<String>,
+}
+
+impl<DB: SqlDatabase> SqlOutbox<DB> {
+    /// Creates an outbox on the table `acemq_outbox`. The relay uses `pool`; records are added in
+    /// the caller's transaction.
+    #[must_use]
+    pub fn new(pool: Pool<DB>) -> Self {
+        Self {
+            table: StoreTable::new(pool.clone()),
+            adding: StoreTable::new(pool),
+            name: HolderName::new(),
+            signal: OutboxSignal::new(),
+            last_claim: LastClaim::default(),
+            local_leases: LocalLeases::default(),
+            lock: Mutex::default(),
+            warned: Once::new(),
+            local_lock: Arc::default(),
+        }
+    }
+
+    /// Sets the table name, used verbatim. Default `acemq_outbox`.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
+    pub fn table(mut self, name: &str) -> Result<Self> {
+        self.table.set_name(name)?;
+        self.adding = self.table.with_statements();
+        Ok(self)
+    }
+
+    /// Sets the database schema (the database on MySQL and MariaDB, an attached database on
+    /// SQLite). Defaults to the connection's.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] unless `name` is a plain identifier of at most 50 characters.
+    pub fn schema(mut self, name: &str) -> Result<Self> {
+        self.table.set_schema(name)?;
+        self.adding = self.table.with_statements();
+        Ok(self)
+    }
+
+    /// Sets the number of failed attempts after which a record is stuck. Default 10, at least 1.
+    ///
+    /// Set it before creating the table: an index uses this number to exclude exhausted records.
+    #[must_use]
+    pub fn max_attempts(self, max_attempts: u32) -> Self {
+        self.with(|options| options.max_attempts = max_attempts.max(1))
+    }
+
+    /// Adds an index on exchange and routing key to the table definition, for
+    /// [`PerKey`](acemq::outbox::RelayOrder::PerKey) relays. Off by default, because it slightly slows
+    /// inserts and marking.
+    ///
+    /// With the index, a claim's cost is independent of the backlog, even behind a blocked key.
+    /// Without it, every claim scans the backlog.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn indexed_by_key(self) -> Self {
+        self.with(|options| options.indexed_by_key = true)
+    }
+
+    pub(crate) fn with(mut self, configure: impl FnOnce(&mut OutboxOptions)) -> Self {
+        self.table.configure(configure);
+        self.adding = self.table.with_statements();
+        self
+    }
+
+    /// Adds a record in your [transaction](OpenTransaction). It is published only if that commits.
+    ///
+    /// Records are ordered by the time of this call, by the database's clock. Call it after the
+    /// write that the record reports, so that writers of one row are ordered by its lock.
+    ///
+    /// If the table has the id with the same exchange, routing key and message type, the record is
+    /// a repeat. It is ignored even if its body differs, and the transaction stays usable.
+    ///
+    /// Passing a pool or a plain connection does not compile:
+    ///
+    /// ```compile_fail,E0277
+    /// # use acemq_sql::SqliteOutbox;
+    /// # async fn example(outbox: SqliteOutbox, mut pool: sqlx::SqlitePool, record: acemq::OutboxRecord) {
+    /// # // promise: OB-2
+    /// outbox.add(&mut pool, &record).await.unwrap();
+    /// # }
+    /// ```
+    ///
+    /// ```compile_fail,E0277
+    /// # use acemq_sql::SqliteOutbox;
+    /// # async fn example(outbox: SqliteOutbox, connection: &mut sqlx::SqliteConnection, record: acemq::OutboxRecord) {
+    /// # // promise: OB-2
+    /// outbox.add(connection, &record).await.unwrap();
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// - [`ErrorKind::Store`] if the database fails. Roll back: PostgreSQL has aborted the
+    ///   transaction, and MySQL or MariaDB may have rolled it back.
+    /// - [`ErrorKind::Conflict`] if the table has the id for another exchange, routing key or
+    ///   message type. The transaction is unchanged.
+    /// - [`ErrorKind::Refused`] if the database user lacks a privilege.
+    /// - [`ErrorKind::NotFound`] if the table is missing.
+    /// - [`ErrorKind::Config`] if the table is incompatible, or its collation makes the id collide
+    ///   with a different one.
+    /// - [`ErrorKind::Unsupported`] for a delayed record, if `locked_until` has fewer than six
+    ///   fractional digits.
+    ///   Also for a Diesel connection outside a transaction.
+    /// - [`ErrorKind::Encode`] if the id column holds UUIDs and the id is not one.
+    /// - [`ErrorKind::TooLarge`] if the record exceeds a column or database limit. The transaction
+    ///   is unchanged.
+    ///
+    /// # Cancellation
+    /// If the future is dropped, the record may have been added. Roll back, or add it again.
+    pub async fn add(
+        &self,
+        transaction: &mut impl OpenTransaction<DB>,
+        record: &OutboxRecord,
+    ) -> Result<()> {
+        self.insert(&mut transaction.connection(), std::slice::from_ref(record)).await
+    }
+
+    /// Like [`add`](Self::add) for several records, using multi-row inserts.
+    ///
+    /// # Errors
+    /// See [`add`](Self::add). If any record is too large, none is added. After a conflict, others
+    /// may have been added, so roll back.
+    pub async fn add_all(
+        &self,
+        transaction: &mut impl OpenTransaction<DB>,
+        records: &[OutboxRecord],
+    ) -> Result<()> {
+        self.insert(&mut transaction.connection(), records).await
+    }
+
+    /// Adds a record in a transaction that was opened manually, for example with `BEGIN`. Queries
+    /// the database to verify that one is open.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unsupported`] if no transaction is open. Otherwise see [`add`](Self::add).
+    #[doc(hidden)]
+    pub async fn add_on_connection(
+        &self,
+        connection: &mut DB::Connection,
+        record: &OutboxRecord,
+    ) -> Result<()> {
+        let open =
+            DialectOf::<DB>::in_transaction(&mut *connection).await.map_err(failed(|| {
+                format!("cannot check for an open transaction to add record {}", record.id())
+            }))?;
+        if !open {
+            return Err(Error::new(
+                ErrorKind::Unsupported,
+                format!(
+                    "cannot add record {} to the outbox: the connection has no open transaction, \
+                     so the record would commit by itself; begin one first",
+                    record.id()
+                ),
+            ));
+        }
+        self.insert(&mut Link::Sqlx(connection), std::slice::from_ref(record)).await
+    }
+
+    /// Returns a record's `INSERT` for a client without a driver to run in your transaction, and
+    /// tells the relay to expect the record.
+    ///
+    /// Call this before opening the transaction. The first call validates the table on a pooled
+    /// connection, and times out if the transaction holds the only one.
+    ///
+    /// The record gets its time when the statement runs. Unlike [`add`](Self::add), the statement
+    /// ignores a known id without comparing destinations, so give each message its own id.
+    ///
+    /// # Errors
+    /// See [`add`](Self::add).
+    pub async fn statement(&self, record: &OutboxRecord) -> Result<RecordStatement> {
+        let sql = match self.adding.cached_sql() {
+            Some(sql) => sql,
+            None => self.adding.inspected("inspect the table").await?,
+        };
+        let (sql, values) = sql.one::<DB::Dialect>(record)?;
+        self.announce(record);
+        Ok(RecordStatement { sql: DialectOf::<DB>::placeholders(&sql).into_owned(), values })
+    }
+
+    /// Makes the relay poll immediately; call it after a commit. This is optional: the relay also
+    /// polls with a short exponential backoff after each [`add`](Self::add).
+    pub fn wake(&self) {
+        self.signal.wake();
+    }
+
+    /// Returns the SQL that creates the table and its indexes, for a migration.
+    #[must_use]
+    pub fn schema_statements(&self) -> Vec<String> {
+        self.table.schema_statements()
+    }
+
+    /// Creates the table if it does not exist, for development and tests. Safe beside running
+    /// replicas: it takes no lock unless something is missing.
+    ///
+    /// # Errors
+    /// - [`ErrorKind::Timeout`] if adding a missing index would stall the table's writers.
+    /// - [`ErrorKind::Refused`] if the database user lacks permission.
+    /// - [`ErrorKind::NotFound`] if the database schema is missing.
+    /// - [`ErrorKind::Config`] if an existing table is incompatible.
+    /// - [`ErrorKind::Store`] if the database fails.
+    pub async fn create_table_if_absent(&self) -> Result<()> {
+        self.adding.create_if_absent().await
+    }
+
+    pub(crate) async fn insert(
+        &self,
+        connection: &mut Link<'_, DB>,
+        records: &[OutboxRecord],
+    ) -> Result<()> {
+        let sql = self.adding.sql_to_write_first(connection).await?;
+        let inserted = self.insert_with(&sql, connection, records).await;
+        // An incompatible table explains a failed insert, so that error takes precedence.
+        self.adding.sql_on(connection).await?;
+        inserted.inspect_err(|_| self.adding.recheck_now())?;
+        for record in records {
+            self.announce(record);
+        }
+        Ok(())
+    }
+
+    /// Makes the relay poll early for a record that is due as soon as it commits.
+    fn announce(&self, record: &OutboxRecord) {
+        if record.due().is_none() {
+            self.signal.arm(record.id());
+        }
+    }
+}
+
+impl<DB: SqlDatabase> TransactionalOutbox<HandlerTransaction<DB>> for SqlOutbox<DB> {
+    async fn add_in(
+        &self,
+        transaction: &mut HandlerTransaction<DB>,
+        record: &OutboxRecord,
+    ) -> Result<()> {
+        self.add(transaction, record).await
+    }
+}
+
+impl<DB: SqlDatabase> StoreSql<DB> for OutboxSql {
+    const DEFAULT_TABLE: &'static str = "acemq_outbox";
+    const LABEL: &'static str = "outbox";
+
+    type Options = OutboxOptions;
+
+    fn shape(layout: &mut Layout) -> &'static Shape {
+        &Variant::of(layout).shape
+    }
+
+    fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
+        DialectOf::<DB>::syntax(table, &Layout::default()).outbox_ddl(options)
+    }
+
+    fn new(table: &Table, layout: &Layout, options: &OutboxOptions) -> Self {
+        Self::build(&DialectOf::<DB>::syntax(table, layout), layout, options.max_attempts)
+    }
+}
+
+impl<DB: SqlDatabase> StoreSql<DB> for Insert {
+    const DEFAULT_TABLE: &'static str = <OutboxSql as StoreSql<DB>>::DEFAULT_TABLE;
+    const LABEL: &'static str = <OutboxSql as StoreSql<DB>>::LABEL;
+
+    type Options = OutboxOptions;
+
+    fn shape(layout: &mut Layout) -> &'static Shape {
+        if let Some(language) = Variant::of(layout).language {
+            let fault =
+                format!("acemq relays the outbox of AceMQ for {language}, but cannot add to it");
+            layout.faults.push(fault);
+        }
+        &ADDING
+    }
+
+    fn schema(table: &Table, options: &OutboxOptions) -> Vec<String> {
+        DialectOf::<DB>::syntax(table, &Layout::default()).outbox_ddl(options)
+    }
+
+    fn new(table: &Table, layout: &Layout, options: &OutboxOptions) -> Self {
+        if let Some(collation) = layout.column("id").and_then(|id| id.loose.as_ref()) {
+            tracing::warn!(
+                %table,
+                collation,
+                "distinct ids can collide under the collation of column id, and adding a \
+                 colliding record fails; use a binary collation"
+            );
+        }
+        DialectOf::<DB>::syntax(table, layout).insert(options)
+    }
+}
+
+impl<DB: SqlDatabase> Clone for SqlOutbox<DB> {
+    fn clone(&self) -> Self {
+        Self {
+            table: self.table.clone(),
+            adding: self.adding.clone(),
+            // Relays on different clones must be distinguishable.
+            name: HolderName::new(),
+            signal: self.signal.clone(),
+            last_claim: LastClaim::default(),
+            local_leases: LocalLeases::default(),
+            lock: Mutex::default(),
+            warned: Once::new(),
+            local_lock: Arc::clone(&self.local_lock),
+        }
+    }
+}
+
+impl<DB: SqlDatabase> fmt::Debug for SqlOutbox<DB> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.table
+            .debug("SqlOutbox", f)
+            .field("max_attempts", &self.table.options().max_attempts)
+            .field("name", &self.name.as_str())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,222 @@
+//! Inserts records, and distinguishes a repeated record from a different message with a known id.
+//!
+//! Stored rows are read only if the insert adds fewer rows than it was given.
+
+use std::{collections::HashMap, slice, sync::Arc};
+
+use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::timer::warn_already_fired};
+
+use super::SqlOutbox;
+use crate::{
+    connection::{
+        failure::{failed, failed_needing},
+        link::Link,
+        rows::RowRef,
+    },
+    database::SqlDatabase,
+    sql::{
+        outbox::{insert::Insert, rows::KnownColumns},
+        shape::BINARY_COLLATION,
+        statement::{Planned, Statement},
+    },
+};
+
+const PRIVILEGES: &str = "INSERT and SELECT (id, exchange_name, routing_key, headers)";
+
+/// The columns that identify the message stored under an id.
+struct Known {
+    exchange: String,
+    routing_key: String,
+    headers: String,
+}
+
+impl Known {
+    fn of(record: &OutboxRecord) -> Self {
+        Self {
+            exchange: record.exchange().to_owned(),
+            routing_key: record.routing_key().to_owned(),
+            headers: record.headers_json(),
+        }
+    }
+
+    fn check_repeat(&self, record: &OutboxRecord) -> Result<()> {
+        record.check_repeat(&self.exchange, &self.routing_key, &self.headers)
+    }
+}
+
+impl<DB: SqlDatabase> SqlOutbox<DB> {
+    pub(super) async fn insert_with(
+        &self,
+        insert: &Insert,
+        connection: &mut Link<'_, DB>,
+        records: &[OutboxRecord],
+    ) -> Result<()> {
+        let new: Vec<OutboxRecord>;
+        let records = match &insert.existing {
+            Some(existing) if !records.is_empty() => {
+                // An id that the column cannot hold must not reach the lookup.
+                insert.batches::<DB::Dialect>(records)?;
+                new = without_repeats(records, self.known(connection, existing, records).await?)?;
+                if new.len() < records.len() {
+                    self.warn_if_fired(insert, connection, records).await?;
+                }
+                &new
+            }
+            _ => records,
+        };
+        for (batch, statement) in insert.batches::<DB::Dialect>(records)? {
+            let added = self.run_insert(insert, connection, batch, statement).await?;
+            if added == Some(batch.len() as u64) {
+                continue;
+            }
+            if added.is_none() && batch.len() > 1 {
+                // One known id has undone the whole statement.
+                for record in batch {
+                    for (one, statement) in
+                        insert.batches::<DB::Dialect>(slice::from_ref(record))?
+                    {
+                        self.run_insert(insert, connection, one, statement).await?;
+                    }
+                }
+            }
+            let known = match self.known_if_readable(connection, &insert.known, batch).await? {
+                // Earlier releases advised a user who may read only the ids. Failing would turn that
+                // user's harmless repeats into dead letters.
+                Err(error) if !insert.has_loose_ids => {
+                    tracing::warn!(%error, "ignored a known id without checking that it is a repeat");
+                    continue;
+                }
+                known => known?,
+            };
+            for record in batch {
+                let stored = known.get(record.id()).ok_or_else(|| self.not_added(insert, record));
+                stored?.check_repeat(record)?;
+            }
+            self.warn_if_fired(insert, connection, batch).await?;
+        }
+        Ok(())
+    }
+
+    /// A delayed record that repeats a fired one was probably meant to restart a timer.
+    async fn warn_if_fired(
+        &self,
+        insert: &Insert,
+        connection: &mut Link<'_, DB>,
+        records: &[OutboxRecord],
+    ) -> Result<()> {
+        let delayed: Vec<_> = records.iter().filter(|it| it.due().is_some()).cloned().collect();
+        if delayed.is_empty() {
+            return Ok(());
+        }
+        match self.known_if_readable(connection, &insert.fired, &delayed).await? {
+            Ok(fired) => fired.keys().for_each(|id| warn_already_fired(id)),
+            Err(_refused) => tracing::warn!(
+                table = %self.table.table(),
+                "ignored a known id without checking whether its delayed record has already \
+                 fired; grant SELECT on the whole table"
+            ),
+        }
+        Ok(())
+    }
+
+    /// Returns the number of new rows, or `None` if a known id failed the statement.
+    async fn run_insert(
+        &self,
+        insert: &Insert,
+        connection: &mut Link<'_, DB>,
+        records: &[OutboxRecord],
+        statement: Statement,
+    ) -> Result<Option<u64>> {
+        let statement = self.adding.plan(statement, Planned::Uncached);
+        match connection.run(statement).await {
+            Err(error) if insert.is_duplicate(&error) => Ok(None),
+            added => added.map(Some).map_err(failed_needing(PRIVILEGES, || self.adding(records))),
+        }
+    }
+
+    /// The inner error is a missing privilege, after which the transaction is still usable.
+    async fn known_if_readable(
+        &self,
+        connection: &mut Link<'_, DB>,
+        sql: &Arc<str>,
+        records: &[OutboxRecord],
+    ) -> Result<Result<HashMap<String, Known>>> {
+        let context = || self.adding(records);
+        // On PostgreSQL, a refused read aborts the transaction.
+        connection.script("SAVEPOINT acemq_known").await.map_err(failed(context))?;
+        let known = match self.known(connection, sql, records).await {
+            Err(error) if error.kind() == ErrorKind::Refused => {
+                let undone = connection.script("ROLLBACK TO SAVEPOINT acemq_known").await;
+                undone.map_err(failed(context))?;
+                Err(error)
+            }
+            known => Ok(known?),
+        };
+        connection.script("RELEASE SAVEPOINT acemq_known").await.map_err(failed(context))?;
+        Ok(known)
+    }
+
+    async fn known(
+        &self,
+        connection: &mut Link<'_, DB>,
+        sql: &Arc<str>,
+        records: &[OutboxRecord],
+    ) -> Result<HashMap<String, Known>> {
+        let ids = records.iter().map(|record| record.id().to_owned()).collect();
+        let statement = Statement::new(sql).inlined().list(ids);
+        let rows = connection.fetch(statement).await;
+        let rows = rows.map_err(failed_needing(PRIVILEGES, || self.adding(records)))?;
+        let read = |row: RowRef<'_, DB>| {
+            let text = |column| row.text(column).unwrap_or_default();
+            let known = Known {
+                exchange: text(KnownColumns::exchange),
+                routing_key: text(KnownColumns::routing_key),
+                headers: text(KnownColumns::headers),
+            };
+            (text(KnownColumns::id), known)
+        };
+        Ok(rows.iter().map(read).collect())
+    }
+
+    /// The error for a record that was neither inserted nor found.
+    fn not_added(&self, insert: &Insert, record: &OutboxRecord) -> Error {
+        let context = self.adding(slice::from_ref(record));
+        if insert.has_loose_ids {
+            let text = format!(
+                "{context}: not added, because its id collides with another under the table's \
+                 collation; give column id {BINARY_COLLATION}"
+            );
+            return Error::new(ErrorKind::Config, text);
+        }
+        let text = format!(
+            "{context}: not added, and no row has its id; retry if that row was just purged, or \
+             check the table's row-level security, triggers and other unique indexes"
+        );
+        Error::new(ErrorKind::Store, text)
+    }
+
+    /// The start of an error message.
+    fn adding(&self, records: &[OutboxRecord]) -> String {
+        match records {
+            [record] => self.table.context(&format!("add record {}", record.id())),
+            _ => self.table.context(&format!("add {} records", records.len())),
+        }
+    }
+}
+
+/// The records that repeat neither a known row nor an earlier record.
+fn without_repeats(
+    records: &[OutboxRecord],
+    mut known: HashMap<String, Known>,
+) -> Result<Vec<OutboxRecord>> {
+    let mut new = Vec::new();
+    for record in records {
+        if let Some(known) = known.get(record.id()) {
+            known.check_repeat(record)?;
+        } else {
+            known.insert(record.id().to_owned(), Known::of(record));
+            new.push(record.clone());
+        }
+    }
+    Ok(new)
+}

@@ -1,0 +1,275 @@
+//! Claims records in the requested order.
+//!
+//! A claim chooses rows, and then leases those that are still free. It reads each sequence from one
+//! snapshot, starting at its oldest unpublished row. A scan that resumed with a newer snapshot could
+//! see a transaction's second record without its first.
+
+mod by_ordering_key;
+mod choice;
+pub(super) mod last;
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use acemq::{ClaimRequest, ClaimedRecord, Error, ErrorKind, OutboxStore, RelayOrder, Result};
+
+use self::choice::{
+    Choice, Destination, MIN_PAGE_ROWS, Sequence, remove_after_gaps, sql_limit,
+    truncate_to_byte_limit,
+};
+use super::{SqlOutbox, row::in_order};
+use crate::{
+    connection::{failure::failed_needing, rows::RowRef, session::Session},
+    database::SqlDatabase,
+    sql::{
+        outbox::{
+            OutboxSql,
+            rows::{CandidateColumns, PickColumns},
+            variant::Leasing,
+        },
+        statement::{ClaimQuery, Statement},
+        time::micros,
+    },
+};
+
+/// Bounds the retries of a claim whose rows were all locked, or taken by other relays.
+const MAX_ATTEMPTS: usize = 10;
+/// While other keys wait, one key gets at most the claim's size divided by this.
+const KEY_SHARE_DIVISOR: usize = 10;
+
+/// An unpublished row, before it is claimed.
+struct Candidate {
+    id: String,
+    key: Destination,
+    is_free: bool,
+    size: u64,
+}
+
+impl Candidate {
+    fn choose(&self, sequence: Sequence) -> Choice {
+        Choice { id: self.id.clone(), sequence: Some(sequence), size: self.size }
+    }
+}
+
+impl<DB: SqlDatabase> SqlOutbox<DB> {
+    pub(super) async fn claim_in(&self, request: ClaimRequest) -> Result<Vec<ClaimedRecord>> {
+        let (mut session, sql) = self.table.prepared("claim records").await?;
+        let context = || self.table.context("claim records");
+        let failed = || failed_needing("SELECT and UPDATE", context);
+        self.warned.call_once(|| {
+            for warning in sql.warnings(Some(request.order)) {
+                tracing::warn!(table = %self.table.table(), "{warning}");
+            }
+        });
+        // So that the first `add` after a quiet night already knows a changed table.
+        self.adding.recheck_if_due();
+        self.local_leases.prune();
+        // An ordered relay holds the leader lock itself.
+        if sql.variant.lease == Leasing::None && request.order == RelayOrder::Relaxed {
+            // A pool may have one connection, and the lock may need it.
+            session = Session::new(self.table.pool());
+            if !self.is_only_relay().await? {
+                return Ok(Vec::new());
+            }
+        }
+        let fault = match request.order {
+            RelayOrder::Relaxed | RelayOrder::PerKey | RelayOrder::Strict => None,
+            RelayOrder::PerOrderingKey => sql.ordering_key_fault(),
+            other => Some(format!("order {other:?} is not supported")),
+        };
+        if let Some(fault) = fault {
+            return Err(Error::new(ErrorKind::Unsupported, format!("{}: {fault}", context())));
+        }
+        if request.order != RelayOrder::Relaxed {
+            let checked =
+                self.last_claim.clock.check(&mut session, &sql, self.table.table(), 0).await;
+            checked.map_err(failed())?;
+        }
+        // A claim that fails or is dropped may have leased rows, so nothing may continue it.
+        let last = self.last_claim.token.lock().take();
+        let continues = request.is_continuation() && request.order == RelayOrder::PerOrderingKey;
+        let token = last.filter(|_| continues).unwrap_or_else(|| self.name.token());
+        let records = self.claim_as(&mut session, &sql, request, &token).await.map_err(failed())?;
+        *self.last_claim.token.lock() = Some(token);
+        Ok(records)
+    }
+
+    /// Returns whether this store holds the leader lock, acquiring it if possible.
+    async fn is_only_relay(&self) -> Result<bool> {
+        // A concurrent claim is checking the lock.
+        let Ok(mut lock) = self.lock.try_lock() else { return Ok(false) };
+        if lock.as_ref().is_none_or(|lock| lock.is_lost()) {
+            *lock = self.lead(Duration::ZERO).await?;
+        }
+        Ok(lock.is_some())
+    }
+
+    async fn claim_as(
+        &self,
+        session: &mut Session<DB>,
+        sql: &OutboxSql,
+        request: ClaimRequest,
+        token: &str,
+    ) -> sqlx::Result<Vec<ClaimedRecord>> {
+        // Rows that looked free, but that another relay took or a transaction has locked.
+        let mut missed = HashSet::new();
+        for _ in 0..MAX_ATTEMPTS {
+            let mut chosen = match (request.order, &sql.claim) {
+                (RelayOrder::PerKey, _) => self.next_by_key(session, sql, request, &missed).await?,
+                (RelayOrder::Strict, _) => self.next_by_age(session, sql, request, &missed).await?,
+                (RelayOrder::PerOrderingKey, _) => {
+                    by_ordering_key::choose(session, sql, request, token, &missed).await?
+                }
+                (_, ClaimQuery::Picked(pick)) => {
+                    self.next_free(session, pick, request, &missed).await?
+                }
+                #[cfg(feature = "_postgres")]
+                (_, ClaimQuery::AtOnce(claim)) => {
+                    let claim = Statement::new(claim)
+                        .inlined()
+                        .integer(sql_limit(request.limit()))
+                        .text(token)
+                        .integer(micros(request.lease))
+                        .integer(i64::try_from(request.bytes).unwrap_or(i64::MAX));
+                    let rows = session.fetch(claim).await?;
+                    return Ok(in_order(sql, &rows, token));
+                }
+            };
+            if chosen.is_empty() {
+                break;
+            }
+            truncate_to_byte_limit(&mut chosen, request);
+            let taken = self.take(session, sql, chosen, request, token, &mut missed).await?;
+            if !taken.is_empty() {
+                return Ok(taken);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Leases the rows of each sequence, up to the first that is no longer free.
+    async fn take(
+        &self,
+        session: &mut Session<DB>,
+        sql: &OutboxSql,
+        chosen: Vec<Choice>,
+        request: ClaimRequest,
+        token: &str,
+        missed: &mut HashSet<String>,
+    ) -> sqlx::Result<Vec<ClaimedRecord>> {
+        let ids = chosen.iter().map(|row| row.id.clone()).collect();
+        let take = Statement::new(&sql.take).inlined().list(ids).text(token);
+        let rows = session.fetch(take.integer(micros(request.lease))).await?;
+        let mut taken = in_order(sql, &rows, token);
+        if sql.variant.lease == Leasing::None {
+            self.local_leases.take(&mut taken, request.lease);
+        }
+        let surplus = remove_after_gaps(chosen, &mut taken, missed);
+        self.local_leases.release(&surplus);
+        if let Some(give_back) = sql.give_back.as_ref().filter(|_| !surplus.is_empty()) {
+            let ids = surplus.iter().map(|claim| claim.id().to_owned()).collect();
+            session.run(Statement::new(give_back).inlined().list(ids).text(token)).await?;
+        }
+        Ok(taken)
+    }
+
+    /// The oldest free rows.
+    async fn next_free(
+        &self,
+        session: &mut Session<DB>,
+        pick: &Arc<str>,
+        request: ClaimRequest,
+        missed: &HashSet<String>,
+    ) -> sqlx::Result<Vec<Choice>> {
+        let limit = request.limit().saturating_add(self.local_leases.prune() + missed.len());
+        let rows = session.fetch(Statement::new(pick).inlined().integer(sql_limit(limit))).await?;
+        let choice = |row: RowRef<'_, DB>| Choice {
+            id: row.text(PickColumns::id).unwrap_or_default(),
+            sequence: None,
+            size: row.count(PickColumns::size),
+        };
+        let is_free = |row: &Choice| !missed.contains(&row.id) && !self.local_leases.holds(&row.id);
+        Ok(rows.iter().map(choice).filter(is_free).take(request.limit()).collect())
+    }
+
+    /// Selects the oldest rows of each key, up to its first unavailable row. Each page starts after
+    /// the previous page's last key, so the backlog of a blocked key is never scanned.
+    async fn next_by_key(
+        &self,
+        session: &mut Session<DB>,
+        sql: &OutboxSql,
+        request: ClaimRequest,
+        missed: &HashSet<String>,
+    ) -> sqlx::Result<Vec<Choice>> {
+        let page = request.records.max(MIN_PAGE_ROWS);
+        let share = (request.records / KEY_SHARE_DIVISOR).max(1);
+        let start = self.last_claim.key.lock().clone();
+        let (mut chosen, mut spare, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+        let (mut after, mut may_wrap) = (start.clone(), start.is_some());
+        let mut is_done = false;
+        while !is_done && chosen.len() < request.records {
+            let scan = match &after {
+                None => Statement::new(&sql.by_key).inlined().integer(sql_limit(page)),
+                Some((exchange, routing_key)) => Statement::new(&sql.after_key)
+                    .inlined()
+                    .integer(sql_limit(page))
+                    .text(exchange.as_str())
+                    .text(routing_key.as_str()),
+            };
+            let rows = self.candidates(session, scan, missed).await?;
+            after = rows.last().map(|row| row.key.clone());
+            for rows in rows.chunk_by(|one, next| one.key == next.key) {
+                let Some(first) = rows.first() else { continue };
+                // The batch is full, or the scan has wrapped around.
+                is_done = chosen.len() == request.records || !seen.insert(first.key.clone());
+                if is_done {
+                    break;
+                }
+                *self.last_claim.key.lock() = Some(first.key.clone());
+                let choose = |row: &Candidate| row.choose(Sequence::Destination(row.key.clone()));
+                let free = || rows.iter().take_while(|row| row.is_free).map(choose);
+                chosen.extend(free().take(share.min(request.records - chosen.len())));
+                spare.extend(free().skip(share));
+            }
+            if rows.len() < page {
+                (after, is_done, may_wrap) = (None, is_done || !may_wrap, false);
+            }
+        }
+        // If there is room left, keys may exceed their share.
+        chosen.extend(spare);
+        chosen.truncate(request.records);
+        Ok(chosen)
+    }
+
+    /// The oldest rows, up to the first that is not free.
+    async fn next_by_age(
+        &self,
+        session: &mut Session<DB>,
+        sql: &OutboxSql,
+        request: ClaimRequest,
+        missed: &HashSet<String>,
+    ) -> sqlx::Result<Vec<Choice>> {
+        let scan = Statement::new(&sql.by_age).inlined().integer(sql_limit(request.records));
+        let rows = self.candidates(session, scan, missed).await?;
+        let free = rows.iter().take_while(|row| row.is_free);
+        Ok(free.map(|row| row.choose(Sequence::Table)).collect())
+    }
+
+    async fn candidates(
+        &self,
+        session: &mut Session<DB>,
+        scan: Statement,
+        missed: &HashSet<String>,
+    ) -> sqlx::Result<Vec<Candidate>> {
+        let rows = session.fetch(scan).await?;
+        let candidate = |row: RowRef<'_, DB>| {
+            let text = |column| row.text(column).unwrap_or_default();
+            let id = text(CandidateColumns::id);
+            let key = (text(CandidateColumns::exchange), text(CandidateColumns::routing_key));
+            let is_free = row.flag(CandidateColumns::is_free)
+                && !missed.contains(&id)
+                && !self.local_leases.holds(&id);
+            Candidate { id, key, is_free, size: row.count(CandidateColumns::size) }
+        };
+        Ok(rows.iter().map(candidate).collect())
+    }
+}

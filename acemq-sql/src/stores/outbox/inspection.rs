@@ -1,0 +1,51 @@
+//! Describes an outbox table to its operator.
+
+use acemq::{Error, ErrorKind, RelayOrder, Result};
+
+use super::SqlOutbox;
+use crate::database::{DialectOf, Relaying, SqlDatabase};
+
+/// The result of [`SqlOutbox::inspect`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OutboxInspection {
+    /// `Java`, `Go`, `Python` or `.NET` for that AceMQ library's table, or `None` for the table
+    /// that acemq shares with Ruby.
+    pub language: Option<&'static str>,
+    /// Whether the table records when a record was published.
+    pub has_publish_times: bool,
+    /// Problems that do not prevent its use, each with its fix. A relay also logs them.
+    pub warnings: Vec<String>,
+}
+
+impl<DB: SqlDatabase> SqlOutbox<DB> {
+    /// Validates and describes the table. Pass a relay's order to check what that relay needs too.
+    ///
+    /// ```
+    /// # use acemq_sql::{SqlDatabase, SqlOutbox};
+    /// # async fn example(outbox: SqlOutbox<impl SqlDatabase>) -> acemq::Result<()> {
+    /// let table = outbox.inspect(Some(acemq::outbox::RelayOrder::Strict)).await?;
+    /// assert!(table.warnings.is_empty(), "{:?}", table.warnings);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error. For a relay,
+    /// [`ErrorKind::Config`] if `notify` is enabled behind a pooler in
+    /// transaction mode, and [`ErrorKind::Unsupported`] if the table cannot be relayed in that order.
+    pub async fn inspect(&self, relay: Option<RelayOrder>) -> Result<OutboxInspection> {
+        let sql = self.table.prepared("inspect the table").await?.1;
+        if let (Some(RelayOrder::PerOrderingKey), Some(fault)) = (relay, sql.ordering_key_fault()) {
+            let text = format!("{}: {fault}", self.table.context("relay records"));
+            return Err(Error::new(ErrorKind::Unsupported, text));
+        }
+        if relay.is_some() && self.table.options().notify {
+            DialectOf::<DB>::check_listening(self.table.pool(), self.table.table()).await?;
+        }
+        Ok(OutboxInspection {
+            language: sql.variant.language,
+            has_publish_times: sql.last_published.is_some(),
+            warnings: sql.warnings(relay),
+        })
+    }
+}

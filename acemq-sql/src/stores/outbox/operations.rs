@@ -1,0 +1,161 @@
+//! Administration of the outbox: record states, retries and purging.
+
+use std::time::Duration;
+
+use acemq::Result;
+
+use super::SqlOutbox;
+use crate::{
+    connection::{
+        failure::{failed, failed_needing},
+        rows::Rows,
+    },
+    database::SqlDatabase,
+    sql::{outbox::OutboxSql, statement::Statement, time::micros},
+};
+
+const RETRY_BATCH_ROWS: usize = 1_000;
+
+/// The state of an outbox record, from [`SqlOutbox::state_of`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecordState {
+    /// Waiting for a relay or for the next attempt.
+    Waiting,
+    /// Leased by a relay.
+    Claimed,
+    /// No attempts left.
+    Exhausted,
+    /// Confirmed by the broker.
+    Published,
+    /// Delayed, and not yet due.
+    Scheduled,
+}
+
+impl<DB: SqlDatabase> SqlOutbox<DB> {
+    /// Returns a record's state, or `None` if it was never committed or has been deleted.
+    ///
+    /// ```
+    /// # use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
+    /// # async fn example(outbox: SqlOutbox<impl SqlDatabase>) -> acemq::Result<()> {
+    /// let is_out = outbox.state_of("order-1").await? == Some(RecordState::Published);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    pub async fn state_of(&self, id: &str) -> Result<Option<RecordState>> {
+        let state = |sql: &OutboxSql| sql.may_hold(id).then(|| Statement::new(&sql.state).text(id));
+        Ok(self.select("look up a record", state).await?.integer().map(|state| match state {
+            0 => RecordState::Published,
+            1 => RecordState::Exhausted,
+            2 => RecordState::Claimed,
+            4 => RecordState::Scheduled,
+            _ => RecordState::Waiting,
+        }))
+    }
+
+    /// Returns the time since the last publish, by the database's clock, or `None` if the table has
+    /// no published record or no publish times.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn since_last_published(&self) -> Result<Option<Duration>> {
+        let last = |sql: &OutboxSql| sql.last_published.as_ref().map(Statement::new);
+        let age = self.select("find the last published record", last).await?.integer();
+        Ok(age.map(|age| Duration::from_micros(age.max(0).unsigned_abs())))
+    }
+
+    /// Counts the records published more than `older_than` ago, which a purge would delete.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn published_count(&self, older_than: Duration) -> Result<u64> {
+        let count = |sql: &OutboxSql| {
+            Some(Statement::new(sql.purgeable.as_ref()?).integer(micros(older_than)))
+        };
+        Ok(self.select("count the published records", count).await?.count())
+    }
+
+    /// Like [`published_count`](Self::published_count), but reads at most `limit` rows.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn published_count_up_to(&self, older_than: Duration, limit: usize) -> Result<u64> {
+        let count = |sql: &OutboxSql| {
+            let count = Statement::new(sql.purgeable_up_to.as_ref()?).integer(micros(older_than));
+            Some(count.integer(i64::try_from(limit).unwrap_or(i64::MAX)))
+        };
+        Ok(self.select("count the published records", count).await?.count())
+    }
+
+    /// Like [`purge_published`](acemq::outbox::OutboxStore::purge_published), but calls `progress` with the
+    /// running total after each batch of up to 1,000 rows.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    ///
+    /// # Cancellation
+    /// Completed batches stay committed if the future is dropped. Call again to finish.
+    #[doc(hidden)]
+    pub async fn purge_published_with(
+        &self,
+        older_than: Duration,
+        progress: impl FnMut(u64) + Send,
+    ) -> Result<u64> {
+        let operation = "purge published records";
+        self.table.purge(operation, |sql| sql.purge.as_ref(), Some(older_than), progress).await
+    }
+
+    /// Like [`retry_all`](acemq::outbox::OutboxStore::retry_all), but calls `progress` with the running
+    /// total after each batch of up to 1,000 rows.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    ///
+    /// # Cancellation
+    /// Completed batches stay committed if the future is dropped. Call again to finish.
+    #[doc(hidden)]
+    pub async fn retry_all_with(&self, mut progress: impl FnMut(u64) + Send) -> Result<u64> {
+        let context = || self.table.context("retry the exhausted records");
+        let (mut session, sql) = self.table.prepared("retry the exhausted records").await?;
+        let exhausted = Statement::new(&sql.exhausted).inlined();
+        let ids = session.fetch(exhausted).await.map_err(failed(context))?.texts();
+        let mut retried = 0;
+        for ids in ids.chunks(RETRY_BATCH_ROWS) {
+            let retry = Statement::new(&sql.retry).inlined().list(ids.to_vec());
+            retried += session.run(retry).await.map_err(failed(context))?;
+            progress(retried);
+        }
+        self.signal.wake();
+        Ok(retried)
+    }
+
+    /// Atomically deletes a record if it is exhausted, and returns whether it did. Unlike
+    /// [`discard`](acemq::outbox::OutboxStore::discard), this keeps a record that was retried concurrently.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn discard_stuck(&self, id: &str) -> Result<bool> {
+        let context = || self.table.context(&format!("discard record {id}"));
+        let (mut session, sql) = self.table.prepared("discard a record").await?;
+        let discard = Statement::new(&sql.discard_stuck).inlined().text(id);
+        Ok(sql.may_hold(id) && session.run(discard).await.map_err(failed(context))? > 0)
+    }
+
+    /// Runs a query, if the table has the columns for it.
+    pub(super) async fn select(
+        &self,
+        operation: &str,
+        statement: impl FnOnce(&OutboxSql) -> Option<Statement> + Send,
+    ) -> Result<Rows<DB>> {
+        let (mut session, sql) = self.table.prepared(operation).await?;
+        let Some(statement) = statement(&sql) else { return Ok(Rows::Sqlx(Vec::new())) };
+        let rows = session.fetch(statement.inlined()).await;
+        rows.map_err(failed_needing("SELECT", || self.table.context(operation)))
+    }
+}
