@@ -17,19 +17,23 @@ use crate::{
     },
     database::{
         driver::{Driver, Execute as _},
-        transaction::{Fault, TransactionDialect as _},
+        transaction::Fault,
     },
     dialects::postgres::{
-        PostgresDialect, run_if_in_transaction,
+        run_if_in_transaction,
         transaction::{limits, sharing},
     },
-    sql::statement::Statement,
-    transaction::{guarded::RESTORE_TIMEOUT, handler::TAKEN, owned::OwnedTransaction},
+    transaction::{
+        guarded::RESTORE_TIMEOUT,
+        owned::{OwnedTransaction, is_read_only},
+    },
 };
 
 const ROLLBACK: &str = "ROLLBACK AND CHAIN";
 /// Closes the connection of any client, even one that would return it to its pool.
 const END_SESSION: &str = "SELECT pg_terminate_backend(pg_backend_pid())";
+
+const BEGUN: &str = "only a transaction that has begun is lent";
 
 /// Lets the handler timeout fire first, and leaves time for a saga's write after a short step.
 const STATEMENT_MARGIN: Duration = Duration::from_secs(1);
@@ -65,11 +69,11 @@ impl<D: Driver> Owned<D> {
     }
 
     pub(super) fn transaction(&self) -> &D::Transaction {
-        self.transaction.as_ref().unwrap_or_else(|| unreachable!("{TAKEN}"))
+        self.transaction.as_ref().unwrap_or_else(|| unreachable!("{BEGUN}"))
     }
 
     pub(super) fn transaction_mut(&mut self) -> &mut D::Transaction {
-        self.transaction.as_mut().unwrap_or_else(|| unreachable!("{TAKEN}"))
+        self.transaction.as_mut().unwrap_or_else(|| unreachable!("{BEGUN}"))
     }
 
     /// Begins, and runs the statements in `more`, each of which follows a semicolon.
@@ -82,30 +86,14 @@ impl<D: Driver> Owned<D> {
         self.set_local(|settings| limits::local_settings(settings, timeout) + more).await
     }
 
-    /// Leaves a new transaction, without the snapshot and the setting of these queries.
-    async fn read_settings(&mut self) -> sqlx::Result<Vec<(String, u64)>> {
-        let link = &mut self.link();
-        let can_check = limits::try_connection_check(link).await?;
-        link.script(ROLLBACK).await?;
-        let settings = limits::read_settings(link, can_check).await?;
-        link.script(ROLLBACK).await?;
-        Ok(settings)
-    }
-
     /// Runs the statements that `sql` returns for the pool's settings, if there are any.
     async fn set_local(
         &mut self,
         sql: impl FnOnce(&limits::Settings) -> String,
     ) -> sqlx::Result<()> {
         let state = Arc::clone(&self.pool.state);
-        let settings = match state.settings.get() {
-            Some(settings) => settings,
-            // Not under the cell's lock, where one silent connection would block the others.
-            None => {
-                let settings = self.read_settings().await?;
-                state.settings.get_or_init(|| async { settings }).await
-            }
-        };
+        // The rollback leaves a new transaction, without the snapshot and setting of these queries.
+        let settings = limits::settings(&state, &mut self.link(), Some(ROLLBACK)).await?;
         match sql(settings).strip_prefix("; ") {
             Some(sql) => self.link().script(sql).await,
             None => Ok(()),
@@ -118,11 +106,6 @@ impl<D: Driver> Owned<D> {
         let Some(transaction) = &mut self.transaction else { return Ok(false) };
         transaction.run_script(ROLLBACK).await.map_err(to_sqlx::<D::Transaction>)?;
         Ok(self.depth() == 1)
-    }
-
-    async fn is_read_only(&mut self) -> sqlx::Result<bool> {
-        let Some(sql) = PostgresDialect::AFTER_FAILURE else { return Ok(false) };
-        Ok(self.link().fetch(Statement::new(&sql.into()).inlined()).await?.is_one())
     }
 
     /// Returns the connection to the pool, without delaying the acknowledgement.
@@ -204,7 +187,8 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
             Ok(false) => return false,
             Err(error) => return Fault::of::<Postgres>(&error) == Fault::Lost,
         }
-        match self.is_read_only().await {
+        let is_read_only = is_read_only(&mut self.link()).await;
+        match is_read_only {
             Ok(false) => self.release(),
             // After a failover, the connection still leads to the former primary.
             Ok(true) => drop(self.link().script(END_SESSION).await),

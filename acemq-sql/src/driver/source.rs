@@ -3,7 +3,6 @@
 use std::{error::Error as StdError, fmt, time::Duration};
 
 use sqlx::{PgPool, Postgres};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
     owned::Owned,
@@ -18,7 +17,10 @@ use crate::{
         transaction::Fault,
     },
     dialects::postgres::transaction::fault_of,
-    transaction::source::{Sealed, TransactionSource},
+    transaction::{
+        lending::{Lender, Loan},
+        source::{Sealed, TransactionSource},
+    },
 };
 
 /// The [`TransactionSource`] of a store after its `driver` method. Handlers receive a [`Tx`].
@@ -45,21 +47,16 @@ impl<D: Driver> TransactionSource<Postgres> for Source<D> {
         Ok(Owned::new(self.0.clone(), timeout, Some(permit.await?)))
     }
 
-    // PostgreSQL has concurrent writers, so there is no write permit.
-    fn lend(owned: Owned<D>, _: Option<OwnedSemaphorePermit>) -> (Tx<D>, TxHold<D>) {
-        Tx::new(owned)
+    fn wrap(loan: Loan<Owned<D>>, lender: Lender<Owned<D>>) -> (Tx<D>, TxHold<D>) {
+        (Tx(loan), TxHold(lender))
     }
 
-    fn take_returned(hold: &TxHold<D>, transaction: Tx<D>) -> Option<Owned<D>> {
-        hold.take_returned(transaction)
+    fn loan(transaction: &mut Tx<D>) -> &mut Loan<Owned<D>> {
+        &mut transaction.0
     }
 
-    fn take_dropped(hold: &TxHold<D>) -> Option<Owned<D>> {
-        hold.take_dropped()
-    }
-
-    fn owned(transaction: &mut Tx<D>) -> &mut Owned<D> {
-        transaction.owned()
+    fn lender(hold: &TxHold<D>) -> &Lender<Owned<D>> {
+        &hold.0
     }
 
     fn fault(error: &(dyn StdError + 'static)) -> Fault {

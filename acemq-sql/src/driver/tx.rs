@@ -4,7 +4,6 @@ use std::{
     error::Error as StdError,
     fmt,
     ops::{Deref, DerefMut},
-    sync::Arc,
 };
 
 use acemq::{BoxError, Result};
@@ -16,7 +15,10 @@ use crate::{
         driver::{Driver, Execute},
         query::{Query, Row},
     },
-    transaction::{handler::TAKEN, owned::OwnedTransaction as _, slot::Slot},
+    transaction::{
+        lending::{Lender, Loan, lend},
+        owned::OwnedTransaction as _,
+    },
 };
 
 /// The transaction of a handler or saga step, from your client's pool `D`.
@@ -27,11 +29,7 @@ use crate::{
 /// As with a [`HandlerTransaction`](crate::HandlerTransaction), do not run `COMMIT` or `ROLLBACK`:
 /// the message is then dead-lettered. An SQL error aborts the transaction even if you ignore it,
 /// unless you roll back to a savepoint.
-pub struct Tx<D: Driver> {
-    /// `None` only after the transaction is consumed.
-    owned: Option<Owned<D>>,
-    slot: Arc<Slot<Owned<D>>>,
-}
+pub struct Tx<D: Driver>(pub(super) Loan<Owned<D>>);
 
 impl<D: Driver> Tx<D> {
     /// Begins a transaction for calling a handler in a unit test. Query it to see the handler's
@@ -45,16 +43,7 @@ impl<D: Driver> Tx<D> {
     pub async fn for_test(pool: &D) -> Result<Self> {
         let mut owned = Owned::new(DriverPool::new(pool.clone()), None, None);
         owned.begin().await.map_err(failed(|| "cannot begin a transaction".to_owned()))?;
-        Ok(Self::new(owned).0)
-    }
-
-    pub(super) fn new(owned: Owned<D>) -> (Self, TxHold<D>) {
-        let slot = Arc::new(Slot::new());
-        (Self { owned: Some(owned), slot: Arc::clone(&slot) }, TxHold(slot))
-    }
-
-    pub(super) fn owned(&mut self) -> &mut Owned<D> {
-        self.owned.as_mut().unwrap_or_else(|| unreachable!("{TAKEN}"))
+        Ok(Self(lend(owned, None).0))
     }
 }
 
@@ -62,27 +51,27 @@ impl<D: Driver> Deref for Tx<D> {
     type Target = <D::Transaction as Deref>::Target;
 
     fn deref(&self) -> &Self::Target {
-        self.owned.as_ref().unwrap_or_else(|| unreachable!("{TAKEN}")).transaction()
+        self.0.get().transaction()
     }
 }
 
 impl<D: Driver<Transaction: DerefMut>> DerefMut for Tx<D> {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        self.owned().transaction_mut()
+        self.0.get_mut().transaction_mut()
     }
 }
 
 impl<D: Driver> Execute for Tx<D> {
     async fn run_script(&mut self, sql: &str) -> Result<(), BoxError> {
-        self.owned().transaction_mut().run_script(sql).await
+        self.0.get_mut().transaction_mut().run_script(sql).await
     }
 
     async fn run_query(&mut self, query: Query<'_>) -> Result<u64, BoxError> {
-        self.owned().transaction_mut().run_query(query).await
+        self.0.get_mut().transaction_mut().run_query(query).await
     }
 
     async fn fetch_rows(&mut self, query: Query<'_>) -> Result<Vec<Row>, BoxError> {
-        self.owned().transaction_mut().fetch_rows(query).await
+        self.0.get_mut().transaction_mut().fetch_rows(query).await
     }
 
     fn sqlstate(error: &(dyn StdError + 'static)) -> Option<String> {
@@ -90,15 +79,13 @@ impl<D: Driver> Execute for Tx<D> {
     }
 
     fn transaction_depth(&mut self) -> usize {
-        self.owned().depth()
+        self.0.get_mut().depth()
     }
 }
 
 impl<D: Driver> Drop for Tx<D> {
     fn drop(&mut self) {
-        if let Some(owned) = self.owned.take() {
-            self.slot.put(owned);
-        }
+        self.0.abandon();
     }
 }
 
@@ -110,22 +97,11 @@ impl<D: Driver> fmt::Debug for Tx<D> {
 
 /// The consumer's handle to a [`Tx`] that a handler is using. Dropping it rolls back, at the latest
 /// when the handler drops the transaction.
-pub struct TxHold<D: Driver>(Arc<Slot<Owned<D>>>);
-
-impl<D: Driver> TxHold<D> {
-    pub(super) fn take_returned(&self, mut transaction: Tx<D>) -> Option<Owned<D>> {
-        let is_own = Arc::ptr_eq(&self.0, &transaction.slot);
-        transaction.owned.take_if(|_| is_own)
-    }
-
-    pub(super) fn take_dropped(&self) -> Option<Owned<D>> {
-        self.0.close()
-    }
-}
+pub struct TxHold<D: Driver>(pub(super) Lender<Owned<D>>);
 
 impl<D: Driver> Drop for TxHold<D> {
     fn drop(&mut self) {
-        drop(self.take_dropped());
+        drop(self.0.close());
     }
 }
 

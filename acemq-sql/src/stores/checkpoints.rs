@@ -20,8 +20,8 @@ use crate::{
     },
     store_table::{StoreSql, StoreTable, table_methods},
     transaction::{
+        life_cycle::Transactions,
         source::{Sqlx, TransactionSource},
-        write_lock::WriteLock,
     },
 };
 
@@ -79,9 +79,8 @@ const MAX_NAME: usize = 255;
 /// # }
 /// ```
 pub struct SqlStreamCheckpoints<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
-    source: D,
+    transactions: Transactions<D>,
     table: StoreTable<DB, CheckpointsSql>,
-    write_lock: WriteLock,
     handler_timeout: Option<Duration>,
 }
 
@@ -90,9 +89,8 @@ impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
-            source: Sqlx,
+            transactions: Transactions::new::<DB>(Sqlx),
             table: StoreTable::new(pool),
-            write_lock: WriteLock::of::<DB>(),
             handler_timeout: None,
         }
     }
@@ -102,8 +100,12 @@ impl<DB: SqlDatabase> SqlStreamCheckpoints<DB> {
         self,
         source: D,
     ) -> SqlStreamCheckpoints<DB, D> {
-        let Self { source: Sqlx, table, write_lock, handler_timeout } = self;
-        SqlStreamCheckpoints { source, table, write_lock, handler_timeout }
+        let Self { table, handler_timeout, .. } = self;
+        SqlStreamCheckpoints {
+            transactions: Transactions::new::<DB>(source),
+            table,
+            handler_timeout,
+        }
     }
 }
 
@@ -191,9 +193,8 @@ impl<DB: SqlDatabase> StoreSql<DB> for CheckpointsSql {
 impl<DB: SqlDatabase, D: TransactionSource<DB>> Clone for SqlStreamCheckpoints<DB, D> {
     fn clone(&self) -> Self {
         Self {
-            source: self.source.clone(),
+            transactions: self.transactions.clone(),
             table: self.table.clone(),
-            write_lock: self.write_lock.clone(),
             handler_timeout: self.handler_timeout,
         }
     }

@@ -31,8 +31,8 @@ use crate::{
     },
     store_table::{StoreSql, StoreTable, table_methods},
     transaction::{
+        life_cycle::Transactions,
         source::{Sqlx, TransactionSource},
-        write_lock::WriteLock,
     },
 };
 
@@ -73,12 +73,11 @@ const CONFIRMED: &str = "CONFIRMED";
 /// # #[cfg(not(feature = "sqlite"))] fn main() {}
 /// ```
 pub struct SqlIdempotency<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
-    source: D,
+    transactions: Transactions<D>,
     table: StoreTable<DB, IdempotencySql>,
     lease: Duration,
     retention: Duration,
     name: HolderName,
-    write_lock: WriteLock,
     handler_timeout: Option<Duration>,
 }
 
@@ -87,21 +86,26 @@ impl<DB: SqlDatabase> SqlIdempotency<DB> {
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
-            source: Sqlx,
+            transactions: Transactions::new::<DB>(Sqlx),
             table: StoreTable::new(pool),
             lease: DEFAULT_LEASE,
             retention: DEFAULT_RETENTION,
             name: HolderName::new(),
-            write_lock: WriteLock::of::<DB>(),
             handler_timeout: None,
         }
     }
 
     #[cfg(feature = "_postgres")]
     pub(crate) fn with_source<D: TransactionSource<DB>>(self, source: D) -> SqlIdempotency<DB, D> {
-        let Self { source: Sqlx, table, lease, retention, name, write_lock, handler_timeout } =
-            self;
-        SqlIdempotency { source, table, lease, retention, name, write_lock, handler_timeout }
+        let Self { table, lease, retention, name, handler_timeout, .. } = self;
+        SqlIdempotency {
+            transactions: Transactions::new::<DB>(source),
+            table,
+            lease,
+            retention,
+            name,
+            handler_timeout,
+        }
     }
 }
 
@@ -349,12 +353,11 @@ impl<DB: SqlDatabase> StoreSql<DB> for IdempotencySql {
 impl<DB: SqlDatabase, D: TransactionSource<DB>> Clone for SqlIdempotency<DB, D> {
     fn clone(&self) -> Self {
         Self {
-            source: self.source.clone(),
+            transactions: self.transactions.clone(),
             table: self.table.clone(),
             lease: self.lease,
             retention: self.retention,
             name: self.name.clone(),
-            write_lock: self.write_lock.clone(),
             handler_timeout: self.handler_timeout,
         }
     }

@@ -26,8 +26,8 @@ use crate::{
     },
     store_table::{StoreSql, StoreTable, table_methods},
     transaction::{
+        life_cycle::Transactions,
         source::{Sqlx, TransactionSource},
-        write_lock::WriteLock,
     },
 };
 
@@ -77,11 +77,10 @@ const STATEMENT_OVERHEAD: u64 = 4_096;
 /// # }
 /// ```
 pub struct SqlSagaStore<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
-    source: D,
+    transactions: Transactions<D>,
     table: StoreTable<DB, Prepared>,
     outbox: Option<SqlOutbox<DB>>,
     name: HolderName,
-    write_lock: WriteLock,
 }
 
 /// The statements and their size limits.
@@ -97,18 +96,17 @@ impl<DB: SqlDatabase> SqlSagaStore<DB> {
     #[must_use]
     pub fn new(pool: Pool<DB>) -> Self {
         Self {
-            source: Sqlx,
+            transactions: Transactions::new::<DB>(Sqlx),
             table: StoreTable::new(pool),
             outbox: None,
             name: HolderName::new(),
-            write_lock: WriteLock::of::<DB>(),
         }
     }
 
     #[cfg(feature = "_postgres")]
     pub(crate) fn with_source<D: TransactionSource<DB>>(self, source: D) -> SqlSagaStore<DB, D> {
-        let Self { source: Sqlx, table, outbox, name, write_lock } = self;
-        SqlSagaStore { source, table, outbox, name, write_lock }
+        let Self { table, outbox, name, .. } = self;
+        SqlSagaStore { transactions: Transactions::new::<DB>(source), table, outbox, name }
     }
 }
 
@@ -249,11 +247,10 @@ fn claimed<DB: SqlDatabase>(row: RowRef<'_, DB>, token: &str) -> Result<ClaimedS
 impl<DB: SqlDatabase, D: TransactionSource<DB>> Clone for SqlSagaStore<DB, D> {
     fn clone(&self) -> Self {
         Self {
-            source: self.source.clone(),
+            transactions: self.transactions.clone(),
             table: self.table.clone(),
             outbox: self.outbox.clone(),
             name: self.name.clone(),
-            write_lock: self.write_lock.clone(),
         }
     }
 }

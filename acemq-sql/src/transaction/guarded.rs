@@ -9,7 +9,7 @@ use sqlx::Pool;
 use sqlx_core::transaction::TransactionManager;
 use tokio::{runtime::Handle, time::timeout};
 
-use super::owned::OwnedTransaction;
+use super::owned::{OwnedTransaction, is_read_only};
 use crate::{
     connection::{
         link::Link,
@@ -18,12 +18,9 @@ use crate::{
         session::close_idle,
     },
     database::{
-        DialectOf, SqlDatabase,
-        limits::TransactionLimits,
-        sharing::SharedTransactions as _,
-        transaction::{Fault, TransactionDialect},
+        DialectOf, SqlDatabase, limits::TransactionLimits, sharing::SharedTransactions as _,
+        transaction::Fault,
     },
-    sql::statement::Statement,
 };
 
 /// acemq cancels a call to a store after this long.
@@ -78,9 +75,7 @@ impl<DB: SqlDatabase> Guarded<DB> {
     /// Rolls back, and returns whether the session can write.
     async fn reset(&mut self) -> sqlx::Result<bool> {
         self.end().await?;
-        let Some(sql) = DialectOf::<DB>::AFTER_FAILURE else { return Ok(true) };
-        let statement = Statement::new(&sql.into()).inlined();
-        Ok(!self.link().fetch(statement).await?.is_one())
+        Ok(!is_read_only(&mut self.link()).await?)
     }
 
     async fn end(&mut self) -> sqlx::Result<()> {
@@ -183,9 +178,10 @@ impl<DB: SqlDatabase> DerefMut for Guarded<DB> {
 impl<DB: SqlDatabase> Drop for Guarded<DB> {
     fn drop(&mut self) {
         let Some(mut connection) = self.connection.take() else { return };
-        let (ended, permit) = (self.ended, self.permit.take().map(|it| it.permit));
+        let (ended, permit) = (self.ended, self.permit.take().map(|handler| handler.permit));
         let is_open = !ended || DB::TransactionManager::get_transaction_depth(&connection) > 0;
-        let scope = self.scope.take().filter(|it| is_open || DialectOf::<DB>::needs_restore(it));
+        let scope =
+            self.scope.take().filter(|scope| is_open || DialectOf::<DB>::needs_restore(scope));
         let Some(scope) = scope else {
             connection.set_close_on_drop(!ended);
             return;

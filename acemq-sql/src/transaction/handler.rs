@@ -1,27 +1,18 @@
 //! The transaction that a handler receives from the store's own pool.
-//!
-//! The consumer owns a handler's transaction. It commits the transaction if the handler returns it,
-//! and rolls back if the handler drops it. If the consumer is gone, closing the connection rolls
-//! back. The connection never returns to the pool while the transaction is open.
 
 use std::{
     fmt,
     ops::{Deref, DerefMut},
-    sync::Arc,
 };
 
-use tokio::sync::OwnedSemaphorePermit;
-
-use super::{OpenTransaction, guarded::Guarded, owned::OwnedTransaction as _, sealed, slot::Slot};
+use super::{
+    OpenTransaction,
+    guarded::Guarded,
+    lending::{Lender, Loan, lend},
+    owned::OwnedTransaction as _,
+    sealed,
+};
 use crate::{connection::link::Link, database::SqlDatabase};
-
-impl<DB: SqlDatabase> sealed::Sealed for HandlerTransaction<DB> {}
-
-impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
-    fn connection(&mut self) -> Link<'_, DB> {
-        Link::Sqlx(&mut **self)
-    }
-}
 
 /// The transaction that [`in_transaction`](acemq::Subscribe::in_transaction) passes to a handler.
 /// Its aliases are `PostgresTx`, `MySqlTx` and `SqliteTx`.
@@ -72,11 +63,7 @@ impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
 /// Do not run `COMMIT` or a statement that commits implicitly, such as DDL on MySQL and MariaDB. The
 /// consumer detects this when the handler returns and dead-letters the message with that reason. A
 /// stream consumer stops or skips the message.
-pub struct HandlerTransaction<DB: SqlDatabase> {
-    /// `None` only after the transaction is consumed.
-    pub(super) connection: Option<Guarded<DB>>,
-    pub(super) slot: Arc<Slot<Guarded<DB>>>,
-}
+pub struct HandlerTransaction<DB: SqlDatabase>(pub(super) Loan<Guarded<DB>>);
 
 impl<DB: SqlDatabase> HandlerTransaction<DB> {
     /// Begins a transaction for calling a handler in a unit test. Query it to see the handler's
@@ -90,48 +77,35 @@ impl<DB: SqlDatabase> HandlerTransaction<DB> {
     pub async fn for_test(pool: &sqlx::Pool<DB>) -> sqlx::Result<Self> {
         let mut connection = Guarded::acquire(pool, None, None).await?;
         connection.begin().await?;
-        Ok(Self::new(connection, None).0)
-    }
-
-    /// Splits an open transaction into the handler's part and the consumer's.
-    pub(crate) fn new(
-        connection: Guarded<DB>,
-        write_permit: Option<OwnedSemaphorePermit>,
-    ) -> (Self, TransactionHold<DB>) {
-        let slot = Arc::new(Slot::new());
-        let transaction = Self { connection: Some(connection), slot: Arc::clone(&slot) };
-        (transaction, TransactionHold { slot, _write_permit: write_permit })
-    }
-
-    pub(super) fn guarded(&mut self) -> &mut Guarded<DB> {
-        self.connection.as_mut().unwrap_or_else(|| unreachable!("{TAKEN}"))
+        Ok(Self(lend(connection, None).0))
     }
 }
 
-pub(crate) const TAKEN: &str = "a transaction is not used once it was given back or dropped";
+impl<DB: SqlDatabase> sealed::Sealed for HandlerTransaction<DB> {}
+
+impl<DB: SqlDatabase> OpenTransaction<DB> for HandlerTransaction<DB> {
+    fn connection(&mut self) -> Link<'_, DB> {
+        Link::Sqlx(&mut **self)
+    }
+}
 
 impl<DB: SqlDatabase> Deref for HandlerTransaction<DB> {
     type Target = DB::Connection;
 
     fn deref(&self) -> &DB::Connection {
-        match &self.connection {
-            Some(connection) => connection,
-            None => unreachable!("{TAKEN}"),
-        }
+        self.0.get()
     }
 }
 
 impl<DB: SqlDatabase> DerefMut for HandlerTransaction<DB> {
     fn deref_mut(&mut self) -> &mut DB::Connection {
-        self.guarded()
+        self.0.get_mut()
     }
 }
 
 impl<DB: SqlDatabase> Drop for HandlerTransaction<DB> {
     fn drop(&mut self) {
-        if let Some(connection) = self.connection.take() {
-            self.slot.put(connection);
-        }
+        self.0.abandon();
     }
 }
 
@@ -143,16 +117,12 @@ impl<DB: SqlDatabase> fmt::Debug for HandlerTransaction<DB> {
 
 /// The consumer's handle to a transaction that a handler is using. Dropping it rolls back, at the
 /// latest when the handler drops the transaction.
-pub struct TransactionHold<DB: SqlDatabase> {
-    pub(super) slot: Arc<Slot<Guarded<DB>>>,
-    /// The write lock, on a single-writer database.
-    _write_permit: Option<OwnedSemaphorePermit>,
-}
+pub struct TransactionHold<DB: SqlDatabase>(pub(super) Lender<Guarded<DB>>);
 
 impl<DB: SqlDatabase> Drop for TransactionHold<DB> {
     fn drop(&mut self) {
         // Closing the connection rolls its transaction back.
-        drop(self.slot.close());
+        drop(self.0.close());
     }
 }
 

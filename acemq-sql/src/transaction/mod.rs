@@ -1,13 +1,11 @@
 //! The caller's transactions, and those that a store begins for handlers and saga steps.
 
-pub(crate) mod finish;
-pub(crate) mod first_use;
 pub(crate) mod guarded;
 pub(crate) mod handler;
+pub(crate) mod lending;
+pub(crate) mod life_cycle;
 pub(crate) mod owned;
-pub(crate) mod slot;
 pub(crate) mod source;
-pub(crate) mod write_lock;
 
 use sqlx::Transaction;
 

@@ -1,8 +1,17 @@
-//! The operations on a transaction that differ between sqlx and an adapter.
+//! The operations of [`life_cycle`](super::life_cycle) that differ between sqlx and an adapter.
+//!
+//! `Guarded` and the driver's `Owned` share no more than this, because each operation sends something
+//! else. acemq owns a sqlx connection, so it can end the transaction, restore the session and close
+//! the pool's idle connections. An adapter's client must still see a transaction to commit, and only
+//! the server can close its connection.
 
 use crate::{
     connection::link::Link,
-    database::{SqlDatabase, transaction::Fault},
+    database::{
+        DialectOf, SqlDatabase,
+        transaction::{Fault, TransactionDialect as _},
+    },
+    sql::statement::Statement,
 };
 
 /// A transaction that a store begins and ends. Dropping it rolls back, and the pool never hands out
@@ -42,4 +51,10 @@ pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
 
     /// Classifies the error of one of our own statements, and rolls back or closes the connection.
     fn recover_from(self, error: &sqlx::Error) -> impl Future<Output = Fault> + Send;
+}
+
+/// Resets the session after a rollback, and returns whether its server has become read-only.
+pub(crate) async fn is_read_only<DB: SqlDatabase>(link: &mut Link<'_, DB>) -> sqlx::Result<bool> {
+    let Some(sql) = DialectOf::<DB>::AFTER_FAILURE else { return Ok(false) };
+    Ok(link.fetch(Statement::new(&sql.into()).inlined()).await?.is_one())
 }

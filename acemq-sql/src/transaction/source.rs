@@ -1,13 +1,13 @@
 //! Where a store gets the transactions of handlers and saga steps.
 
-use std::{error::Error as StdError, sync::Arc, time::Duration};
+use std::{error::Error as StdError, time::Duration};
 
 use sqlx::Pool;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
     guarded::Guarded,
     handler::{HandlerTransaction, TransactionHold},
+    lending::{Lender, Loan},
     owned::OwnedTransaction,
 };
 use crate::{
@@ -44,24 +44,18 @@ pub trait TransactionSource<DB: SqlDatabase>: Sealed + Clone + Send + Sync + 'st
         timeout: Option<Duration>,
     ) -> impl Future<Output = sqlx::Result<Self::Owned>> + Send;
 
-    /// Splits an open transaction into the handler's part and the consumer's.
+    /// Gives the two parts of a lent transaction their public types.
     #[doc(hidden)]
-    fn lend(
-        owned: Self::Owned,
-        write_permit: Option<OwnedSemaphorePermit>,
+    fn wrap(
+        loan: Loan<Self::Owned>,
+        lender: Lender<Self::Owned>,
     ) -> (Self::Transaction, Self::Hold);
 
-    /// Takes a returned transaction, unless it belongs to another hold.
     #[doc(hidden)]
-    fn take_returned(hold: &Self::Hold, transaction: Self::Transaction) -> Option<Self::Owned>;
+    fn loan(transaction: &mut Self::Transaction) -> &mut Loan<Self::Owned>;
 
-    /// Takes a dropped transaction. Returns `None` if it is still in use.
     #[doc(hidden)]
-    fn take_dropped(hold: &Self::Hold) -> Option<Self::Owned>;
-
-    /// Borrows a transaction that stays with its handler.
-    #[doc(hidden)]
-    fn owned(transaction: &mut Self::Transaction) -> &mut Self::Owned;
+    fn lender(hold: &Self::Hold) -> &Lender<Self::Owned>;
 
     /// Classifies the error of a handler or a commit.
     #[doc(hidden)]
@@ -99,27 +93,19 @@ impl<DB: SqlDatabase> TransactionSource<DB> for Sqlx {
         Guarded::for_handler(pool, timeout)
     }
 
-    fn lend(
-        owned: Guarded<DB>,
-        write_permit: Option<OwnedSemaphorePermit>,
+    fn wrap(
+        loan: Loan<Guarded<DB>>,
+        lender: Lender<Guarded<DB>>,
     ) -> (HandlerTransaction<DB>, TransactionHold<DB>) {
-        HandlerTransaction::new(owned, write_permit)
+        (HandlerTransaction(loan), TransactionHold(lender))
     }
 
-    fn take_returned(
-        hold: &TransactionHold<DB>,
-        mut transaction: HandlerTransaction<DB>,
-    ) -> Option<Guarded<DB>> {
-        let is_own = Arc::ptr_eq(&hold.slot, &transaction.slot);
-        transaction.connection.take_if(|_| is_own)
+    fn loan(transaction: &mut HandlerTransaction<DB>) -> &mut Loan<Guarded<DB>> {
+        &mut transaction.0
     }
 
-    fn take_dropped(hold: &TransactionHold<DB>) -> Option<Guarded<DB>> {
-        hold.slot.close()
-    }
-
-    fn owned(transaction: &mut HandlerTransaction<DB>) -> &mut Guarded<DB> {
-        transaction.guarded()
+    fn lender(hold: &TransactionHold<DB>) -> &Lender<Guarded<DB>> {
+        &hold.0
     }
 
     fn fault(error: &(dyn StdError + 'static)) -> Fault {

@@ -6,22 +6,18 @@ use acemq::{CommitError, Result, TransactionClaim, TransactionalCheckpointStore}
 
 use super::{SqlStreamCheckpoints, check_names, signed_offset};
 use crate::{
-    connection::{failure::failed, link::Link},
-    database::{
-        DialectOf, SqlDatabase,
-        transaction::{Fault, TransactionDialect},
-    },
+    connection::link::Link,
+    database::{DialectOf, SqlDatabase, transaction::TransactionDialect},
     sql::{
         checkpoints::CheckpointsSql,
         statement::{Planned, Statement},
     },
     transaction::{
-        finish, first_use::check_source, owned::OwnedTransaction as _, source::TransactionSource,
+        life_cycle::{self, Recovery},
+        owned::OwnedTransaction as _,
+        source::TransactionSource,
     },
 };
-
-/// Bounds the retries after a deadlock, a serialization failure or a failover.
-const MAX_ATTEMPTS: usize = 3;
 
 impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalCheckpointStore
     for SqlStreamCheckpoints<DB, D>
@@ -43,28 +39,22 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalCheckpointStore
                 "move reader {reader:?} of {stream:?} to {offset} in a transaction"
             ))
         };
-        check_source(&self.table, &self.source).await?;
-        let write_permit = self.write_lock.acquire().await;
-        let mut tries = 1..=MAX_ATTEMPTS;
+        let mut opening =
+            self.transactions.open(&self.table, self.handler_timeout, &context).await?;
         loop {
-            let connection = self.source.acquire(self.table.pool(), self.handler_timeout).await;
-            let mut connection = connection.map_err(failed(context))?;
-            let sql = self.table.sql_on(&mut connection.link()).await?;
+            let (mut connection, sql) = opening.connect().await?;
             match self.advance(&mut connection, &sql, (stream, reader), offset, wait).await {
                 Ok(true) => {
-                    connection.before_handler().await.map_err(failed(context))?;
-                    let (transaction, hold) = D::lend(connection, write_permit);
+                    let (transaction, hold) = opening.lend(connection).await?;
                     return Ok(TransactionClaim::Owned { transaction, hold });
                 }
                 Ok(false) => {
                     connection.roll_back().await;
                     return Ok(TransactionClaim::AlreadyConfirmed);
                 }
-                Err(error) => match connection.recover_from(&error).await {
-                    // Another transaction holds the row lock.
-                    Fault::LockTimeout => return Ok(TransactionClaim::InProgress),
-                    Fault::Conflict | Fault::ReadOnly | Fault::Lost if tries.next().is_some() => {}
-                    _ => return Err(failed(context)(error)),
+                Err(error) => match opening.recover(connection, error).await? {
+                    Recovery::Retry => {}
+                    Recovery::InProgress => return Ok(TransactionClaim::InProgress),
                 },
             }
         }
@@ -72,7 +62,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalCheckpointStore
 
     async fn commit(&self, hold: D::Hold, transaction: D::Transaction) -> Result<(), CommitError> {
         let context = || self.table.context("commit the handler's writes and the checkpoint");
-        finish::commit::<DB, D>(hold, transaction, context).await
+        life_cycle::commit::<DB, D>(hold, transaction, context).await
     }
 
     async fn roll_back(&self, hold: D::Hold) {
@@ -80,15 +70,15 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalCheckpointStore
     }
 
     async fn recover(&self, hold: D::Hold) -> bool {
-        finish::roll_back::<DB, D>(hold, self.table.table()).await
+        life_cycle::roll_back::<DB, D>(hold, self.table.table()).await
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_conflict::<DB, D>(error)
+        life_cycle::is_conflict::<DB, D>(error)
     }
 
     fn is_contention(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_contention(error, &self.source, self.table.pool())
+        life_cycle::is_contention(error, &self.transactions.source, self.table.pool())
     }
 
     fn set_handler_timeout(&mut self, timeout: Duration) {
@@ -107,7 +97,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlStreamCheckpoints<DB, D> {
         offset: i64,
         wait: Duration,
     ) -> sqlx::Result<bool> {
-        let planned = |it: Statement| self.table.plan(it, Planned::Inlined);
+        let planned = |statement: Statement| self.table.plan(statement, Planned::Inlined);
         let advance = || planned(DialectOf::<DB>::advance_row(sql, reader, offset, wait));
         connection.begin().await?;
         let connection = &mut connection.link();

@@ -28,9 +28,7 @@ use crate::{
         statement::{Planned, Statement},
         time::micros,
     },
-    transaction::{
-        first_use::check_source, owned::OwnedTransaction as _, source::TransactionSource,
-    },
+    transaction::{owned::OwnedTransaction as _, source::TransactionSource},
 };
 
 /// How long a key in another consumer's transaction may delay the other leases of a batch.
@@ -79,15 +77,11 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     ) -> Result<BatchClaim<D::Transaction, D::Hold>> {
         keys.iter().map(TypedKey::key).try_for_each(check_key)?;
         let context = || self.table.context(&format!("claim {} keys in a transaction", keys.len()));
-        check_source(&self.table, &self.source).await?;
-        let write_permit = self.write_lock.acquire().await;
-        let connection = self.source.acquire(self.table.pool(), self.handler_timeout).await;
-        let mut connection = connection.map_err(failed(context))?;
-        let sql = self.table.sql_on(&mut connection.link()).await?;
+        let opening = self.transactions.open(&self.table, self.handler_timeout, &context).await?;
+        let (mut connection, sql) = opening.connect().await?;
         match self.claim_batch_in(&mut connection, handlers, &sql, keys, wait).await {
             Ok(keys) => {
-                connection.before_handler().await.map_err(failed(context))?;
-                let (transaction, hold) = D::lend(connection, write_permit);
+                let (transaction, hold) = opening.lend(connection).await?;
                 Ok(BatchClaim { transaction, hold, keys })
             }
             Err(error) => {
@@ -165,7 +159,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> BatchTransactionalStore for SqlI
 
     async fn check_shared(&self, transaction: &mut D::Transaction) -> Result<bool> {
         let context = || self.table.context("continue a shared transaction");
-        let connection = D::owned(transaction);
+        let connection = D::loan(transaction).get_mut();
         match connection.depth() {
             0 => Ok(false),
             1 => match connection.link().script(&DialectOf::<DB>::after_handler()).await {

@@ -10,22 +10,18 @@ use acemq::{
 use super::{KeyRow, SqlIdempotency, check_key};
 use crate::{
     connection::failure::failed,
-    database::{
-        DialectOf, SqlDatabase,
-        transaction::{Fault, TransactionDialect},
-    },
+    database::{DialectOf, SqlDatabase, transaction::TransactionDialect},
     sql::{
         idempotency::IdempotencySql,
         statement::{Planned, Statement},
         time::micros,
     },
     transaction::{
-        finish, first_use::check_source, owned::OwnedTransaction as _, source::TransactionSource,
+        life_cycle::{self, Recovery},
+        owned::OwnedTransaction as _,
+        source::TransactionSource,
     },
 };
-
-/// Bounds the retries after a deadlock, a serialization failure, a failover or a lost connection.
-const MAX_ATTEMPTS: usize = 3;
 
 /// The state of a key before this claim. An expired key counts as `Nothing`.
 enum Found {
@@ -56,33 +52,20 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
         let key = typed.key();
         check_key(key)?;
         let context = || self.table.context(&format!("claim key {key:?} in a transaction"));
-        check_source(&self.table, &self.source).await?;
-        let write_permit = self.write_lock.acquire().await;
-        let mut tries = 1..=MAX_ATTEMPTS;
+        let mut opening =
+            self.transactions.open(&self.table, self.handler_timeout, &context).await?;
         loop {
-            let connection = self.source.acquire(self.table.pool(), self.handler_timeout).await;
-            let mut connection = connection.map_err(failed(context))?;
-            let sql = self.table.sql_on(&mut connection.link()).await?;
+            let (mut connection, sql) = opening.connect().await?;
             let found = match self.claim_in(&mut connection, &sql, typed, wait).await {
                 Ok(found) => found,
-                Err(error) => {
-                    let fault = connection.recover_from(&error).await;
-                    match fault {
-                        // Another transaction holds the row lock.
-                        Fault::LockTimeout => return Ok(Ok(TransactionClaim::InProgress)),
-                        Fault::Conflict | Fault::ReadOnly | Fault::Lost
-                            if tries.next().is_some() =>
-                        {
-                            continue;
-                        }
-                        _ => return Err(failed(context)(error)),
-                    }
-                }
+                Err(error) => match opening.recover(connection, error).await? {
+                    Recovery::Retry => continue,
+                    Recovery::InProgress => return Ok(Ok(TransactionClaim::InProgress)),
+                },
             };
             return Ok(match found {
                 Found::Nothing => {
-                    connection.before_handler().await.map_err(failed(context))?;
-                    let (transaction, hold) = D::lend(connection, write_permit);
+                    let (transaction, hold) = opening.lend(connection).await?;
                     Ok(TransactionClaim::Owned { transaction, hold })
                 }
                 Found::Confirmed(tag) => {
@@ -101,7 +84,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
 
     async fn commit(&self, hold: D::Hold, transaction: D::Transaction) -> Result<(), CommitError> {
         let context = || self.table.context("commit the handler's writes and the key");
-        finish::commit::<DB, D>(hold, transaction, context).await
+        life_cycle::commit::<DB, D>(hold, transaction, context).await
     }
 
     async fn roll_back(&self, hold: D::Hold) {
@@ -109,15 +92,15 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
     }
 
     async fn recover(&self, hold: D::Hold) -> bool {
-        finish::roll_back::<DB, D>(hold, self.table.table()).await
+        life_cycle::roll_back::<DB, D>(hold, self.table.table()).await
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_conflict::<DB, D>(error)
+        life_cycle::is_conflict::<DB, D>(error)
     }
 
     fn is_contention(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_contention(error, &self.source, self.table.pool())
+        life_cycle::is_contention(error, &self.transactions.source, self.table.pool())
     }
 
     fn set_handler_timeout(&mut self, timeout: Duration) {
@@ -125,12 +108,12 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
     }
 
     fn pool_size(&self) -> Option<usize> {
-        self.source.pool_size(self.table.pool())
+        self.transactions.source.pool_size(self.table.pool())
     }
 
     async fn check(&self) -> Result<()> {
         self.table.inspected("inspect the table").await?;
-        check_source(&self.table, &self.source).await
+        self.transactions.check(&self.table).await
     }
 
     fn retention(&self) -> Option<Duration> {
@@ -149,7 +132,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     ) -> sqlx::Result<Found> {
         let (key, tag) = (key.key(), key.tag().unwrap_or_default());
         let (sql, retention) = (&sql.in_transaction, micros(self.retention));
-        let planned = |it: Statement| self.table.plan(it, Planned::Inlined);
+        let planned = |statement: Statement| self.table.plan(statement, Planned::Inlined);
         connection.begin().await?;
         let insert = DialectOf::<DB>::claim_row(sql, key, self.name.token(), retention, wait);
         if connection.link().fetch(planned(insert.text(tag))).await?.is_one() {

@@ -216,7 +216,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
                 format!("{}: the store has no outbox; give it one with `outbox`", context()),
             ));
         };
-        let _write_permit = self.write_lock.acquire().await;
+        let _write_permit = self.transactions.write_permit().await;
         let mut connection = Guarded::open(self.table.pool()).await.map_err(failed(context))?;
         let prepared = self.table.sql(&mut connection).await?;
         prepared.check::<DB>(claim.key(), &write.state)?;

@@ -2,16 +2,14 @@
 
 use std::{error::Error as StdError, time::Duration};
 
-use acemq::{CommitError, Error, ErrorKind, Result, SagaClaim, SagaWrite, TransactionalSagaStore};
+use acemq::{CommitError, Result, SagaClaim, SagaWrite, TransactionalSagaStore};
 
 use super::{SqlSagaStore, store::write_statement};
 use crate::{
     connection::failure::failed,
     database::SqlDatabase,
     sql::statement::Planned,
-    transaction::{
-        finish, first_use::check_source, owned::OwnedTransaction as _, source::TransactionSource,
-    },
+    transaction::{life_cycle, owned::OwnedTransaction as _, source::TransactionSource},
 };
 
 impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSagaStore<DB, D> {
@@ -35,26 +33,12 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSa
     ) -> Result<bool, CommitError> {
         let context = || self.table.context(&format!("commit a step of saga {}", claim.key()));
         let rolled_back = CommitError::RolledBack;
-        let misused =
-            |how: &str| rolled_back(Error::new(ErrorKind::Config, format!("{}: {how}", context())));
-        let Some(mut connection) = D::take_returned(&hold, transaction) else {
-            return Err(misused("the step returned another step's transaction"));
-        };
-        if connection.depth() > 1 {
-            return Err(misused(
-                "the step left a savepoint open; commit or drop what `begin` returns",
-            ));
-        }
+        let mut connection = life_cycle::take_back::<DB, D>(&hold, transaction, "step", context)?;
         // This fails if an earlier error has aborted the transaction on PostgreSQL.
         match connection.before_commit().await {
             Ok(true) => {}
             Ok(false) => {
-                let text = format!(
-                    "{}: the step has ended the transaction with COMMIT, ROLLBACK or an implicit \
-                     commit; its writes may be partially committed",
-                    context()
-                );
-                return Err(CommitError::Unknown(Error::new(ErrorKind::Config, text)));
+                return Err(CommitError::Unknown(life_cycle::already_ended(context(), "step")));
             }
             Err(cause) => return Err(rolled_back(failed(context)(cause))),
         }
@@ -67,7 +51,10 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSa
             connection.roll_back().await;
             return Ok(false);
         }
-        connection.commit().await.map_err(|cause| finish::commit_error::<DB>(cause, context))?;
+        connection
+            .commit()
+            .await
+            .map_err(|cause| life_cycle::commit_error::<DB>(cause, context))?;
         Ok(true)
     }
 
@@ -76,28 +63,24 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSa
     }
 
     async fn recover(&self, hold: D::Hold) -> bool {
-        finish::roll_back::<DB, D>(hold, self.table.table()).await
+        life_cycle::roll_back::<DB, D>(hold, self.table.table()).await
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_conflict::<DB, D>(error)
+        life_cycle::is_conflict::<DB, D>(error)
     }
 
     fn is_contention(&self, error: &(dyn StdError + 'static)) -> bool {
-        finish::is_contention(error, &self.source, self.table.pool())
+        life_cycle::is_contention(error, &self.transactions.source, self.table.pool())
     }
 }
 
 impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
     async fn open_for_step(&self, timeout: Option<Duration>) -> Result<(D::Transaction, D::Hold)> {
         let context = || self.table.context("begin a step's transaction");
-        check_source(&self.table, &self.source).await?;
-        let write_permit = self.write_lock.acquire().await;
-        let connection = self.source.acquire(self.table.pool(), timeout).await;
-        let mut connection = connection.map_err(failed(context))?;
-        self.table.sql_on(&mut connection.link()).await?;
+        let opening = self.transactions.open(&self.table, timeout, &context).await?;
+        let (mut connection, _) = opening.connect().await?;
         connection.begin().await.map_err(failed(context))?;
-        connection.before_handler().await.map_err(failed(context))?;
-        Ok(D::lend(connection, write_permit))
+        opening.lend(connection).await
     }
 }

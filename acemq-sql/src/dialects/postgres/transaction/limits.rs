@@ -100,20 +100,36 @@ pub(super) async fn begin_with(
     more: &str,
 ) -> sqlx::Result<Scope> {
     let state = PoolState::of(pool);
-    let settings = match state.settings.get() {
-        Some(settings) => settings,
-        // Not under the cell's lock, where one silent connection would block the others.
-        None => {
-            let link = &mut Link::Sqlx(&mut *connection);
-            let can_check = Box::pin(try_connection_check(link)).await?;
-            let settings = Box::pin(read_settings(link, can_check)).await?;
-            state.settings.get_or_init(|| async { settings }).await
-        }
-    };
+    let settings = settings(&state, &mut Link::Sqlx(&mut *connection), None).await?;
     let sql =
         AssertSqlSafe(format!("BEGIN{}{more}", local_settings(settings, timeout))).into_sql_str();
     PgTransactionManager::begin(connection, Some(sql)).await?;
     Ok(Scope { checks_connection: checks_connection(settings), commit: COMMIT })
+}
+
+/// The pool's settings, read on first use. In a transaction, `reset` has to follow each query.
+pub(crate) async fn settings<'s>(
+    state: &'s PoolState,
+    link: &mut Link<'_, Postgres>,
+    reset: Option<&str>,
+) -> sqlx::Result<&'s Settings> {
+    if let Some(settings) = state.settings.get() {
+        return Ok(settings);
+    }
+    // Not under the cell's lock, where one silent connection would block the others.
+    let read = Box::pin(async {
+        let can_check = try_connection_check(link).await?;
+        if let Some(reset) = reset {
+            link.script(reset).await?;
+        }
+        let settings = read_settings(link, can_check).await?;
+        if let Some(reset) = reset {
+            link.script(reset).await?;
+        }
+        sqlx::Result::Ok(settings)
+    });
+    let settings = read.await?;
+    Ok(state.settings.get_or_init(|| async { settings }).await)
 }
 
 /// The statements that follow `BEGIN`, each after a semicolon. They run no query, so the transaction
@@ -151,7 +167,7 @@ fn tighten(settings: &Settings, limits: impl IntoIterator<Item = (&'static str, 
 
 /// Whether the server accepts the connection check. It needs PostgreSQL 14, and some operating
 /// systems reject it. An open transaction must be rolled back afterwards.
-pub(crate) async fn try_connection_check(link: &mut Link<'_, Postgres>) -> sqlx::Result<bool> {
+async fn try_connection_check(link: &mut Link<'_, Postgres>) -> sqlx::Result<bool> {
     let (check, interval) = CONNECTION_CHECK;
     match link.script(&format!("SELECT set_config('{check}', '{interval}', true)")).await {
         Ok(()) => Ok(true),
@@ -166,7 +182,7 @@ pub(crate) async fn try_connection_check(link: &mut Link<'_, Postgres>) -> sqlx:
 }
 
 /// Reads the settings that this server supports.
-pub(crate) async fn read_settings(
+async fn read_settings(
     link: &mut Link<'_, Postgres>,
     can_check_connection: bool,
 ) -> sqlx::Result<Vec<(String, u64)>> {
