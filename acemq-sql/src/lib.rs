@@ -1,8 +1,55 @@
 //! SQL stores for acemq, built on `sqlx`. They keep their tables in your application's database.
 //!
-//! - [`SqlOutbox`] adds messages in your transaction, for a relay to publish.
-//! - [`SqlIdempotency`] deduplicates messages. With a [`HandlerTransaction`], the handler's writes
-//!   and the message's key commit together.
+//! The outbox publishes an event only if your transaction commits. The idempotency store, or inbox,
+//! makes its handler take effect exactly once.
+//!
+//! ```
+//! # #[cfg(feature = "sqlite")]
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> anyhow::Result<()> {
+//! use acemq::{Event, Message, OutboxRelay, consume::Router, outbox::RelayOrder};
+//! use acemq_sql::{SqliteIdempotency, SqliteOutbox, SqliteTx}; // or Postgres…, MySql…
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct OrderPlaced {
+//!     id: u32,
+//! }
+//!
+//! impl Event for OrderPlaced {
+//!     const EXCHANGE: &str = "orders";
+//!     const TYPE: &str = "order.placed";
+//! }
+//!
+//! // The charge and the message's id commit together, so a duplicate is skipped.
+//! async fn charge(order: Message<OrderPlaced>, tx: &mut SqliteTx) -> anyhow::Result<()> {
+//!     let insert = sqlx::query("INSERT INTO charges VALUES ($1)").bind(order.payload().id);
+//!     insert.execute(&mut **tx).await?;
+//!     Ok(())
+//! }
+//!
+//! # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
+//! # sqlx::query("CREATE TABLE charges (order_id)").execute(&pool).await?;
+//! let inbox = SqliteIdempotency::new(pool.clone());
+//! let outbox = SqliteOutbox::new(pool.clone());
+//! inbox.create_table_if_absent().await?;
+//! outbox.create_table_if_absent().await?;
+//!
+//! let mq = acemq::connect("memory://sql-example").await?; // or amqp://user:password@host
+//! let _billing = mq.subscribe("billing", Router::new().on_event(charge)).in_transaction(inbox).await?;
+//! let _relay = OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::PerOrderingKey).start();
+//!
+//! let placed = mq.record(&OrderPlaced { id: 1 }).await?;
+//! let mut tx = pool.begin().await?;
+//! // … save the order …
+//! outbox.add(&mut tx, &placed).await?;
+//! tx.commit().await?;
+//! # Ok(mq.close().await?) }
+//! # #[cfg(not(feature = "sqlite"))] fn main() {}
+//! ```
+//!
+//! # Stores
+//!
+//! - [`SqlOutbox`] adds events and timers in your transaction, for a relay to publish.
+//! - [`SqlIdempotency`] deduplicates messages, in the handler's [`HandlerTransaction`].
 //! - [`SqlSchemaRegistry`] assigns ids to schemas.
 //! - [`SqlStreamCheckpoints`] stores the offsets of stream readers.
 //! - [`SqlSagaStore`] stores the progress of durable sagas.

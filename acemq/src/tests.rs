@@ -1,6 +1,10 @@
 //! The import rules of `acemq` and `acemq-sql`, checked on their source text.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+};
 
 type ModulePath = Vec<String>;
 /// The imports of each file, as absolute paths.
@@ -77,8 +81,12 @@ fn check_driver_layers(files: &Graph) {
 fn check_acyclic(mut files: Graph) {
     while !files.is_empty() {
         let before = files.clone();
-        files.retain(|_, imports| imports.iter().any(|import| before.contains_key(import)));
-        assert!(files.len() < before.len(), "import cycle among {:?}", files.keys());
+        let imported: BTreeSet<_> = before.values().flatten().collect();
+        files.retain(|file, imports| {
+            imported.contains(file) && imports.iter().any(|import| before.contains_key(import))
+        });
+        let names: Vec<_> = files.keys().map(|file| file.join("::")).collect();
+        assert!(files.len() < before.len(), "import cycle among {names:?}");
     }
 }
 

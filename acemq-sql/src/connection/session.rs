@@ -86,15 +86,12 @@ impl<DB: SqlDatabase> Session<DB> {
         true
     }
 
-    /// Runs DDL, ignoring objects that already exist.
-    pub(crate) async fn create(&mut self, statements: Vec<String>) -> sqlx::Result<()> {
-        for statement in statements {
-            match self.run(Statement::new(&statement.into()).inlined()).await {
-                Err(error) if !DialectOf::<DB>::already_exists(&error) => return Err(error),
-                _ => {}
-            }
+    /// Runs DDL, ignoring an object that already exists.
+    pub(crate) async fn create(&mut self, sql: &str) -> sqlx::Result<()> {
+        match self.run(Statement::new(&sql.into()).inlined()).await {
+            Err(error) if !DialectOf::<DB>::already_exists(&error) => Err(error),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// The `$1` of a batch change: the ids that `pick` selects, or without it the row limit.

@@ -73,6 +73,11 @@ impl Statement {
         self.value(Value::Integer(value))
     }
 
+    /// A limit of rows or bytes, which saturates.
+    pub(crate) fn limit(self, limit: impl TryInto<i64>) -> Self {
+        self.integer(limit.try_into().unwrap_or(i64::MAX))
+    }
+
     pub(crate) fn list(self, values: Vec<String>) -> Self {
         self.value(Value::List(values))
     }

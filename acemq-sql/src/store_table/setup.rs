@@ -96,7 +96,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
                 return created;
             }
             tracing::debug!(table = %self.table, "creating {object}");
-            created = Session::new(&self.pool).create(vec![statement.clone()]).await;
+            created = Session::new(&self.pool).create(&statement).await;
             if !created.as_ref().is_err_and(is_locked::<DB>) {
                 return created;
             }

@@ -30,43 +30,22 @@ const MAX_NAME: usize = 255;
 
 /// Stores stream checkpoints in the application's database, one row per reader. Cheap to clone.
 ///
-/// Pass it to [`checkpoint`](acemq::streams::StreamConsumerBuilder::checkpoint), or to
-/// [`start_in_transaction`](acemq::streams::StreamConsumerBuilder::start_in_transaction) if the handler
-/// writes to the same database.
-///
-/// ```
-/// # #[cfg(feature = "sqlite")]
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use acemq::streams::StreamCheckpointStore;
-/// use acemq_sql::SqliteStreamCheckpoints;
-///
-/// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
-/// let checkpoints = SqliteStreamCheckpoints::new(pool);
-/// checkpoints.create_table_if_absent().await?; // in production, a migration does this
-///
-/// checkpoints.save("orders.log", "billing", 41).await?;
-/// assert_eq!(checkpoints.load("orders.log", "billing").await?, Some(41));
-/// # Ok(()) }
-/// # #[cfg(not(feature = "sqlite"))] fn main() {}
-/// ```
-///
-/// A projection that commits its rows and its checkpoint together:
+/// Pass it to [`start_in_transaction`](acemq::streams::StreamConsumerBuilder::start_in_transaction), so
+/// that a projection's rows and its checkpoint commit together. If the handler does not write to this
+/// database, pass it to [`checkpoint`](acemq::streams::StreamConsumerBuilder::checkpoint) instead.
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
 /// # mod example {
 /// use acemq::{Client, HandlerError, Message, Result, streams::{StreamConsumer, StreamOffset}};
-/// use acemq_sql::{HandlerTransaction, SqliteStreamCheckpoints};
+/// use acemq_sql::{SqliteStreamCheckpoints, SqliteTx};
 ///
-/// async fn project(
-///     message: Message<i64>,
-///     mut transaction: HandlerTransaction<sqlx::Sqlite>,
-/// ) -> Result<HandlerTransaction<sqlx::Sqlite>, HandlerError> {
+/// async fn project(message: Message<i64>, mut tx: SqliteTx) -> Result<SqliteTx, HandlerError> {
 ///     sqlx::query("UPDATE turnover SET cents = cents + $1")
 ///         .bind(*message.payload())
-///         .execute(&mut *transaction)
+///         .execute(&mut *tx)
 ///         .await?;
-///     Ok(transaction)
+///     Ok(tx)
 /// }
 ///
 /// async fn start(mq: &Client, pool: sqlx::SqlitePool) -> Result<StreamConsumer> {

@@ -46,32 +46,43 @@ const MAX_KEY: usize = 255;
 const MAX_ATTEMPTS: usize = 3;
 const CONFIRMED: &str = "CONFIRMED";
 
-/// An idempotency store in the application's database. Cheap to clone.
+/// An idempotency store, or inbox, in the application's database. Cheap to clone.
 ///
-/// Pass it to [`idempotent`](acemq::ConsumerBuilder::idempotent) for deduplication, or to
-/// [`start_in_transaction`](acemq::ConsumerBuilder::start_in_transaction) if the handler writes to
-/// the same database.
-///
-/// By default the lease is 5 minutes and the retention 24 hours, by the database's clock. Claiming
-/// a new key, or a batch of them, takes one statement. Expired rows stay until you call
-/// [`purge_expired`](IdempotencyStore::purge_expired).
+/// Pass it to [`in_transaction`](acemq::Subscribe::in_transaction). A message's id and the handler's
+/// writes then commit together, so the message takes effect exactly once.
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use acemq::idempotency::{Claim, IdempotencyStore};
-/// use acemq_sql::SqliteIdempotency;
+/// # mod example {
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct OrderPlaced { id: u32 }
+/// # impl acemq::Event for OrderPlaced {
+/// #     const EXCHANGE: &str = "orders";
+/// #     const TYPE: &str = "order.placed";
+/// # }
+/// use acemq::{Client, Consumer, Message, consume::Router};
+/// use acemq_sql::{SqliteIdempotency, SqliteTx};
 ///
-/// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
-/// let store = SqliteIdempotency::new(pool);
-/// store.create_table_if_absent().await?;      // in production, a migration does this
+/// async fn charge(order: Message<OrderPlaced>, tx: &mut SqliteTx) -> anyhow::Result<()> {
+///     let insert = sqlx::query("INSERT INTO charges VALUES ($1)").bind(order.payload().id);
+///     insert.execute(&mut **tx).await?;
+///     Ok(())
+/// }
 ///
-/// let Claim::Owned(lease) = store.try_claim("order-1").await? else { panic!("a new key") };
-/// store.confirm(&lease).await?;
-/// assert_eq!(store.try_claim("order-1").await?, Claim::AlreadyConfirmed);
-/// # Ok(()) }
-/// # #[cfg(not(feature = "sqlite"))] fn main() {}
+/// async fn start(mq: &Client, pool: sqlx::SqlitePool) -> acemq::Result<Consumer> {
+///     let router = Router::new().on_event(charge);
+///     mq.subscribe("billing", router).in_transaction(SqliteIdempotency::new(pool)).await
+/// }
+/// # }
 /// ```
+///
+/// If the handler's effect is outside this database, pass the store to
+/// [`idempotent`](acemq::ConsumerBuilder::idempotent) instead. That leases the key while the handler
+/// runs, so a crash right after its work repeats it.
+///
+/// By default the lease is 5 minutes and the retention 24 hours, by the database's clock. Claiming
+/// a new key, or a batch of them, takes one statement. Expired rows stay until
+/// [`maintenance`](acemq::maintenance) or [`purge_expired`](IdempotencyStore::purge_expired) deletes them.
 pub struct SqlIdempotency<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
     transactions: Transactions<D>,
     table: StoreTable<DB, IdempotencySql>,
@@ -319,12 +330,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> IdempotencyStore for SqlIdempote
     }
 
     async fn size(&self) -> Result<u64> {
-        let (mut session, sql) = self.table.prepared("count the keys").await?;
-        let rows = session
-            .fetch(self.table.statement(&sql.size))
-            .await
-            .map_err(failed(|| self.table.context("count the keys")))?;
-        Ok(rows.count())
+        Ok(self.table.fetch("count the keys", |sql| Statement::new(&sql.size)).await?.count())
     }
 }
 

@@ -48,38 +48,42 @@ use crate::{
 
 /// A transactional outbox in the application's database.
 ///
-/// [`add`](Self::add) inserts a record in your transaction, so both commit or roll back together.
-/// The relay uses the pool. The table can be one that AceMQ for Ruby created through Rails. It is
-/// validated on first use, for what that operation needs, and later changes are followed.
+/// Encode an event with [`Client::record`](acemq::Client::record), and [`add`](Self::add) it in your
+/// transaction, so that both commit or roll back together. An [`OutboxRelay`](acemq::OutboxRelay)
+/// publishes it through the pool. With [`PerOrderingKey`](acemq::outbox::RelayOrder::PerOrderingKey),
+/// events with the same [ordering key](acemq::Event::ordering_key) stay in order.
 ///
-/// The outboxes of AceMQ for Java, Go, Python and .NET can be relayed and administered, but not
-/// added to. Those of Go and Python have no leases: the relay must replace the service's own, and
-/// holds the leader lock until it is dropped.
+/// ```
+/// # use acemq_sql::{SqlDatabase, SqlOutbox};
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct OrderPlaced { id: u32 }
+/// # impl acemq::Event for OrderPlaced {
+/// #     const EXCHANGE: &str = "orders";
+/// #     const TYPE: &str = "order.placed";
+/// # }
+/// # async fn example<DB: SqlDatabase>(mq: acemq::Client, pool: sqlx::Pool<DB>) -> anyhow::Result<()> {
+/// use acemq::{OutboxRelay, outbox::RelayOrder};
+///
+/// let outbox = SqlOutbox::new(pool.clone());
+/// let _relay = OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::PerOrderingKey).start();
+///
+/// let placed = mq.record(&OrderPlaced { id: 1 }).await?;
+/// let mut tx = pool.begin().await?;
+/// // … save the order …
+/// outbox.add(&mut tx, &placed).await?;
+/// tx.commit().await?;
+/// # Ok(()) }
+/// ```
+///
+/// For a message that is not an event, build the record with a [`Publisher`](acemq::Publisher).
+///
+/// The table can be one that AceMQ for Ruby created through Rails. It is validated on first use, for
+/// what that operation needs, and later changes are followed. The outboxes of AceMQ for Java, Go,
+/// Python and .NET can be relayed and administered, but not added to. Those of Go and Python have no
+/// leases: the relay must replace the service's own, and holds the leader lock until it is dropped.
 ///
 /// Cheap to clone. Clones share the pool and the relay's wake-up signal, but claim under different
 /// names.
-///
-/// ```
-/// # #[cfg(feature = "sqlite")]
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use acemq::{Envelope, OutboxRecord, outbox::OutboxStore};
-/// use acemq_sql::SqliteOutbox;
-///
-/// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
-/// let outbox = SqliteOutbox::new(pool.clone());
-/// outbox.create_table_if_absent().await?;     // in production, a migration does this
-///
-/// let envelope = Envelope::new("order.placed");
-/// let record = OutboxRecord::new("orders", "order.placed", "text/plain", "o-1", &envelope)?;
-/// let mut transaction = pool.begin().await?;
-/// // … the application's own writes …
-/// outbox.add(&mut transaction, &record).await?;
-/// transaction.commit().await?;
-/// outbox.wake();                              // optional: the relay also polls
-/// assert_eq!(outbox.pending_count().await?, 1);
-/// # Ok(()) }
-/// # #[cfg(not(feature = "sqlite"))] fn main() {}
-/// ```
 pub struct SqlOutbox<DB: SqlDatabase> {
     table: StoreTable<DB, OutboxSql>,
     /// The same table, which has to meet more requirements for inserts.

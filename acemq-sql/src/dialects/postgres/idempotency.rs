@@ -1,8 +1,13 @@
 //! Idempotency SQL for PostgreSQL.
 
-use super::{syntax::PostgresSyntax, transaction};
+use super::{
+    syntax::{PostgresSyntax, compared, written},
+    transaction::with_lock_timeout,
+};
 use crate::sql::{
-    idempotency::{BatchClaimSql, ClaimSql, IdempotencySyntax},
+    idempotency::{
+        BatchClaimSql, ClaimSql, ConfirmedColumns, IdempotencySyntax, KeyColumns, tags::TAG,
+    },
     syntax::Syntax,
 };
 
@@ -23,10 +28,58 @@ impl IdempotencySyntax for PostgresSyntax<'_> {
     }
 
     fn claim_batch(&self) -> BatchClaimSql {
-        transaction::batch_claim_sql(self.table, self.layout)
+        let t = self.table();
+        let (now, seen) = (written(self.layout.times), compared(self.layout.times));
+        let insert = format!(
+            "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+             SELECT message_id, $5::text, \
+             CASE WHEN $5::text = 'CLAIMED' THEN $4::text ELSE {TAG} END, {now}, \
+             {now} + $3 * INTERVAL '1 microsecond' FROM lock_wait, unnest($1) AS message_id \
+             ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
+        );
+        BatchClaimSql {
+            // Without a row, `lock_timeout` is not restored. The transaction then ends unused.
+            insert: with_lock_timeout(&insert, "unnest(array_agg(message_id))", "").into(),
+            confirmed: format!(
+                "SELECT {} FROM {t} \
+                 WHERE message_id = ANY($1) AND state = 'CONFIRMED' AND expires_at > {seen}",
+                ConfirmedColumns { key: "message_id", tag: "claimed_by" }
+            )
+            .into(),
+        }
     }
 
     fn claim_in_transaction(&self) -> ClaimSql {
-        transaction::claim_sql(self.table, self.layout)
+        let t = self.table();
+        let (now, seen) = (written(self.layout.times), compared(self.layout.times));
+        let columns = "(message_id, state, claimed_by, recorded_at, expires_at)";
+        let confirmed = |retention: &str, tag: &str| {
+            let expiry = format!("{now} + {retention} * INTERVAL '1 microsecond'");
+            format!("$1, 'CONFIRMED', NULLIF({tag}, ''), {now}, {expiry}")
+        };
+        let insert = format!(
+            "INSERT INTO {t} {columns} SELECT {} FROM lock_wait \
+             ON CONFLICT (message_id) DO NOTHING RETURNING 1",
+            confirmed("$3", "$4")
+        );
+        let select = format!(
+            "SELECT i.state, (i.expires_at <= {seen})::int::bigint AS expired, i.claimed_by \
+             FROM lock_wait, {t} AS i WHERE i.message_id = $1 FOR UPDATE OF i"
+        );
+        let key =
+            KeyColumns { state: "max(state)", is_expired: "max(expired)", tag: "max(claimed_by)" };
+        ClaimSql {
+            insert: with_lock_timeout(&insert, "count(*)", "").into(),
+            // Without `HAVING`, the aggregate would return a row for a missing key.
+            select: with_lock_timeout(&select, &key.to_string(), "HAVING count(*) > 0").into(),
+            confirm: format!(
+                "INSERT INTO {t} {columns} VALUES ({}) ON CONFLICT (message_id) DO UPDATE \
+                 SET state = EXCLUDED.state, claimed_by = EXCLUDED.claimed_by, \
+                 recorded_at = EXCLUDED.recorded_at, expires_at = EXCLUDED.expires_at",
+                confirmed("$2", "$3")
+            )
+            .into(),
+            batch: self.claim_batch(),
+        }
     }
 }

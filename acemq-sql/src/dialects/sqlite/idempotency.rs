@@ -1,8 +1,10 @@
 //! Idempotency SQL for SQLite.
 
-use super::{syntax::SqliteSyntax, transaction};
+use super::syntax::{NOW, SqliteSyntax, later};
 use crate::sql::{
-    idempotency::{BatchClaimSql, ClaimSql, IdempotencySyntax},
+    idempotency::{
+        BatchClaimSql, ClaimSql, ConfirmedColumns, IdempotencySyntax, KeyColumns, tags::TAG,
+    },
     syntax::Syntax,
 };
 
@@ -25,10 +27,46 @@ impl IdempotencySyntax for SqliteSyntax<'_> {
     }
 
     fn claim_batch(&self) -> BatchClaimSql {
-        transaction::batch_claim_sql(self.table)
+        let (t, expiry) = (self.table(), later("$2"));
+        BatchClaimSql {
+            // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
+            insert: format!(
+                "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+                 SELECT message_id, $4, CASE WHEN $4 = 'CLAIMED' THEN $3 ELSE {TAG} END, {NOW}, {expiry} \
+                 FROM (SELECT value AS message_id FROM json_each($1)) WHERE true \
+                 ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
+            )
+            .into(),
+            confirmed: format!(
+                "SELECT {} FROM {t} WHERE message_id IN (SELECT value FROM json_each($1)) \
+                 AND CAST(state AS TEXT) = 'CONFIRMED' AND expires_at > {NOW}", ConfirmedColumns { key: "message_id", tag: "CAST(claimed_by AS TEXT)" }
+            )
+            .into(),
+        }
     }
 
     fn claim_in_transaction(&self) -> ClaimSql {
-        transaction::claim_sql(self.table)
+        let t = self.table();
+        let expiry = later("$2");
+        let key = KeyColumns {
+            state: "CAST(state AS TEXT)",
+            is_expired: &format!("expires_at <= {NOW}"),
+            tag: "CAST(claimed_by AS TEXT)",
+        };
+        ClaimSql {
+            insert: format!(
+                "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+                 VALUES ($1, 'CONFIRMED', NULLIF($3, ''), {NOW}, {expiry}) \
+                 ON CONFLICT (message_id) DO NOTHING RETURNING 1"
+            )
+            .into(),
+            select: format!("SELECT {key} FROM {t} WHERE message_id = $1").into(),
+            confirm: format!(
+                "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULLIF($3, ''), recorded_at = {NOW}, \
+                 expires_at = {expiry} WHERE message_id = $1"
+            )
+            .into(),
+            batch: self.claim_batch(),
+        }
     }
 }

@@ -6,17 +6,13 @@ use std::time::Duration;
 
 use sqlx::{Sqlite, error::DatabaseError, sqlite::SqliteError};
 
-use super::{
-    SqliteDialect,
-    syntax::{NOW, later},
-};
+use super::SqliteDialect;
 use crate::{
     database::transaction::{Fault, TransactionDialect},
     sql::{
         checkpoints::CheckpointsSql,
-        idempotency::{BatchClaimSql, ClaimSql, ConfirmedColumns, KeyColumns, NewRows, tags::TAG},
+        idempotency::{BatchClaimSql, ClaimSql, NewRows},
         statement::Statement,
-        table::Table,
     },
 };
 
@@ -69,50 +65,6 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
             Some(NOMEM) => Fault::Lost,
             _ => Fault::Other,
         }
-    }
-}
-
-pub(super) fn claim_sql(table: &Table) -> ClaimSql {
-    let t = table.quoted('"');
-    let expiry = later("$2");
-    let key = KeyColumns {
-        state: "CAST(state AS TEXT)",
-        is_expired: &format!("expires_at <= {NOW}"),
-        tag: "CAST(claimed_by AS TEXT)",
-    };
-    ClaimSql {
-        insert: format!(
-            "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
-             VALUES ($1, 'CONFIRMED', NULLIF($3, ''), {NOW}, {expiry}) \
-             ON CONFLICT (message_id) DO NOTHING RETURNING 1"
-        )
-        .into(),
-        select: format!("SELECT {key} FROM {t} WHERE message_id = $1").into(),
-        confirm: format!(
-            "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULLIF($3, ''), recorded_at = {NOW}, \
-             expires_at = {expiry} WHERE message_id = $1"
-        )
-        .into(),
-        batch: batch_claim_sql(table),
-    }
-}
-
-pub(super) fn batch_claim_sql(table: &Table) -> BatchClaimSql {
-    let (t, expiry) = (table.quoted('"'), later("$2"));
-    BatchClaimSql {
-        // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
-        insert: format!(
-            "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
-             SELECT message_id, $4, CASE WHEN $4 = 'CLAIMED' THEN $3 ELSE {TAG} END, {NOW}, {expiry} \
-             FROM (SELECT value AS message_id FROM json_each($1)) WHERE true \
-             ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
-        )
-        .into(),
-        confirmed: format!(
-            "SELECT {} FROM {t} WHERE message_id IN (SELECT value FROM json_each($1)) \
-             AND CAST(state AS TEXT) = 'CONFIRMED' AND expires_at > {NOW}", ConfirmedColumns { key: "message_id", tag: "CAST(claimed_by AS TEXT)" }
-        )
-        .into(),
     }
 }
 

@@ -13,8 +13,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use acemq::{ClaimRequest, ClaimedRecord, Error, ErrorKind, OutboxStore, RelayOrder, Result};
 
 use self::choice::{
-    Choice, Destination, MIN_PAGE_ROWS, Sequence, remove_after_gaps, sql_limit,
-    truncate_to_byte_limit,
+    Choice, Destination, MIN_PAGE_ROWS, Sequence, remove_after_gaps, truncate_to_byte_limit,
 };
 use super::{SqlOutbox, row::in_order};
 use crate::{
@@ -126,10 +125,10 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
                 (_, ClaimQuery::AtOnce(claim)) => {
                     let claim = Statement::new(claim)
                         .inlined()
-                        .integer(sql_limit(request.limit()))
+                        .limit(request.limit())
                         .text(token)
                         .integer(micros(request.lease))
-                        .integer(i64::try_from(request.bytes).unwrap_or(i64::MAX));
+                        .limit(request.bytes);
                     let rows = session.fetch(claim).await?;
                     return Ok(in_order(sql, &rows, token));
                 }
@@ -181,7 +180,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         missed: &HashSet<String>,
     ) -> sqlx::Result<Vec<Choice>> {
         let limit = request.limit().saturating_add(self.local_leases.prune() + missed.len());
-        let rows = session.fetch(Statement::new(pick).inlined().integer(sql_limit(limit))).await?;
+        let rows = session.fetch(Statement::new(pick).inlined().limit(limit)).await?;
         let choice = |row: RowRef<'_, DB>| Choice {
             id: row.text(PickColumns::id).unwrap_or_default(),
             sequence: None,
@@ -208,10 +207,10 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let mut is_done = false;
         while !is_done && chosen.len() < request.records {
             let scan = match &after {
-                None => Statement::new(&sql.by_key).inlined().integer(sql_limit(page)),
+                None => Statement::new(&sql.by_key).inlined().limit(page),
                 Some((exchange, routing_key)) => Statement::new(&sql.after_key)
                     .inlined()
-                    .integer(sql_limit(page))
+                    .limit(page)
                     .text(exchange.as_str())
                     .text(routing_key.as_str()),
             };
@@ -248,7 +247,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         request: ClaimRequest,
         missed: &HashSet<String>,
     ) -> sqlx::Result<Vec<Choice>> {
-        let scan = Statement::new(&sql.by_age).inlined().integer(sql_limit(request.records));
+        let scan = Statement::new(&sql.by_age).inlined().limit(request.records);
         let rows = self.candidates(session, scan, missed).await?;
         let free = rows.iter().take_while(|row| row.is_free);
         Ok(free.map(|row| row.choose(Sequence::Table)).collect())

@@ -24,7 +24,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// ```
     /// # use acemq_sql::{SqlDatabase, SqlOutbox};
     /// # async fn example(outbox: SqlOutbox<impl SqlDatabase>) -> acemq::Result<()> {
-    /// let table = outbox.inspect(Some(acemq::outbox::RelayOrder::Strict)).await?;
+    /// let table = outbox.inspect(Some(acemq::outbox::RelayOrder::PerOrderingKey)).await?;
     /// assert!(table.warnings.is_empty(), "{:?}", table.warnings);
     /// # Ok(()) }
     /// ```

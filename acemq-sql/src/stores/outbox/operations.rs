@@ -87,7 +87,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     pub async fn published_count_up_to(&self, older_than: Duration, limit: usize) -> Result<u64> {
         let count = |sql: &OutboxSql| {
             let count = Statement::new(sql.purgeable_up_to.as_ref()?).integer(micros(older_than));
-            Some(count.integer(i64::try_from(limit).unwrap_or(i64::MAX)))
+            Some(count.limit(limit))
         };
         Ok(self.select("count the published records", count).await?.count())
     }

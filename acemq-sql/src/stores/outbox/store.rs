@@ -175,8 +175,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
 
     #[doc(hidden)]
     async fn sample(&self, limit: u64) -> Result<OutboxSample> {
-        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let sample = |sql: &OutboxSql| Some(Statement::new(&sql.sample).integer(limit));
+        let sample = |sql: &OutboxSql| Some(Statement::new(&sql.sample).limit(limit));
         let rows = self.select("sample the records", sample).await?;
         let mut sample = OutboxSample::default();
         if let Some(row) = rows.first() {
@@ -190,8 +189,7 @@ impl<DB: SqlDatabase> OutboxStore for SqlOutbox<DB> {
 
     async fn stuck(&self, limit: usize) -> Result<Vec<StuckRecord>> {
         let (mut session, sql) = self.table.prepared("list the stuck records").await?;
-        let stuck =
-            Statement::new(&sql.stuck).inlined().integer(i64::try_from(limit).unwrap_or(i64::MAX));
+        let stuck = Statement::new(&sql.stuck).inlined().limit(limit);
         let rows = session
             .fetch(stuck)
             .await

@@ -47,8 +47,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// ```
     /// # use std::time::Duration;
     /// # use acemq_sql::{SqlDatabase, SqlOutbox};
-    /// # async fn example<DB: SqlDatabase>(outbox: SqlOutbox<DB>, pool: sqlx::Pool<DB>, idle: acemq::Publisher<u32>) -> anyhow::Result<()> {
-    /// let reminder = idle.record(&17).after(Duration::from_secs(3_600)).await?;
+    /// # #[derive(serde::Serialize)]
+    /// # struct CartIdle(u32);
+    /// # impl acemq::Event for CartIdle { const EXCHANGE: &str = "carts"; const TYPE: &str = "cart.idle"; }
+    /// # async fn example<DB: SqlDatabase>(outbox: SqlOutbox<DB>, pool: sqlx::Pool<DB>, mq: acemq::Client) -> anyhow::Result<()> {
+    /// let reminder = mq.record(&CartIdle(17)).after(Duration::from_secs(3_600)).await?;
     /// let mut transaction = pool.begin().await?;
     /// // … update the cart …
     /// outbox.set_timer(&mut transaction, "cart-17:idle", &reminder).await?;
@@ -125,8 +128,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             let settings = self.settings(&mut Link::Sqlx(connection), &timer, operation).await?;
             return Ok(settings.waiting.into_iter().take(limit).collect());
         }
-        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let rows = session.fetch(Statement::new(&timers.waiting).inlined().integer(limit)).await;
+        let rows = session.fetch(Statement::new(&timers.waiting).inlined().limit(limit)).await;
         Ok(rows.map_err(failed_needing("SELECT", context))?.texts())
     }
 

@@ -16,7 +16,7 @@ use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     sql::{
         saga::InstanceColumns,
-        statement::{ClaimQuery, Planned, Statement, Value},
+        statement::{ClaimQuery, Planned, Statement},
         time::micros,
     },
     transaction::{guarded::Guarded, owned::OwnedTransaction as _, source::TransactionSource},
@@ -46,8 +46,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
         let context = || self.table.context("claim due sagas");
         let (mut session, prepared) = self.table.prepared("claim due sagas").await?;
         let token = self.name.token();
-        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let due = |sql| Statement::new(sql).inlined().text(saga).text(steps).integer(limit);
+        let due = |sql| Statement::new(sql).inlined().text(saga).text(steps).limit(limit);
         let rows = match &prepared.sql.claim_due {
             #[cfg(feature = "_postgres")]
             ClaimQuery::AtOnce(claim) => {
@@ -80,7 +79,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
         let (mut session, prepared) = self.table.prepared("claim a saga").await?;
         let token = self.name.token();
         let take = Statement::new(&prepared.sql.take).inlined();
-        let take = take.value(Value::List(vec![key.to_owned()])).text(token.as_str());
+        let take = take.list(vec![key.to_owned()]).text(token.as_str());
         let rows = session
             .fetch(take.integer(micros(lease)).text(steps))
             .await
@@ -136,15 +135,12 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
     }
 
     async fn list(&self, query: &SagaQuery) -> Result<Vec<StoredSaga>> {
-        let (mut session, prepared) = self.table.prepared("list sagas").await?;
-        let list = Statement::new(&prepared.sql.list).inlined();
-        let list = list.text(&*query.saga).text(query.status.as_str());
-        let limit = i64::try_from(query.limit).unwrap_or(i64::MAX);
-        let rows = session
-            .fetch(list.integer(micros(query.unchanged_for)).integer(limit))
-            .await
-            .map_err(failed(|| self.table.context("list sagas")))?;
-        rows.iter().map(read).collect()
+        let list = |prepared: &Prepared| {
+            let list =
+                Statement::new(&prepared.sql.list).text(&*query.saga).text(query.status.as_str());
+            list.integer(micros(query.unchanged_for)).limit(query.limit)
+        };
+        self.table.fetch("list sagas", list).await?.iter().map(read).collect()
     }
 
     async fn with_other_steps(
@@ -153,26 +149,21 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
         steps: &str,
         limit: usize,
     ) -> Result<Vec<StoredSaga>> {
-        let (mut session, prepared) =
-            self.table.prepared("list instances with different steps").await?;
-        let others = Statement::new(&prepared.sql.with_other_steps).inlined();
-        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let rows = session
-            .fetch(others.text(saga).text(steps).integer(limit))
-            .await
-            .map_err(failed(|| self.table.context("list instances with different steps")))?;
+        let others = |prepared: &Prepared| {
+            Statement::new(&prepared.sql.with_other_steps).text(saga).text(steps).limit(limit)
+        };
+        let rows = self.table.fetch("list instances with different steps", others).await?;
         Ok(rows.iter().filter_map(|row| read(row).ok()).collect())
     }
 
     async fn count(&self, saga: &str, status: SagaStatus, limit: u64) -> Result<u64> {
-        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
         let count = |prepared: &Prepared| {
             // Any number of instances can wait, which must not cost the workers of other sagas.
             let sql = match status {
                 SagaStatus::Waiting => &prepared.sql.count_unfinished,
                 _ => &prepared.sql.count,
             };
-            Statement::new(sql).text(saga).text(status.as_str()).integer(limit)
+            Statement::new(sql).text(saga).text(status.as_str()).limit(limit)
         };
         Ok(self.table.fetch("count sagas", count).await?.count())
     }

@@ -126,7 +126,7 @@ pub(crate) async fn settings<'s>(
         if let Some(reset) = reset {
             link.script(reset).await?;
         }
-        sqlx::Result::Ok(settings)
+        Ok::<_, sqlx::Error>(settings)
     });
     let settings = read.await?;
     Ok(state.settings.get_or_init(|| async { settings }).await)

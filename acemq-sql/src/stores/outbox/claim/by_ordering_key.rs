@@ -8,7 +8,7 @@ use std::{
 use acemq::ClaimRequest;
 use serde_json::Value;
 
-use super::choice::{Choice, MIN_PAGE_ROWS, Sequence, sql_limit};
+use super::choice::{Choice, MIN_PAGE_ROWS, Sequence};
 use crate::{
     connection::{rows::RowRef, session::Session},
     database::SqlDatabase,
@@ -41,7 +41,7 @@ pub(super) async fn choose<DB: SqlDatabase>(
     loop {
         let sql = if excluded.is_empty() { &sql.with_headers } else { &sql.without_keys };
         let statement = Statement::new(sql).inlined().list(excluded.clone());
-        let statement = statement.text(token).integer(sql_limit(rows));
+        let statement = statement.text(token).limit(rows);
         let visit =
             |scan: &mut Scan, row| scan.visit(RowRef::<DB>::Sqlx(&row), request.limit(), missed);
         let scan = session.fold(statement, || Scan::without(&excluded), visit).await?;

@@ -55,7 +55,3 @@ pub(super) fn remove_after_gaps(
     let removed = taken.extract_if(.., |record| after_gap.contains(record.claim().id()));
     removed.map(|record| record.claim().clone()).collect()
 }
-
-pub(super) fn sql_limit(rows: usize) -> i64 {
-    i64::try_from(rows).unwrap_or(i64::MAX)
-}
