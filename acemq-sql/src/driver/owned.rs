@@ -8,22 +8,24 @@ use std::{sync::Arc, time::Duration};
 use sqlx::Postgres;
 use tokio::{runtime::Handle, time::timeout};
 
-use super::{
-    Driver, Execute as _, Source,
-    bridge::{NoTransaction, to_sqlx},
-};
+use super::pool::DriverPool;
 use crate::{
-    link::Link,
-    postgres::{
-        PostgresDialect, run_if_in_transaction,
+    connection::{
+        bridge::{NoTransaction, to_sqlx},
+        link::Link,
+        pool_state::{HandlerPermit, MAX_PERMIT_WAIT},
+    },
+    database::{
+        driver::{Driver, Execute as _},
+        transaction::Fault,
+    },
+    dialects::postgres::{
+        run_if_in_transaction,
         transaction::{limits, sharing},
     },
-    session::pool_state::{HandlerPermit, MAX_PERMIT_WAIT},
-    statement::Statement,
     transaction::{
-        OwnedTransaction, TAKEN,
-        dialect::{Fault, TransactionDialect as _},
         guarded::RESTORE_TIMEOUT,
+        owned::{OwnedTransaction, is_read_only},
     },
 };
 
@@ -31,12 +33,14 @@ const ROLLBACK: &str = "ROLLBACK AND CHAIN";
 /// Closes the connection of any client, even one that would return it to its pool.
 const END_SESSION: &str = "SELECT pg_terminate_backend(pg_backend_pid())";
 
+const BEGUN: &str = "only a transaction that has begun is lent";
+
 /// Lets the handler timeout fire first, and leaves time for a saga's write after a short step.
 const STATEMENT_MARGIN: Duration = Duration::from_secs(1);
 
 #[expect(missing_debug_implementations, reason = "users cannot name it")]
 pub struct Owned<D: Driver> {
-    source: Source<D>,
+    pool: DriverPool<D>,
     /// When the work in the transaction is cancelled, if ever.
     timeout: Option<Duration>,
     /// Set by `begin`.
@@ -50,12 +54,12 @@ pub struct Owned<D: Driver> {
 
 impl<D: Driver> Owned<D> {
     pub(super) fn new(
-        source: Source<D>,
+        pool: DriverPool<D>,
         timeout: Option<Duration>,
         permit: Option<HandlerPermit>,
     ) -> Self {
         Self {
-            source,
+            pool,
             timeout,
             transaction: None,
             not_begun: NoTransaction,
@@ -65,32 +69,21 @@ impl<D: Driver> Owned<D> {
     }
 
     pub(super) fn transaction(&self) -> &D::Transaction {
-        self.transaction.as_ref().unwrap_or_else(|| unreachable!("{TAKEN}"))
+        self.transaction.as_ref().unwrap_or_else(|| unreachable!("{BEGUN}"))
     }
 
     pub(super) fn transaction_mut(&mut self) -> &mut D::Transaction {
-        self.transaction.as_mut().unwrap_or_else(|| unreachable!("{TAKEN}"))
+        self.transaction.as_mut().unwrap_or_else(|| unreachable!("{BEGUN}"))
     }
 
     /// Begins, and runs the statements in `more`, each of which follows a semicolon.
     async fn begin_with(&mut self, more: &str) -> sqlx::Result<()> {
         // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
-        let begun =
-            timeout(MAX_PERMIT_WAIT, Box::pin(self.source.driver.begin_transaction())).await;
+        let begun = timeout(MAX_PERMIT_WAIT, Box::pin(self.pool.driver.begin_transaction())).await;
         let begun = begun.map_err(|_| sqlx::Error::PoolTimedOut)?;
         self.transaction = Some(begun.map_err(to_sqlx::<D::Transaction>)?);
         let timeout = self.timeout;
         self.set_local(|settings| limits::local_settings(settings, timeout) + more).await
-    }
-
-    /// Leaves a new transaction, without the snapshot and the setting of these queries.
-    async fn read_settings(&mut self) -> sqlx::Result<Vec<(String, u64)>> {
-        let link = &mut self.link();
-        let can_check = limits::try_connection_check(link).await?;
-        link.script(ROLLBACK).await?;
-        let settings = limits::read_settings(link, can_check).await?;
-        link.script(ROLLBACK).await?;
-        Ok(settings)
     }
 
     /// Runs the statements that `sql` returns for the pool's settings, if there are any.
@@ -98,15 +91,9 @@ impl<D: Driver> Owned<D> {
         &mut self,
         sql: impl FnOnce(&limits::Settings) -> String,
     ) -> sqlx::Result<()> {
-        let state = Arc::clone(&self.source.state);
-        let settings = match state.settings.get() {
-            Some(settings) => settings,
-            // Not under the cell's lock, where one silent connection would block the others.
-            None => {
-                let settings = self.read_settings().await?;
-                state.settings.get_or_init(|| async { settings }).await
-            }
-        };
+        let state = Arc::clone(&self.pool.state);
+        // The rollback leaves a new transaction, without the snapshot and setting of these queries.
+        let settings = limits::settings(&state, &mut self.link(), Some(ROLLBACK)).await?;
         match sql(settings).strip_prefix("; ") {
             Some(sql) => self.link().script(sql).await,
             None => Ok(()),
@@ -119,11 +106,6 @@ impl<D: Driver> Owned<D> {
         let Some(transaction) = &mut self.transaction else { return Ok(false) };
         transaction.run_script(ROLLBACK).await.map_err(to_sqlx::<D::Transaction>)?;
         Ok(self.depth() == 1)
-    }
-
-    async fn is_read_only(&mut self) -> sqlx::Result<bool> {
-        let Some(sql) = PostgresDialect::AFTER_FAILURE else { return Ok(false) };
-        Ok(self.link().fetch(Statement::new(&sql.into()).inlined()).await?.is_one())
     }
 
     /// Returns the connection to the pool, without delaying the acknowledgement.
@@ -205,7 +187,8 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
             Ok(false) => return false,
             Err(error) => return Fault::of::<Postgres>(&error) == Fault::Lost,
         }
-        match self.is_read_only().await {
+        let is_read_only = is_read_only(&mut self.link()).await;
+        match is_read_only {
             Ok(false) => self.release(),
             // After a failover, the connection still leads to the former primary.
             Ok(true) => drop(self.link().script(END_SESSION).await),

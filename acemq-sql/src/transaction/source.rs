@@ -1,16 +1,23 @@
 //! Where a store gets the transactions of handlers and saga steps.
 
-use std::{error::Error as StdError, sync::Arc, time::Duration};
+use std::{error::Error as StdError, time::Duration};
 
 use sqlx::Pool;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
-    Guarded, HandlerTransaction, TransactionHold,
-    dialect::Fault,
-    fault::{causes, displays_as},
+    guarded::Guarded,
+    handler::{HandlerTransaction, TransactionHold},
+    lending::{Lender, Loan},
+    owned::OwnedTransaction,
 };
-use crate::{database::SqlDatabase, link::Link, session::pool_state};
+use crate::{
+    connection::pool_state,
+    database::{
+        SqlDatabase,
+        fault::{causes, displays_as},
+        transaction::Fault,
+    },
+};
 
 /// Supplies the transactions that a store passes to handlers: [`Sqlx`] by default, or another
 /// PostgreSQL client after the store's `driver` method.
@@ -37,24 +44,18 @@ pub trait TransactionSource<DB: SqlDatabase>: Sealed + Clone + Send + Sync + 'st
         timeout: Option<Duration>,
     ) -> impl Future<Output = sqlx::Result<Self::Owned>> + Send;
 
-    /// Splits an open transaction into the handler's part and the consumer's.
+    /// Gives the two parts of a lent transaction their public types.
     #[doc(hidden)]
-    fn lend(
-        owned: Self::Owned,
-        write_permit: Option<OwnedSemaphorePermit>,
+    fn wrap(
+        loan: Loan<Self::Owned>,
+        lender: Lender<Self::Owned>,
     ) -> (Self::Transaction, Self::Hold);
 
-    /// Takes a returned transaction, unless it belongs to another hold.
     #[doc(hidden)]
-    fn take_returned(hold: &Self::Hold, transaction: Self::Transaction) -> Option<Self::Owned>;
+    fn loan(transaction: &mut Self::Transaction) -> &mut Loan<Self::Owned>;
 
-    /// Takes a dropped transaction. Returns `None` if it is still in use.
     #[doc(hidden)]
-    fn take_dropped(hold: &Self::Hold) -> Option<Self::Owned>;
-
-    /// Borrows a transaction that stays with its handler.
-    #[doc(hidden)]
-    fn owned(transaction: &mut Self::Transaction) -> &mut Self::Owned;
+    fn lender(hold: &Self::Hold) -> &Lender<Self::Owned>;
 
     /// Classifies the error of a handler or a commit.
     #[doc(hidden)]
@@ -70,45 +71,6 @@ pub trait TransactionSource<DB: SqlDatabase>: Sealed + Clone + Send + Sync + 'st
 }
 
 pub trait Sealed {}
-
-/// A transaction that a store begins and ends. Dropping it rolls back, and the pool never hands out
-/// its connection while it is open.
-pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
-    fn link(&mut self) -> Link<'_, DB>;
-
-    fn begin(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
-
-    /// Begins a transaction that several handlers use in turn.
-    fn begin_shared(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
-
-    /// Follows the store's own statements, which may wait for longer than a handler may run.
-    fn before_handler(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send {
-        async { Ok(()) }
-    }
-
-    /// The nesting depth: 1 in a transaction, plus 1 per savepoint.
-    fn depth(&mut self) -> usize;
-
-    /// Checks that the transaction is still open. Only the store's statements may follow.
-    fn before_commit(&mut self) -> impl Future<Output = sqlx::Result<bool>> + Send;
-
-    /// Commits, or returns `false` if the transaction has already ended. Closes the connection
-    /// unless it commits.
-    fn commit_if_open(self) -> impl Future<Output = sqlx::Result<bool>> + Send;
-
-    /// Closes the connection on failure.
-    fn commit(self) -> impl Future<Output = sqlx::Result<()>> + Send;
-
-    /// Closes the connection on failure, which also rolls back.
-    fn roll_back(self) -> impl Future<Output = ()> + Send;
-
-    /// Rolls back after a failure. The connection is closed if its server has become read-only.
-    /// Returns whether the connection was lost.
-    fn recover(self) -> impl Future<Output = bool> + Send;
-
-    /// Classifies the error of one of our own statements, and rolls back or closes the connection.
-    fn recover_from(self, error: &sqlx::Error) -> impl Future<Output = Fault> + Send;
-}
 
 /// The default [`TransactionSource`]: the store's own pool. Handlers receive a
 /// [`HandlerTransaction`].
@@ -131,27 +93,19 @@ impl<DB: SqlDatabase> TransactionSource<DB> for Sqlx {
         Guarded::for_handler(pool, timeout)
     }
 
-    fn lend(
-        owned: Guarded<DB>,
-        write_permit: Option<OwnedSemaphorePermit>,
+    fn wrap(
+        loan: Loan<Guarded<DB>>,
+        lender: Lender<Guarded<DB>>,
     ) -> (HandlerTransaction<DB>, TransactionHold<DB>) {
-        HandlerTransaction::new(owned, write_permit)
+        (HandlerTransaction(loan), TransactionHold(lender))
     }
 
-    fn take_returned(
-        hold: &TransactionHold<DB>,
-        mut transaction: HandlerTransaction<DB>,
-    ) -> Option<Guarded<DB>> {
-        let is_own = Arc::ptr_eq(&hold.slot, &transaction.slot);
-        transaction.connection.take_if(|_| is_own)
+    fn loan(transaction: &mut HandlerTransaction<DB>) -> &mut Loan<Guarded<DB>> {
+        &mut transaction.0
     }
 
-    fn take_dropped(hold: &TransactionHold<DB>) -> Option<Guarded<DB>> {
-        hold.slot.close()
-    }
-
-    fn owned(transaction: &mut HandlerTransaction<DB>) -> &mut Guarded<DB> {
-        transaction.guarded()
+    fn lender(hold: &TransactionHold<DB>) -> &Lender<Guarded<DB>> {
+        &hold.0
     }
 
     fn fault(error: &(dyn StdError + 'static)) -> Fault {
