@@ -14,7 +14,7 @@ pub(crate) fn follow(client: &Client, mut envelope: Envelope) {
         let Ok(slip) = Slip::of(&envelope, &plan, Some(0)) else { return };
         let left = match &slip {
             Slip::Declared(route) => route.steps.len().saturating_sub(route.position),
-            Slip::Carried(itinerary) => itinerary.steps().len(),
+            Slip::Itinerary(itinerary) => itinerary.steps().len(),
         };
         assert!(before.replace(left).is_none_or(|before| before == left + 1));
         assert_eq!(slip.next(&plan).is_some(), left > 1);

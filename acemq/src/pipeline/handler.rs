@@ -58,7 +58,7 @@ pub trait StepHandler<S, D, T, R, A>: Send + Sync + 'static {
 
 /// Marks the handlers that take a transaction.
 #[derive(Debug)]
-pub struct InTransaction<E>(PhantomData<E>);
+pub struct TakesTransaction<E>(PhantomData<E>);
 
 macro_rules! handlers {
     ($($State:ident)?) => {
@@ -94,7 +94,7 @@ macro_rules! handlers {
             }
         }
 
-        impl<S, I, O, T, R, F, E> StepHandler<S, (I, O), T, R, InTransaction<(E, $($State)?)>> for F
+        impl<S, I, O, T, R, F, E> StepHandler<S, (I, O), T, R, TakesTransaction<(E, $($State)?)>> for F
         where
             F: for<'a> Borrows<'a, ($($State,)?), T, I::Transaction, E, R> + Send + Sync + 'static,
             S: Clone + Send + Sync + 'static,

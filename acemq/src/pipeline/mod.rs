@@ -1,13 +1,8 @@
 //! Pipelines of named steps, each with its own queue and consumers.
 //!
-//! Build one with [`Pipeline::builder`]. Each step has its own retries and
-//! concurrency, and its queue shows its backlog. Every message carries a routing slip: either a
-//! declared route of step names, or an [`Itinerary`](crate::Itinerary) of exchanges and routing
-//! keys. Steps accept both and preserve the format.
-//!
-//! A step acknowledges its input after the broker confirms its output. A crash in between forwards
-//! the message twice, both times with the same id. A step [in a transaction](Steps::with_inbox) drops
-//! such a copy.
+//! Build one with [`Pipeline::builder`]. Each step has the retries and dead letters of a
+//! [subscription](crate::Client::subscribe), and its queue shows its backlog. A step's output is the
+//! next step's input:
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -31,15 +26,25 @@
 //! # mq.close().await
 //! # }
 //! ```
+//!
+//! A step acknowledges its input after the broker confirms its output. A crash in between forwards
+//! the message twice, both times with the same id. A step [in a transaction](Steps::with_inbox) drops
+//! such a copy.
+//!
+//! Every message carries its route, as a list of step names. If the route leaves the pipeline's
+//! exchange, send it [along](SendRun::along) an [`Itinerary`](crate::Itinerary) instead. If the stages
+//! need neither separate retries nor separate scaling, one subscription is simpler. If a failure must
+//! undo earlier steps, use a [saga](crate::saga).
 
-mod builder;
 mod changes;
+mod declaration;
 mod encoder;
 #[cfg(all(any(test, fuzzing), feature = "_management"))]
 pub(crate) mod fuzzing;
 mod handler;
 mod hop;
 mod hop_id;
+mod legacy;
 mod name;
 mod options;
 mod output;
@@ -56,8 +61,8 @@ mod steps;
 mod tests;
 
 pub use self::{
-    builder::{PipelineBuilder, StepCodec},
     handler::StepHandler,
+    legacy::PipelineBuilder,
     running::{Pipeline, PipelineCounters},
     send::{RunReceipt, SendRun},
     start::{StartPipeline, StartStep},
@@ -66,5 +71,5 @@ pub use self::{
         TakesStep,
     },
     step::{PipelineStep, StepStats},
-    steps::Steps,
+    steps::{StepCodec, Steps},
 };

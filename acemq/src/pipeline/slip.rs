@@ -16,7 +16,7 @@ pub(super) enum Slip {
     /// The names of steps, which are routing keys on the pipeline's exchange.
     Declared(Route),
     /// Stops that each name their exchange and routing key.
-    Carried(Itinerary),
+    Itinerary(Itinerary),
 }
 
 /// A stop on a route.
@@ -36,7 +36,7 @@ impl Slip {
         position: Option<usize>,
     ) -> Result<Self, HandlerError> {
         if let Some(itinerary) = Itinerary::of(envelope).map_err(HandlerError::fatal)? {
-            return Ok(Self::Carried(itinerary));
+            return Ok(Self::Itinerary(itinerary));
         }
         if envelope.has_unreadable_route() {
             return Err(unreadable("its declared route or the position on it is malformed"));
@@ -68,7 +68,7 @@ impl Slip {
                 let step = route.steps.get(route.position.checked_add(1)?)?;
                 Some(Next { exchange: &plan.name, routing_key: step, name: step })
             }
-            Self::Carried(itinerary) => itinerary.steps().get(1).map(Next::from),
+            Self::Itinerary(itinerary) => itinerary.steps().get(1).map(Next::from),
         }
     }
 
@@ -78,61 +78,78 @@ impl Slip {
             Self::Declared(route) => (route.steps.iter())
                 .map(|step| Next { exchange: &plan.name, routing_key: step, name: step })
                 .collect(),
-            Self::Carried(slip) => slip.done().iter().chain(slip.steps()).map(Next::from).collect(),
+            Self::Itinerary(slip) => {
+                slip.done().iter().chain(slip.steps()).map(Next::from).collect()
+            }
         }
     }
 
-    /// Makes `step`, which received the message, the current stop. An operator may have moved the
-    /// run here from a step that was removed or renamed: `step` then replaces that stop, and the
-    /// returned text names it.
+    /// Makes `step`, which received the message, the slip's current stop.
     ///
-    /// Fails if that would skip any other stop.
+    /// Usually it already is. Otherwise an operator has moved the message here from the queue of a
+    /// step that was removed or renamed. That step is then taken off the slip, and its name returned.
+    ///
+    /// Fails if the message would skip a stop that still exists.
     pub(super) fn arrive(
         &mut self,
         plan: &Plan,
         step: &str,
         received: &Received,
     ) -> Result<Option<String>, HandlerError> {
-        let is_here = |stop: &Next<'_>| match stop.exchange {
+        let is_this_step = |stop: &Next<'_>| match stop.exchange {
             "" => stop.routing_key == &*received.queue,
             exchange => exchange == plan.name && stop.routing_key == step,
         };
-        let (position, stops) = (self.position(), self.stops(plan));
-        let ahead = stops.get(position..).unwrap_or_default();
-        let Some(current) = ahead.first().filter(|stop| !is_here(stop)) else { return Ok(None) };
-        if matches!(self, Self::Carried(_)) {
-            // A move keeps the original destination, so the slip's author left this step out.
-            if (current.exchange, current.routing_key)
-                != (&received.exchange, &received.routing_key)
+        let stops = self.stops(plan);
+        let remaining = stops.get(self.position()..).unwrap_or_default();
+        let Some(current) = remaining.first() else { return Ok(None) };
+        if is_this_step(current) {
+            return Ok(None);
+        }
+        if matches!(self, Self::Itinerary(_)) {
+            // A moved message keeps the destination that it was published to. If that is not the
+            // current stop, nobody moved it: its sender left this step out of the itinerary.
+            if current.exchange != &*received.exchange
+                || current.routing_key != &*received.routing_key
             {
                 return Err(would_skip(current, step));
             }
-            // The step's queue has a binding of its own.
+            // The stop is another exchange, to which the user has bound this step's queue.
             if current.exchange != plan.name {
                 return Ok(None);
             }
         }
-        let own = ahead.iter().position(is_here);
-        let is_gone =
-            |stop: &&Next<'_>| stop.exchange == plan.name && !plan.declares_step(stop.routing_key);
-        if let Some(skipped) = ahead.iter().take(own.unwrap_or(1)).find(|stop| !is_gone(stop)) {
-            return Err(would_skip(skipped, step));
+        let (skipped, replaced) = match remaining.iter().position(is_this_step) {
+            // This step comes later on the slip, and the stops before it were removed.
+            Some(index) => (index, index + 1),
+            // This step is not on the slip, and takes the place of the current stop.
+            None => (1, 1),
+        };
+        let still_exists =
+            |stop: &&Next<'_>| stop.exchange != plan.name || plan.declares_step(stop.routing_key);
+        if let Some(stop) = remaining.iter().take(skipped).find(still_exists) {
+            return Err(would_skip(stop, step));
         }
-        let (replaced, count) = (current.routing_key.to_owned(), own.map_or(1, |own| own + 1));
+        let removed_step = current.routing_key.to_owned();
+        self.replace_stops(replaced, plan, step);
+        Ok(Some(removed_step))
+    }
+
+    /// Replaces `count` stops, beginning with the current one, with the pipeline's `step`.
+    fn replace_stops(&mut self, count: usize, plan: &Plan, step: &str) {
         match self {
             Self::Declared(route) => {
-                route.steps.splice(position..position + count, [step.to_owned()]);
+                route.steps.splice(route.position..route.position + count, [step.to_owned()]);
             }
-            Self::Carried(itinerary) => itinerary.replace_next(count, &plan.name, step),
+            Self::Itinerary(itinerary) => itinerary.replace_next(count, &plan.name, step),
         }
-        Ok(Some(replaced))
     }
 
     /// The number of steps before this one.
     pub(super) fn position(&self) -> usize {
         match self {
             Self::Declared(route) => route.position,
-            Self::Carried(itinerary) => itinerary.done().len(),
+            Self::Itinerary(itinerary) => itinerary.done().len(),
         }
     }
 
@@ -144,7 +161,7 @@ impl Slip {
                 let here = route.steps.get(route.position);
                 before.iter().filter(|step| Some(*step) == here).count()
             }
-            Self::Carried(itinerary) => {
+            Self::Itinerary(itinerary) => {
                 let here =
                     |stop: &&Stop| itinerary.next().is_some_and(|at| at.is_same_destination(stop));
                 itinerary.done().iter().filter(here).count()
@@ -159,7 +176,7 @@ impl Slip {
                 route.position = route.position.saturating_add(1);
                 envelope.route = Some(route);
             }
-            Self::Carried(itinerary) => {
+            Self::Itinerary(itinerary) => {
                 let header = itinerary.advance(now).to_header();
                 envelope.headers.insert(Itinerary::HEADER.to_owned(), header.into());
             }

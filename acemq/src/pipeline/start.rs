@@ -3,7 +3,7 @@
 use std::{collections::HashSet, fmt, future::IntoFuture, sync::Arc};
 
 use super::{
-    builder::Declaration,
+    declaration::Declaration,
     handler::MakeConsumer,
     name,
     options::StepOptions,
@@ -34,13 +34,12 @@ impl<In> StartPipeline<In> {
     }
 
     async fn run(self) -> Result<Pipeline<In>> {
-        let Declaration { client, name, declares, like_family, derives_hop_ids, entry, declared } =
-            self.0;
+        let Declaration { client, name, like_family, derives_hop_ids, entry, declared } = self.0;
         let names = check(&name, &declared)?;
         let entry = entry.ok_or_else(|| invalid_pipeline(&name, "it has no step"))?;
         let plan = Arc::new(Plan::new(client, name, names, derives_hop_ids));
         let labels: Vec<String> = declared.iter().map(|(options, _)| options.label()).collect();
-        let prepare = |(position, step)| Prepared::new(&plan, step, Some(position), declares);
+        let prepare = |(position, step)| Prepared::new(&plan, step, Some(position));
         let prepared: Vec<_> =
             declared.into_iter().enumerate().map(prepare).collect::<Result<_>>()?;
         declare(&plan, &prepared, like_family).await?;
@@ -73,7 +72,6 @@ pub struct StartStep {
     plan: Plan,
     options: StepOptions,
     make: MakeConsumer,
-    declares: bool,
     is_alone: bool,
 }
 
@@ -83,18 +81,18 @@ impl StartStep {
         options: StepOptions,
         make: MakeConsumer,
     ) -> Self {
-        let Declaration { client, name, declares, derives_hop_ids, declared, .. } = steps;
+        let Declaration { client, name, derives_hop_ids, declared, .. } = steps;
         let plan = Plan::new(client, name, Vec::new(), derives_hop_ids);
-        Self { plan, options, make, declares, is_alone: declared.is_empty() }
+        Self { plan, options, make, is_alone: declared.is_empty() }
     }
 
     async fn run(self) -> Result<PipelineStep> {
-        let Self { plan, options, make, declares, is_alone } = self;
+        let Self { plan, options, make, is_alone } = self;
         check_names(&plan.name, [&*options.name])?;
         if !is_alone {
             return Err(invalid_pipeline(&plan.name, "`join` runs one step; join each separately"));
         }
-        Prepared::new(&Arc::new(plan), (options, make), None, declares)?.start().await
+        Prepared::new(&Arc::new(plan), (options, make), None)?.start().await
     }
 }
 
@@ -111,11 +109,11 @@ impl Prepared {
         plan: &Arc<Plan>,
         (options, make): (StepOptions, MakeConsumer),
         position: Option<usize>,
-        declares: bool,
     ) -> Result<Self> {
         let core = Arc::new(StepCore::new(plan, &options, position));
-        let (members, has_presets) = (options.consumers, options.presets.is_some());
-        let (queue, consumer) = options.build(&plan.client, &core.queue, declares);
+        let members = options.consumers;
+        let has_presets = options.has_presets;
+        let (queue, consumer) = options.build(&plan.client, &core.queue);
         let consumer = make(Arc::clone(&core), consumer);
         // These settings select the queue's arguments, which cannot be changed once it is declared.
         if has_presets {

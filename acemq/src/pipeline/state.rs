@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use super::{
-    builder::Declaration,
+    declaration::Declaration,
     handler::{MakeConsumer, MakeConsumerOf},
     options::StepOptions,
 };

@@ -3,7 +3,7 @@
 use std::{fmt, marker::PhantomData, sync::Arc};
 
 use super::{
-    builder::{PipelineBuilder, StepCodec},
+    declaration::Declaration,
     encoder::Encoder,
     handler::{self, StepHandler},
     options::StepOptions,
@@ -15,13 +15,16 @@ use super::{
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
-    codec::{Decode, Encode},
+    codec::{AnyFormat, Decode, Encode, Json},
     connection::Client,
-    consume::{ConsumerBuilder, Presets},
+    consume::ConsumerBuilder,
     handler::TransactionalStore,
     outbox::TransactionalOutbox,
     retry::RetryPolicy,
 };
+
+/// The default codec between steps: encodes JSON and decodes any enabled format.
+pub type StepCodec = (Json, AnyFormat);
 
 /// Configures a pipeline. Created by [`Pipeline::builder`]; the [module](super) has an example.
 ///
@@ -66,9 +69,13 @@ use crate::{
 /// ```
 #[must_use = "a pipeline does nothing until it is started"]
 pub struct Steps<In, Cur = In, Stage = Entry, C = StepCodec, S = (), D = ()> {
-    builder: PipelineBuilder<In, Cur, Stage, C>,
+    pub(super) declaration: Declaration<In>,
+    /// Holds the most recent step. It joins the declaration once its output's codec is known.
+    pub(super) stage: Stage,
+    pub(super) codec: Arc<C>,
     state: S,
     inbox: D,
+    next_input: PhantomData<fn() -> Cur>,
 }
 
 impl<In> Pipeline<In> {
@@ -76,7 +83,14 @@ impl<In> Pipeline<In> {
     /// `{name}.{step}`, and the presets of [`Client::subscribe`]: retries, a handler timeout and
     /// replicated dead letters.
     pub fn builder(client: &Client, name: impl Into<String>) -> Steps<In> {
-        Steps { builder: client.pipeline(name), state: (), inbox: () }
+        Steps {
+            declaration: Declaration::new(client.clone(), name.into()),
+            stage: Entry(()),
+            codec: Arc::new((Json, AnyFormat)),
+            state: (),
+            inbox: (),
+            next_input: PhantomData,
+        }
     }
 }
 
@@ -86,7 +100,8 @@ impl<In, C, S, D> Steps<In, In, Entry, C, S, D> {
         self,
         state: T,
     ) -> Steps<In, In, Entry, C, T, D> {
-        Steps { builder: self.builder, state, inbox: self.inbox }
+        let Self { declaration, stage, codec, inbox, next_input, .. } = self;
+        Steps { declaration, stage, codec, state, inbox, next_input }
     }
 
     /// Runs the handlers that take `&mut Tx` as their last argument
@@ -103,7 +118,8 @@ impl<In, C, S, D> Steps<In, In, Entry, C, S, D> {
         I: TransactionalStore + Clone,
         O: TransactionalOutbox<I::Transaction> + Clone,
     {
-        Steps { builder: self.builder, state: self.state, inbox: (inbox, outbox) }
+        let Self { declaration, stage, codec, state, next_input, .. } = self;
+        Steps { declaration, stage, codec, state, inbox: (inbox, outbox), next_input }
     }
 
     /// Makes the pipeline compatible with steps that the AceMQ libraries for other languages run.
@@ -112,8 +128,10 @@ impl<In, C, S, D> Steps<In, In, Entry, C, S, D> {
     /// deduplicate by id alone. The queues are declared as they declare them, without a dead-letter
     /// target. Set one with a policy, or RabbitMQ 4.0 and later drop messages that exceed the
     /// delivery limit.
-    pub fn shared_with_family(self) -> Self {
-        Self { builder: self.builder.queues_shared_with_family(), ..self }
+    pub fn shared_with_family(mut self) -> Self {
+        self.declaration.like_family = true;
+        self.declaration.derives_hop_ids = true;
+        self
     }
 }
 
@@ -180,14 +198,30 @@ where
     fn add<N, Next>(
         self,
         name: String,
-        stage: impl FnOnce(StepOptions, (S, D), Arc<C>) -> Next,
+        make_stage: impl FnOnce(StepOptions, (S, D), Arc<C>) -> Next,
     ) -> Steps<In, N, Next, C, S, D> {
-        let Self { builder, state, inbox } = self;
-        let (steps, codec) = builder.settled();
-        let options = StepOptions { presets: Some(Presets::default()), ..StepOptions::new(name) };
-        let stage = stage(options, (state.clone(), inbox.clone()), Arc::clone(&codec));
-        let builder = PipelineBuilder { steps, state: stage, codec, types: PhantomData };
-        Steps { builder, state, inbox }
+        let context = (self.state.clone(), self.inbox.clone());
+        let next = make_stage(StepOptions::new(name), context, Arc::clone(&self.codec));
+        self.push(next)
+    }
+}
+
+impl<In, Cur, Stage, C, S, D> Steps<In, Cur, Stage, C, S, D> {
+    /// Makes `next` the most recent step, and adds the previous one to the declaration.
+    pub(super) fn push<N, Next>(self, next: Next) -> Steps<In, N, Next, C, S, D>
+    where
+        Stage: TakesStep<In, Cur>,
+        C: Encode<Cur>,
+    {
+        let (mut steps, previous) = self.replace_stage(next);
+        previous.settle(&steps.codec, &mut steps.declaration);
+        steps
+    }
+
+    /// Returns the builder in the stage `next`, and the stage that it has left.
+    pub(super) fn replace_stage<N, Next>(self, next: Next) -> (Steps<In, N, Next, C, S, D>, Stage) {
+        let Self { declaration, stage, codec, state, inbox, .. } = self;
+        (Steps { declaration, stage: next, codec, state, inbox, next_input: PhantomData }, stage)
     }
 }
 
@@ -197,7 +231,8 @@ impl<In, Cur, Stage: HasFormat, C, S, D> Steps<In, Cur, Stage, C, S, D> {
     ///
     /// Pair a codec that only decodes with one that encodes, as in `(Json, AvroReader::new(registry))`.
     pub fn codec<E>(self, codec: E) -> Steps<In, Cur, Stage, E, S, D> {
-        Steps { builder: self.builder.codec(codec), state: self.state, inbox: self.inbox }
+        let Self { declaration, stage, state, inbox, next_input, .. } = self;
+        Steps { declaration, stage, codec: Arc::new(codec), state, inbox, next_input }
     }
 }
 
@@ -217,7 +252,7 @@ impl<In, Cur, Stage: HasStep, C, S, D> Steps<In, Cur, Stage, C, S, D> {
     /// [ordered subscription](crate::Subscribe::ordered). Every earlier step must be ordered too,
     /// or the start logs a warning.
     pub fn ordered(self) -> Self {
-        self.change(|presets| presets.is_ordered = true)
+        self.change(|options| options.changes.is_ordered = true)
     }
 
     /// Sets any other consumer option, as in `|consumer| consumer.handler_timeout(limit)`. With
@@ -227,11 +262,11 @@ impl<In, Cur, Stage: HasStep, C, S, D> Steps<In, Cur, Stage, C, S, D> {
         self,
         change: impl FnOnce(ConsumerBuilder<()>) -> ConsumerBuilder<()> + Send + 'static,
     ) -> Self {
-        self.change(|presets| presets.consumer.push(Box::new(change)))
+        self.change(|options| options.changes.consumer.push(Box::new(change)))
     }
 
-    fn change(mut self, change: impl FnOnce(&mut Presets)) -> Self {
-        change(self.builder.state.options().presets.get_or_insert_default());
+    pub(super) fn change(mut self, change: impl FnOnce(&mut StepOptions)) -> Self {
+        change(self.stage.options());
         self
     }
 }
@@ -249,7 +284,9 @@ impl<In, C, S, D> Steps<In, (), AfterLast, C, S, D> {
     /// # Cancellation
     /// Dropping the future stops the steps already started. Declared objects remain.
     pub fn start(self) -> StartPipeline<In> {
-        self.builder.start()
+        let Self { mut declaration, stage, .. } = self;
+        declaration.declared.push((stage.options, stage.make));
+        StartPipeline::new(declaration)
     }
 
     /// Like `join` after a [`step`](Self::step), for a step without output.
@@ -260,8 +297,7 @@ impl<In, C, S, D> Steps<In, (), AfterLast, C, S, D> {
     /// # Cancellation
     /// Dropping the future cancels the start.
     pub fn join(self) -> StartStep {
-        let PipelineBuilder { steps, state, .. } = self.builder;
-        StartStep::new(steps, state.options, state.make)
+        StartStep::new(self.declaration, self.stage.options, self.stage.make)
     }
 }
 
@@ -277,13 +313,15 @@ impl<In, N: Sync + 'static, C: Encode<N>, S, D> Steps<In, N, AfterStep<N>, C, S,
     /// # Cancellation
     /// Dropping the future cancels the start.
     pub fn join(self) -> StartStep {
-        let PipelineBuilder { steps, state, codec, .. } = self.builder;
-        StartStep::new(steps, state.options, (state.make)(codec))
+        StartStep::new(self.declaration, self.stage.options, (self.stage.make)(self.codec))
     }
 }
 
 impl<In, Cur, Stage: fmt::Debug, C, S, D> fmt::Debug for Steps<In, Cur, Stage, C, S, D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Steps").field("builder", &self.builder).finish_non_exhaustive()
+        f.debug_struct("Steps")
+            .field("declaration", &self.declaration)
+            .field("stage", &self.stage)
+            .finish_non_exhaustive()
     }
 }

@@ -1,7 +1,7 @@
 //! Tests that publish hand-built messages or inspect every header and property.
 
-mod carried;
 mod declared;
+mod itineraries;
 mod properties;
 mod replayed;
 

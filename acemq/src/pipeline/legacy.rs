@@ -1,74 +1,62 @@
-//! The pipeline builder without presets, on which [`Steps`](super::Steps) builds.
+//! The hidden pipeline builder of earlier releases. It wraps [`Steps`] and turns the presets off.
 
-use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
-    encoder::Encoder,
     handler::{self, MakeConsumer, MakeConsumerOf, StepHandler},
     options::StepOptions,
     output,
+    running::Pipeline,
     start::{StartPipeline, StartStep},
     state::{
         AfterFilter, AfterJoin, AfterJoinLast, AfterLast, AfterStep, Entry, HasFormat, HasStep,
         TakesStep,
     },
+    steps::{StepCodec, Steps},
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
-    codec::{AnyFormat, Decode, Encode, Json},
+    codec::{Decode, Encode},
     connection::Client,
     error::HandlerError,
     handler::Message,
-    idempotency::{IdempotencyStore, SharedIdempotencyStore},
+    idempotency::IdempotencyStore,
     retry::RetryPolicy,
 };
 
-/// The default codec between steps: encodes JSON and decodes any enabled format.
-pub type StepCodec = (Json, AnyFormat);
-
-/// The builder without presets, from [`Client::pipeline`]. Prefer [`Steps`](super::Steps). `In` is
-/// the pipeline's input type and `Cur` is the next step's.
+/// The builder without presets, from [`Client::pipeline`]. Prefer [`Steps`]. `In` is the pipeline's
+/// input type and `Cur` is the next step's.
 #[doc(hidden)]
 #[must_use = "a pipeline does nothing until it is started"]
 pub struct PipelineBuilder<In, Cur = In, State = Entry, C = StepCodec> {
-    pub(super) steps: Declaration<In>,
-    pub(super) state: State,
-    pub(super) codec: Arc<C>,
-    pub(super) types: PhantomData<fn() -> Cur>,
-}
-
-/// The steps added so far.
-pub struct Declaration<In> {
-    pub(super) client: Client,
-    pub(super) name: String,
-    pub(super) declares: bool,
-    pub(super) like_family: bool,
-    pub(super) derives_hop_ids: bool,
-    /// Encodes the pipeline's input.
-    pub(super) entry: Option<Arc<dyn Encoder<In>>>,
-    pub(super) declared: Vec<(StepOptions, MakeConsumer)>,
+    steps: Steps<In, Cur, State, C>,
+    declares: bool,
 }
 
 impl Client {
     /// Creates a builder for a pipeline with input type `In`. Its exchange has the same name.
-    /// Prefer [`Pipeline::builder`](super::Pipeline::builder), whose steps have presets.
+    /// Prefer [`Pipeline::builder`], whose steps have presets.
     #[doc(hidden)]
     pub fn pipeline<In>(&self, name: impl Into<String>) -> PipelineBuilder<In> {
-        PipelineBuilder {
-            steps: Declaration {
-                client: self.clone(),
-                name: name.into(),
-                declares: true,
-                like_family: false,
-                derives_hop_ids: false,
-                entry: None,
-                declared: Vec::new(),
-            },
-            state: Entry(()),
-            codec: Arc::new((Json, AnyFormat)),
-            types: PhantomData,
-        }
+        PipelineBuilder { steps: Pipeline::builder(self, name), declares: true }
+    }
+}
+
+impl<In, Cur, State, C> PipelineBuilder<In, Cur, State, C> {
+    /// The options with which a step begins.
+    fn options(&self, name: impl Into<String>) -> StepOptions {
+        let declares = self.declares;
+        let mut options = StepOptions { has_presets: false, ..StepOptions::new(name.into()) };
+        options.changes.consumer.push(Box::new(move |consumer| consumer.declare(declares)));
+        options
+    }
+
+    fn map<N, Next, D>(
+        self,
+        change: impl FnOnce(Steps<In, Cur, State, C>) -> Steps<In, N, Next, D>,
+    ) -> PipelineBuilder<In, N, Next, D> {
+        PipelineBuilder { steps: change(self.steps), declares: self.declares }
     }
 }
 
@@ -77,7 +65,7 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
     /// `true`. With `false`, for a service without configure permission, starting [checks that the
     /// delay queues exist](crate::ConsumerBuilder::declare).
     pub fn declare(mut self, declare: bool) -> Self {
-        self.steps.declares = declare;
+        self.declares = declare;
         self
     }
 
@@ -89,9 +77,8 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
     /// without a target are accepted even without this option.
     ///
     /// Implies [`derive_hop_ids`](Self::derive_hop_ids).
-    pub fn queues_shared_with_family(mut self) -> Self {
-        self.steps.like_family = true;
-        self.derive_hop_ids()
+    pub fn queues_shared_with_family(self) -> Self {
+        self.map(Steps::shared_with_family)
     }
 
     /// Gives each forwarded message its own id. By default, a message keeps its id across steps.
@@ -100,7 +87,7 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
     /// do: steps that share a store would otherwise skip the message. The id is derived from the
     /// handled id and the step, so a hop that is repeated after a crash is still a duplicate.
     pub fn derive_hop_ids(mut self) -> Self {
-        self.steps.derives_hop_ids = true;
+        self.steps.declaration.derives_hop_ids = true;
         self
     }
 
@@ -139,11 +126,11 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
         F: Fn(Message<In>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Option<N>, HandlerError>> + Send + 'static,
     {
-        let state = AfterJoin {
-            options: StepOptions::new(name.into()),
-            make: transforming(&self.codec, handler),
+        let stage = AfterJoin {
+            options: self.options(name),
+            make: transforming(&self.steps.codec, handler),
         };
-        PipelineBuilder { steps: self.steps, state, codec: self.codec, types: PhantomData }
+        self.map(|steps| steps.replace_stage(stage).0)
     }
 
     /// Like [`join`](Self::join), for a [`last`](PipelineBuilder::last) step, which has no output.
@@ -158,11 +145,11 @@ impl<In, C> PipelineBuilder<In, In, Entry, C> {
         F: Fn(Message<In>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        let state = AfterJoinLast {
-            options: StepOptions::new(name.into()),
-            make: passing(&self.codec, handler, |()| true),
+        let stage = AfterJoinLast {
+            options: self.options(name),
+            make: passing(&self.steps.codec, handler, |()| true),
         };
-        PipelineBuilder { steps: self.steps, state, codec: self.codec, types: PhantomData }
+        self.map(|steps| steps.replace_stage(stage).0)
     }
 }
 
@@ -190,10 +177,11 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
         F: Fn(Message<Cur>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Option<N>, HandlerError>> + Send + 'static,
     {
-        let (steps, codec) = self.settled();
-        let make = transforming(&codec, handler);
-        let state = AfterStep { options: StepOptions::new(name.into()), make };
-        PipelineBuilder { steps, state, codec, types: PhantomData }
+        let stage = AfterStep {
+            options: self.options(name),
+            make: transforming(&self.steps.codec, handler),
+        };
+        self.map(|steps| steps.push(stage))
     }
 
     /// Adds a filter: `true` forwards the body unchanged and `false` ends the run. See
@@ -209,10 +197,11 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
         F: Fn(Message<Cur>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<bool, HandlerError>> + Send + 'static,
     {
-        let (steps, codec) = self.settled();
-        let make = passing(&codec, handler, |passes| passes);
-        let state = AfterFilter { options: StepOptions::new(name.into()), make };
-        PipelineBuilder { steps, state, codec, types: PhantomData }
+        let stage = AfterFilter {
+            options: self.options(name),
+            make: passing(&self.steps.codec, handler, |passes| passes),
+        };
+        self.map(|steps| steps.push(stage))
     }
 
     /// Adds the last step, which has no output. See [`step`](Self::step) for naming rules.
@@ -230,19 +219,11 @@ impl<In, Cur, State: TakesStep<In, Cur>, C> PipelineBuilder<In, Cur, State, C> {
         F: Fn(Message<Cur>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        let (steps, codec) = self.settled();
-        let make = passing(&codec, handler, |()| true);
-        let state = AfterLast { options: StepOptions::new(name.into()), make };
-        PipelineBuilder { steps, state, codec, types: PhantomData }
-    }
-
-    pub(super) fn settled(self) -> (Declaration<In>, Arc<C>)
-    where
-        C: Encode<Cur>,
-    {
-        let Self { mut steps, state, codec, .. } = self;
-        state.settle(&codec, &mut steps);
-        (steps, codec)
+        let stage = AfterLast {
+            options: self.options(name),
+            make: passing(&self.steps.codec, handler, |()| true),
+        };
+        self.map(|steps| steps.push(stage))
     }
 }
 
@@ -268,12 +249,7 @@ impl<In, Cur, State: HasFormat, C> PipelineBuilder<In, Cur, State, C> {
     /// the pipeline's input. The default encodes JSON and decodes any enabled format. Adjacent
     /// steps in other languages must use a matching format.
     pub fn codec<D>(self, codec: D) -> PipelineBuilder<In, Cur, State, D> {
-        PipelineBuilder {
-            steps: self.steps,
-            state: self.state,
-            codec: Arc::new(codec),
-            types: PhantomData,
-        }
+        self.map(|steps| steps.codec(codec))
     }
 }
 
@@ -281,65 +257,59 @@ impl<In, Cur, State: HasFormat, C> PipelineBuilder<In, Cur, State, C> {
 impl<In, Cur, State: HasStep, C> PipelineBuilder<In, Cur, State, C> {
     /// Sets a description for logs and display. It does not affect routing.
     pub fn described_as(self, description: impl Into<String>) -> Self {
-        self.change(|options| options.description = Some(description.into()))
+        self.map(|steps| steps.change(|options| options.description = Some(description.into())))
     }
 
     /// Sets the step's retry policy. Attempts are counted per step. The default,
     /// [`RetryPolicy::none`], dead-letters to `pipeline.step.dlq` after one attempt. A replayed
     /// message resumes at this step.
     pub fn retry(self, policy: RetryPolicy) -> Self {
-        self.change(|options| options.retry = policy)
+        self.map(|steps| steps.retry(policy))
     }
 
     /// Sets the initial number of consumers. Default 1. Use more if one channel limits throughput.
     /// [`PipelineStep::scale_to`](super::PipelineStep) changes it at run time.
     pub fn consumers(self, count: usize) -> Self {
-        self.change(|options| options.consumers = count)
+        self.map(|steps| steps.change(|options| options.consumers = count))
     }
 
     /// Sets the number of concurrent handlers per consumer. The default of 1 preserves each
     /// consumer's order unless a message fails.
     pub fn concurrency(self, handlers: usize) -> Self {
-        self.change(|options| options.concurrency = handlers)
+        self.map(|steps| steps.concurrency(handlers))
     }
 
     /// Sets the maximum number of unacknowledged messages per consumer, including those whose
     /// output awaits a confirm. Defaults to twice the concurrency, but at least 20.
     pub fn prefetch(self, count: u16) -> Self {
-        self.change(|options| options.prefetch = Some(count))
+        self.map(|steps| steps.consumer(move |consumer| consumer.prefetch(count)))
     }
 
     /// Deduplicates the step's input. This catches output that the previous step forwarded twice
     /// after a crash. The key is `pipeline.step/id`, so steps can share a
     /// store. A second visit to the step appends `#2`.
     pub fn idempotent(self, store: impl IdempotencyStore) -> Self {
-        let store = SharedIdempotencyStore::new(store);
-        self.change(|options| options.store = Some(store))
+        self.map(|steps| steps.consumer(|consumer| consumer.idempotent(store)))
     }
 
     /// Uses the bare message id as the idempotency key, to share the step with AceMQ consumers in
     /// other languages. Implies [`derive_hop_ids`](PipelineBuilder::derive_hop_ids) for the whole
     /// pipeline, so that steps can share a store.
     pub fn key_shared_with_family(mut self) -> Self {
-        self.steps.derives_hop_ids = true;
-        self.change(|options| options.key_shared_with_family = true)
+        self.steps.declaration.derives_hop_ids = true;
+        self.map(|steps| steps.consumer(|consumer| consumer.key_shared_with_family()))
     }
 
     /// Sets how long a message that is in progress elsewhere waits before it is requeued. Default 1
     /// second.
     pub fn in_progress_wait(self, wait: Duration) -> Self {
-        self.change(|options| options.in_progress_wait = Some(wait))
+        self.map(|steps| steps.consumer(move |consumer| consumer.in_progress_wait(wait)))
     }
 
     /// Limits the time to handle a message and encode the output. On timeout the handler is
     /// cancelled at its next await and the attempt fails. No limit by default.
     pub fn handler_timeout(self, limit: Duration) -> Self {
-        self.change(|options| options.handler_timeout = Some(limit))
-    }
-
-    fn change(mut self, change: impl FnOnce(&mut StepOptions)) -> Self {
-        change(self.state.options());
-        self
+        self.map(|steps| steps.consumer(move |consumer| consumer.handler_timeout(limit)))
     }
 }
 
@@ -356,9 +326,7 @@ impl<In, C> PipelineBuilder<In, (), AfterLast, C> {
     /// # Cancellation
     /// Dropping the future stops the steps already started. Declared objects remain.
     pub fn start(self) -> StartPipeline<In> {
-        let Self { mut steps, state, .. } = self;
-        steps.declared.push((state.options, state.make));
-        StartPipeline::new(steps)
+        self.steps.start()
     }
 }
 
@@ -377,8 +345,8 @@ impl<In, N, C> PipelineBuilder<In, N, AfterJoin<N>, C> {
         N: Sync + 'static,
         C: Encode<N>,
     {
-        let make = (self.state.make)(self.codec);
-        StartStep::new(self.steps, self.state.options, make)
+        let Steps { declaration, stage, codec, .. } = self.steps;
+        StartStep::new(declaration, stage.options, (stage.make)(codec))
     }
 }
 
@@ -391,25 +359,16 @@ impl<In, C> PipelineBuilder<In, (), AfterJoinLast, C> {
     /// # Cancellation
     /// Dropping the future cancels the start.
     pub fn start(self) -> StartStep {
-        StartStep::new(self.steps, self.state.options, self.state.make)
+        let Steps { declaration, stage, .. } = self.steps;
+        StartStep::new(declaration, stage.options, stage.make)
     }
 }
 
 impl<In, Cur, State: fmt::Debug, C> fmt::Debug for PipelineBuilder<In, Cur, State, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PipelineBuilder")
-            .field("steps", &self.steps)
-            .field("state", &self.state)
-            .finish_non_exhaustive()
-    }
-}
-
-impl<In> fmt::Debug for Declaration<In> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let labels: Vec<String> = self.declared.iter().map(|(step, _)| step.label()).collect();
-        f.debug_struct("Declaration")
-            .field("pipeline", &self.name)
-            .field("declared", &labels)
+            .field("steps", &self.steps.declaration)
+            .field("state", &self.steps.stage)
             .finish_non_exhaustive()
     }
 }
