@@ -5,6 +5,7 @@ mod database;
 mod deploy;
 mod disk;
 mod evidence;
+mod expected;
 mod inject;
 mod plan;
 mod rules;
@@ -141,9 +142,13 @@ async fn run_on(
         faketime: Some(faketime),
     };
     let mut fleet = Fleet::new(common, run_log, random.fork());
-    for role in Role::value_variants() {
-        fleet.start_replicas(*role, &[])?;
+    for role in Role::CORE.into_iter().chain(Role::SHOP) {
+        fleet.start_replicas(role, &[])?;
     }
+    let observer = Observer::connect(&cluster.url()).await?;
+    settle::subscriptions(&mut fleet, &observer, &names).await?;
+    observer.close().await?;
+    fleet.start_replicas(Role::Proxy, &[])?;
     eprintln!("warming up and deploying");
     settle::warm_up(&mut fleet, &shop).await?;
     let deploys = match settings.without.contains(&Fault::WorkerDeploy) {
@@ -212,7 +217,7 @@ fn add_faults(report: &mut Report, faults: &[Fault], history: &History) {
 fn add_effects(report: &mut Report, history: &History, evidence: &Evidence) {
     let entries = || evidence.journal.values().flatten();
     for effect in Effect::value_variants() {
-        let name = format!("{effect:?}").to_lowercase();
+        let name = effect.name().replace('-', " ");
         let orders = history.orders.iter().filter(|order| evidence.has(order, *effect)).count();
         let all = entries().filter(|entry| entry.effect == *effect).count();
         report.add(format!("orders {name}"), orders);
@@ -223,6 +228,8 @@ fn add_effects(report: &mut Report, history: &History, evidence: &Evidence) {
         let sagas = evidence.sagas.values().filter(|found| *found == status);
         report.add(format!("sagas {}", status.to_lowercase()), sagas.count());
     }
+    let is_cancelled = |order: &&String| evidence.came_in_time(order, Effect::Cancelled);
+    report.add("  of which cancelled", history.orders.iter().filter(is_cancelled).count());
     report.add("poison planted", rules::planted(&history.orders).len());
     let lethal = history.orders.iter().filter(|order| OrderKind::of(order) == OrderKind::Lethal);
     report.add("  of which crash the process", lethal.count());

@@ -11,6 +11,7 @@ mod attack;
 mod chaos;
 mod drill;
 mod entities;
+mod events;
 mod fleet;
 mod history;
 mod ledger;

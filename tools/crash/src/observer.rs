@@ -12,7 +12,7 @@ use lapin::{
 };
 use tokio::time::{Duration, timeout};
 
-use crate::{names::Names, role::Order};
+use crate::{events::OrderPlaced, names::Names};
 
 /// The timeout for the audit queue's next delivery.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -32,19 +32,27 @@ impl Observer {
 
     /// Returns a queue's ready messages, or 0 if it does not exist.
     pub(crate) async fn waiting(&self, queue: &str) -> Result<u32> {
+        Ok(self.inspect(queue).await?.map_or(0, |queue| queue.message_count()))
+    }
+
+    pub(crate) async fn has_consumer(&self, queue: &str) -> Result<bool> {
+        Ok(self.inspect(queue).await?.is_some_and(|queue| queue.consumer_count() > 0))
+    }
+
+    async fn inspect(&self, queue: &str) -> Result<Option<lapin::Queue>> {
         // Uses a new channel, because the broker closes it if the queue does not exist.
         let channel = self.connection.create_channel().await?;
         let passive = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
         let declared = channel.queue_declare(queue.into(), passive, FieldTable::default()).await;
-        let Ok(declared) = declared else { return Ok(0) };
+        let Ok(declared) = declared else { return Ok(None) };
         channel.close(200, "OK".into()).await?;
-        Ok(declared.message_count())
+        Ok(Some(declared))
     }
 
     /// Returns the ready messages in the consumers' queues.
     pub(crate) async fn waiting_work(&self, names: &Names) -> Result<u32> {
         let mut total = 0;
-        for (queue, _) in names.work_queues() {
+        for queue in names.work_queues() {
             total += self.waiting(&queue).await?;
         }
         Ok(total)
@@ -73,7 +81,7 @@ impl Observer {
             if id.as_str() == END {
                 break;
             }
-            let order: Order = serde_json::from_slice(&delivery.data)?;
+            let order: OrderPlaced = serde_json::from_slice(&delivery.data)?;
             ensure!(id.as_str() == order.order, "message {id} is about order {}", order.order);
             ids.push(order.order);
             // A quorum queue caps an unlimited prefetch at 2,000.
@@ -115,6 +123,10 @@ impl Observer {
         for exchange in [&names.exchange, &names.work] {
             channel.exchange_delete((&**exchange).into(), ExchangeDeleteOptions::default()).await?;
         }
+        self.close().await
+    }
+
+    pub(crate) async fn close(&self) -> Result<()> {
         Ok(self.connection.close(200, "OK".into()).await?)
     }
 }

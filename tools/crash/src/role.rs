@@ -8,9 +8,11 @@ mod inspector;
 mod packer;
 mod payer;
 mod proxy;
-mod rejections;
+mod recording;
+mod redirects;
 mod relay;
 mod reminder;
+mod source;
 mod transaction;
 mod writer;
 
@@ -19,15 +21,17 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use acemq::{
     Client, ConsumeContext, ConsumeInterceptor, HandlerError, RelayOrder, SharedOutboxStore,
 };
-use anyhow::{Context as _, Result};
+use acemq_sql::PostgresIdempotency;
+use anyhow::Result;
 use clap::{Args, ValueEnum};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
 pub(crate) use self::{
-    consumer::{Handler, Running, Source},
+    consumer::Handler,
     fuse::{CrashPoint, Fuse},
     relay::BATCH as RELAY_BATCH,
+    source::{Running, Source},
     transaction::Fused,
 };
 use crate::{
@@ -50,13 +54,13 @@ pub(crate) enum Role {
     Relay,
     /// Applies each order's effect once, with an idempotency store or in a transaction.
     Consumer,
-    /// Charges an order, starts its saga and adds its posting to an outbox, in one transaction.
+    /// Charges an order, starts its saga and adds its events to an outbox, in one transaction.
     Biller,
-    /// Publishes that outbox, in order for each key.
+    /// Publishes that outbox, in order for each ordering key.
     Courier,
     /// Consumes the partitions of postings, in order for each customer.
     Bookkeeper,
-    /// Runs the sagas and simulates the bank.
+    /// Runs, notifies and cancels the sagas, and simulates the bank.
     Payer,
     /// Runs the pipeline.
     Packer,
@@ -119,7 +123,6 @@ impl Role {
             Self::Writer => {
                 &[CrashPoint::BeforeCommit, CrashPoint::InCommit, CrashPoint::AfterCommit]
             }
-            Self::Payer => &[CrashPoint::InHandler],
             Self::Inspector | Self::Proxy => &[],
             Self::Relay | Self::Courier => &[
                 CrashPoint::AfterClaim,
@@ -127,7 +130,12 @@ impl Role {
                 CrashPoint::InMark,
                 CrashPoint::AfterMark,
             ],
-            Self::Consumer | Self::Biller | Self::Bookkeeper | Self::Packer | Self::Reminder => &[
+            Self::Consumer
+            | Self::Biller
+            | Self::Bookkeeper
+            | Self::Payer
+            | Self::Packer
+            | Self::Reminder => &[
                 CrashPoint::AfterClaim,
                 CrashPoint::InHandler,
                 CrashPoint::BeforeConfirm,
@@ -171,7 +179,7 @@ pub(crate) struct Task {
     /// Whether relays keep the library's batch size and poll interval.
     #[arg(long)]
     pub(crate) default_relay: bool,
-    /// The number of partitions that replace the consumers' queue.
+    /// The number of the consumers' partitions.
     #[arg(long)]
     pub(crate) partitions: Option<u32>,
     /// Orders per second, across all writers.
@@ -228,7 +236,7 @@ pub(crate) async fn work(task: Task) -> Result<()> {
     random.shuffle(&mut nodes);
     let worker = Worker {
         tables: tables::open(&task.database, &task.run, lease)?,
-        names: Names { partitions: task.partitions, ..Names::of(&task.run) },
+        names: Names::of(&task.run).with_partitions(task.partitions, task.batch),
         fuse: Arc::new(Fuse::new(task.point.zip(task.nth), Arc::clone(&ledger), random.fork())),
         process: task.process,
         broker: nodes.join(","),
@@ -254,7 +262,8 @@ pub(crate) async fn work(task: Task) -> Result<()> {
         }
         Role::Consumer => consumer::run(worker).await,
         Role::Courier => {
-            relay::run(SharedOutboxStore::new(shop()?.outbox), RelayOrder::PerKey, worker).await
+            relay::run(SharedOutboxStore::new(shop()?.outbox), RelayOrder::PerOrderingKey, worker)
+                .await
         }
         Role::Biller => biller::run(worker, shop()?).await,
         Role::Bookkeeper => bookkeeper::run(worker, shop()?).await,
@@ -311,6 +320,11 @@ impl Worker {
         }
     }
 
+    /// The shop's inbox, with this worker's crash points.
+    fn inbox(&self, shop: &Shop) -> Fused<PostgresIdempotency> {
+        Fused::new(shop.idempotency.clone(), Arc::clone(&self.fuse))
+    }
+
     /// Sleeps. Returns `false` if shutdown is requested first.
     async fn sleep_unless_stopping(&self, pause: Duration) -> bool {
         tokio::select! {
@@ -331,17 +345,5 @@ impl ConsumeInterceptor for Redeliveries {
             self.0.record(Event::Redelivered, std::iter::once(&*name));
         }
         Ok(())
-    }
-}
-
-/// The message of an order.
-#[derive(Debug, serde::Deserialize, serde::Serialize)]
-pub(crate) struct Order {
-    pub(crate) order: String,
-}
-
-impl Order {
-    pub(crate) fn body(id: &str) -> Result<String> {
-        serde_json::to_string(&Self { order: id.to_owned() }).context("encode an order")
     }
 }

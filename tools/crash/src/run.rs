@@ -53,8 +53,8 @@ pub(crate) struct Settings {
     /// Consumers handle their orders in batches.
     #[arg(long)]
     batch: bool,
-    /// Consumers are subscriptions whose orders share transactions.
-    #[arg(long, requires = "transactional", conflicts_with_all = ["batch", "partitions"])]
+    /// The consumers' orders share transactions.
+    #[arg(long, requires = "transactional", conflicts_with = "batch")]
     shared: bool,
     /// Orders are events of a few entities, and must take effect in each entity's commit order.
     /// Writers vary their transactions, and the broker rejects some publishes. The value is the
@@ -135,7 +135,7 @@ async fn run_on(
 ) -> Result<Report> {
     let scenario = settings.scenario;
     let lease = Duration::from_millis(settings.lease);
-    let names = Names { partitions: settings.partitions, ..Names::of(run) };
+    let names = Names::of(run).with_partitions(settings.partitions, settings.batch);
     let tables = tables::open(&servers.database_url(), run, lease)?;
     prepare(servers, &*tables, &names, settings.ordered.is_some()).await?;
 
@@ -223,7 +223,7 @@ async fn prepare(
 ) -> Result<()> {
     tables.create().await.context("make the run's tables")?;
     let mq = acemq::connect(servers.broker_url()).client_name("crash").await?;
-    if let Some(count) = names.partitions {
+    if let Some(count) = names.partitions.filter(|_| names.publishes_to_partitions) {
         mq.partitions(&*names.work, count).without_delivery_limit().await?;
     } else {
         mq.declare_queue(&names.work_queue(is_ordered)).await?;
@@ -233,7 +233,7 @@ async fn prepare(
         .exchange(Exchange::topic(&names.exchange))
         .queue(full)
         .queue(Queue::new(&names.audit));
-    for (queue, key) in names.work_queues() {
+    for (queue, key) in names.bindings() {
         topology =
             topology.bind(queue, &names.exchange, &key).bind(&names.audit, &names.exchange, &key);
     }

@@ -1,5 +1,6 @@
 //! The rest of a chaos run's order system: its tables and the handlers' effects.
 
+pub(crate) mod events;
 pub(crate) mod order_kind;
 pub(crate) mod payment;
 pub(crate) mod routes;
@@ -11,11 +12,10 @@ use std::{
 };
 
 use acemq::RetryPolicy;
-use acemq_sql::{HandlerTransaction, PostgresIdempotency, PostgresOutbox, PostgresSagaStore};
+use acemq_sql::{PostgresIdempotency, PostgresOutbox, PostgresSagaStore};
 use anyhow::Result;
 use clap::ValueEnum;
-use serde::{Deserialize, Serialize};
-use sqlx::{PgExecutor, PgPool, Postgres, postgres::PgPoolOptions};
+use sqlx::{PgExecutor, PgPool, postgres::PgPoolOptions};
 
 use crate::{
     ledger::Moment,
@@ -27,15 +27,17 @@ pub(crate) const REMIND_AFTER: Duration = Duration::from_secs(3);
 /// No outage may use up the attempts of a message or a step.
 pub(crate) const ATTEMPTS: u32 = 1_000;
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// The number of an effect whose `notify` was in time, or whose `cancel` was accepted.
+pub(crate) const IN_TIME: i64 = 1;
+pub(crate) const TOO_LATE: i64 = 0;
 
 /// The journal has no unique key, so a duplicated effect has two rows.
 const TABLES: &str = "
     CREATE TABLE journal (
         position BIGSERIAL, order_id TEXT NOT NULL, effect TEXT NOT NULL, number BIGINT NOT NULL,
         moment BIGINT NOT NULL, shifted BOOLEAN NOT NULL);
+    CREATE INDEX ON journal (order_id);
     CREATE TABLE customers (name TEXT PRIMARY KEY, postings BIGINT NOT NULL)";
-
-pub(crate) type Transaction = HandlerTransaction<Postgres>;
 
 /// A handler's effect on an order, recorded as a journal row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -44,9 +46,25 @@ pub(crate) enum Effect {
     /// Its number is the posting's sequence number for the customer.
     Posted,
     Reserved,
-    Captured,
     Released,
+    Booked,
+    Unbooked,
+    Authorized,
+    Voided,
+    /// Its number is [`IN_TIME`] or [`TOO_LATE`].
+    Approved,
+    /// The saga's check has found the approval.
+    ApprovalSeen,
+    /// Its number is [`IN_TIME`] or [`TOO_LATE`].
+    Reviewed,
+    ReviewSeen,
+    /// The wait for the review has timed out.
+    ReviewWaived,
+    Captured,
+    /// Its number is [`IN_TIME`] or [`TOO_LATE`].
+    Cancelled,
     Picked,
+    Packed,
     Shipped,
     /// The broker has confirmed its reminder.
     Scheduled,
@@ -56,11 +74,10 @@ pub(crate) enum Effect {
     Dispatched,
 }
 
-/// A message with an order and the number to record with its effect.
-#[derive(Debug, Deserialize, Serialize)]
-pub(crate) struct Numbered {
-    pub(crate) order: String,
-    pub(crate) number: i64,
+impl Effect {
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
 }
 
 #[derive(Clone)]
@@ -78,10 +95,10 @@ impl Shop {
     /// Creates a lazy pool without connecting.
     pub(crate) fn open(url: &str, lease: Duration, fuse: Option<Arc<Fuse>>) -> Result<Self> {
         let pool = PgPoolOptions::new()
-            .max_connections(4)
+            .max_connections(8)
             .acquire_timeout(Duration::from_secs(10))
             .connect_lazy(url)?;
-        let outbox = PostgresOutbox::new(pool.clone()).indexed_by_key();
+        let outbox = PostgresOutbox::new(pool.clone());
         Ok(Self {
             idempotency: PostgresIdempotency::new(pool.clone()).lease(lease),
             sagas: PostgresSagaStore::new(pool.clone()).outbox(outbox.clone()),
@@ -114,24 +131,13 @@ impl Shop {
         let skew = UNIX_EPOCH.elapsed().unwrap_or_default().abs_diff(now.since(Moment(0)));
         sqlx::query("INSERT INTO journal VALUES (DEFAULT, $1, $2, $3, $4, $5)")
             .bind(order)
-            .bind(format!("{effect:?}"))
+            .bind(effect.name())
             .bind(number)
             .bind(now.0.cast_signed())
             .bind(skew > Duration::from_secs(60))
             .execute(on)
             .await
             .map(drop)
-    }
-
-    /// A transactional handler that only records `effect`.
-    pub(crate) async fn apply(
-        self,
-        effect: Effect,
-        to: Numbered,
-        mut transaction: Transaction,
-    ) -> Result<Transaction, acemq::HandlerError> {
-        self.record(&mut *transaction, &to.order, effect, to.number).await?;
-        Ok(transaction)
     }
 }
 

@@ -1,20 +1,21 @@
 //! A run's application and acemq tables, on any supported database.
 
+mod act;
 mod place;
 
 use std::{sync::Arc, time::Duration};
 
-use acemq::{Message, SharedIdempotencyStore, SharedOutboxStore};
-use acemq_sql::{HandlerTransaction, SqlDatabase, SqlIdempotency, SqlOutbox};
+use acemq::{Client, SharedIdempotencyStore, SharedOutboxStore};
+use acemq_sql::{SqlDatabase, SqlIdempotency, SqlOutbox};
 use anyhow::{Context as _, Result, bail};
 use futures_util::future::BoxFuture;
 use sqlx::{AssertSqlSafe, Database as _, Pool, Row as _, pool::PoolOptions};
 
 use crate::{
-    entities::{self, Numbering, Stage},
+    entities::Numbering,
     ledger::Ledger,
     names::Names,
-    role::{Fuse, Fused, Handler, Order, Running, Source},
+    role::{Fuse, Handler, Running, Source},
     workload::Transaction,
 };
 
@@ -35,6 +36,7 @@ pub(crate) trait Tables: Send + Sync {
     fn place<'a>(
         &'a self,
         transaction: &'a Transaction,
+        mq: &'a Client,
         names: &'a Names,
         ledger: &'a Ledger,
         fuse: &'a Fuse,
@@ -51,8 +53,7 @@ pub(crate) trait Tables: Send + Sync {
         &self,
         source: Source,
         handler: Arc<Handler>,
-        is_batched: bool,
-    ) -> BoxFuture<'static, acemq::Result<Running>>;
+    ) -> BoxFuture<'_, acemq::Result<Running>>;
 
     /// The rows of a table, as text.
     fn rows(&self, table: Table) -> BoxFuture<'_, Result<Vec<Row>>>;
@@ -264,11 +265,12 @@ impl<DB: Database> Tables for Sql<DB> {
     fn place<'a>(
         &'a self,
         transaction: &'a Transaction,
+        mq: &'a Client,
         names: &'a Names,
         ledger: &'a Ledger,
         fuse: &'a Fuse,
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.transact(transaction, names, ledger, fuse))
+        Box::pin(self.transact(transaction, mq, names, ledger, fuse))
     }
 
     fn decide<'a>(&'a self, orders: &'a [String]) -> BoxFuture<'a, Result<()>> {
@@ -298,32 +300,8 @@ impl<DB: Database> Tables for Sql<DB> {
         &self,
         source: Source,
         handler: Arc<Handler>,
-        is_batched: bool,
-    ) -> BoxFuture<'static, acemq::Result<Running>> {
-        let store = Fused::new(self.idempotency.clone(), Arc::clone(&handler.fuse));
-        let (effects, numbering) = (Table::Effects.of(&self.run), self.numbering.clone());
-        let act = move |messages: Vec<Message<Order>>, mut transaction: HandlerTransaction<DB>| {
-            let (handler, effects) = (Arc::clone(&handler), effects.clone());
-            let numbering = numbering.clone();
-            async move {
-                handler.record_batch(&messages);
-                for message in messages {
-                    let (order, process) = (&*message.payload().order, &handler.process);
-                    handler.before_effect(&message)?;
-                    let insert = format!(
-                        "INSERT INTO {effects} (order_id, life) VALUES ('{order}', '{process}')"
-                    );
-                    DB::execute(&mut transaction, insert).await?;
-                    let key = message.envelope().ordering_key();
-                    let Some(entity) = entities::of(order, key) else { continue };
-                    for sql in numbering.append(Stage::Applied, entity, order) {
-                        DB::execute(&mut transaction, sql).await?;
-                    }
-                }
-                Ok(transaction)
-            }
-        };
-        Box::pin(source.start_in_transaction(store, is_batched, act))
+    ) -> BoxFuture<'_, acemq::Result<Running>> {
+        Box::pin(self.consume(source, handler))
     }
 
     fn rows(&self, table: Table) -> BoxFuture<'_, Result<Vec<Row>>> {

@@ -231,7 +231,7 @@ fn killed_database_costs_no_record() {
     assert!(numbers.of("database interrupted") > 0);
 }
 
-// promise: BX-8, BX-9, OR-3, SC-6, SG-5
+// promise: BX-8, BX-9, OR-3, PL-17, SC-6, SG-5, SG-18, SG-19
 #[test]
 fn short_chaos_run_keeps_books_consistent() {
     // Restarting a node and waiting for its disk check take too long.
@@ -249,6 +249,9 @@ fn short_chaos_run_keeps_books_consistent() {
         "orders rolled back",
         "sagas completed",
         "sagas compensated",
+        "  of which cancelled",
+        "orders review seen",
+        "orders review waived",
         "poison planted",
     ] {
         assert!(numbers.of(name) > 0, "{name}: {}", numbers.0);
@@ -291,18 +294,14 @@ mod soak {
         let Some(broker) = testkit::amqp4_url() else { return };
         let setups = [
             "failovers --ordered --every 700",
-            "none --ordered --default-relay --lease 60000",
-            "none --ordered=relaxed",
+            "none --ordered --default-relay --lease 60000 --batch",
+            "none --ordered=relaxed --batch",
             "writers --ordered --every 2000 --partitions 2",
-            "none --ordered=per-key --partitions 4",
+            "none --ordered=per-key --partitions 4 --batch",
         ];
         for seed in seeds {
             let setup = setups[seed % setups.len()];
-            ordered(
-                &format!("{setup} --seed {seed} --batch --calm 150 --seconds 0"),
-                &broker,
-                database,
-            );
+            ordered(&format!("{setup} --seed {seed} --calm 150 --seconds 0"), &broker, database);
         }
     }
 

@@ -202,3 +202,21 @@ on_every_broker! {
         fixture.mq.close().await.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn hidden_builder_prefetches_two_per_handler_but_at_least_twenty() {
+    const RUNS: u64 = 50;
+    for (prefetch, handlers, held) in [(None, 1, 20), (None, 16, 32), (Some(5), 16, 5)] {
+        let (fixture, _) = in_memory().await;
+        let mut line = fixture.mq.pipeline(&*fixture.name).last("a", async |_| pending().await);
+        if let Some(count) = prefetch {
+            line = line.prefetch(count);
+        }
+        let line = line.concurrency(handlers).start().await.unwrap();
+        for run in 0..RUNS {
+            line.send(&run).await.unwrap();
+        }
+        let step = line.step("a").unwrap();
+        assert_eq!(step.stats().await.unwrap().waiting, RUNS - held);
+    }
+}

@@ -10,7 +10,7 @@ use crate::{
     ledger::Moment,
     observer::Observer,
     run_log::RunLog,
-    shop::{Effect, Shop, routes},
+    shop::{Effect, IN_TIME, Shop, routes},
 };
 
 #[derive(Debug, Default)]
@@ -102,5 +102,10 @@ impl Evidence {
 
     pub(super) fn has(&self, order: &str, effect: Effect) -> bool {
         self.entries(order, effect).next().is_some()
+    }
+
+    /// Whether the saga accepted the `notify` or `cancel` that this effect records.
+    pub(super) fn came_in_time(&self, order: &str, effect: Effect) -> bool {
+        self.entries(order, effect).any(|entry| entry.number.cast_signed() == IN_TIME)
     }
 }

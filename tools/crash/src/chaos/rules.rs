@@ -13,6 +13,7 @@ use clap::ValueEnum as _;
 use super::{
     deploy::{self, Deploys},
     evidence::{Entry, Evidence},
+    expected::{Expected, expected},
 };
 use crate::{
     history::{History, Holds, Violation, allowed, broken, lease_violations},
@@ -21,6 +22,7 @@ use crate::{
     shop::{
         Effect,
         order_kind::{self, OrderKind},
+        payment::REVIEW_TIMEOUT,
         routes,
     },
 };
@@ -52,7 +54,8 @@ fn rules(
         ("steps take effect in their order", out_of_order(evidence)),
         ("each customer's postings are in order", overtaken(evidence)),
         ("no reminder is early", early(evidence)),
-        ("every saga is done, or undone if it was declined", sagas(orders, evidence)),
+        ("no wait times out early", timed_out_early(evidence)),
+        ("every saga is done, or undone if it was declined or cancelled", sagas(orders, evidence)),
         ("the ordered outbox is empty", evidence.unpublished.clone()),
         ("no ordered record has failed by its own fault", evidence.failed.clone()),
         ("no two couriers hold one record", lease_violations(&couriers, lease)),
@@ -67,17 +70,13 @@ fn rules(
     ]
 }
 
-/// Whether a committed order must have this effect.
-fn is_due(order: &str, effect: Effect) -> bool {
-    let kind = OrderKind::of(order);
-    match effect {
-        Effect::Charged | Effect::Posted | Effect::Reserved => kind != OrderKind::Unbillable,
-        Effect::Captured => !matches!(kind, OrderKind::Unbillable | OrderKind::Declined),
-        Effect::Released => kind == OrderKind::Declined,
-        Effect::Picked | Effect::Shipped => kind != OrderKind::Unpickable,
-        Effect::Inspected => kind != OrderKind::Lethal,
-        Effect::Scheduled | Effect::Reminded | Effect::Dispatched => true,
-    }
+/// Whether a saga with this status still has work to do.
+pub(super) fn is_running(status: &str) -> bool {
+    ![COMPLETED, COMPENSATED, "UNRESOLVED"].contains(&status)
+}
+
+fn is_missing(order: &str, effect: Effect, evidence: &Evidence) -> bool {
+    expected(order, effect, evidence) == Expected::Required && !evidence.has(order, effect)
 }
 
 /// Lists the order and effect pairs for which `is_wrong` holds.
@@ -94,14 +93,14 @@ fn effects_where<'a>(
 }
 
 pub(super) fn missing(orders: &Orders, evidence: &Evidence) -> Vec<String> {
-    effects_where(orders, |order, effect| is_due(order, effect) && !evidence.has(order, effect))
+    effects_where(orders, |order, effect| is_missing(order, effect, evidence))
 }
 
 /// The missing effects, except those that wait for a due time or for a crashing inspector.
 pub(super) fn stalled(orders: &Orders, evidence: &Evidence) -> Vec<String> {
     effects_where(orders, |order, effect| {
         let may_wait = matches!(effect, Effect::Reminded | Effect::Inspected | Effect::Dispatched);
-        !may_wait && is_due(order, effect) && !evidence.has(order, effect)
+        !may_wait && is_missing(order, effect, evidence)
     })
 }
 
@@ -131,7 +130,8 @@ fn redelivered(history: &History, deploys: &Deploys) -> Vec<String> {
 
 fn undue(orders: &Orders, evidence: &Evidence) -> Vec<String> {
     effects_where(evidence.journal.keys(), |order, effect| {
-        evidence.has(order, effect) && !(orders.contains(order) && is_due(order, effect))
+        let is_forbidden = expected(order, effect, evidence) == Expected::Forbidden;
+        evidence.has(order, effect) && (is_forbidden || !orders.contains(order))
     })
 }
 
@@ -141,6 +141,7 @@ fn doubled(evidence: &Evidence, packers: &Holds<'_>) -> Vec<String> {
             // These are at least once. Any later step must deduplicate.
             Effect::Picked | Effect::Scheduled => usize::MAX,
             Effect::Inspected | Effect::Dispatched => usize::MAX,
+            Effect::Booked | Effect::Unbooked | Effect::Authorized | Effect::Voided => usize::MAX,
             // Idempotent, outside of a transaction.
             Effect::Shipped => allowed(packers.on(order), |hold| hold.was_interrupted_in_handler()),
             _ => 1,
@@ -151,14 +152,24 @@ fn doubled(evidence: &Evidence, packers: &Holds<'_>) -> Vec<String> {
 
 fn out_of_order(evidence: &Evidence) -> Vec<String> {
     effects_where(evidence.journal.keys(), |order, effect| {
+        let first = |effect| evidence.entries(order, effect).next().map(|entry| entry.position);
+        let Some(position) = first(effect) else { return false };
         let before = match effect {
             Effect::Posted | Effect::Reserved => Effect::Charged,
-            Effect::Captured | Effect::Released => Effect::Reserved,
-            Effect::Shipped => Effect::Picked,
+            Effect::Booked | Effect::Unbooked => Effect::Reserved,
+            Effect::Authorized => Effect::Booked,
+            Effect::ApprovalSeen => Effect::Authorized,
+            Effect::ReviewSeen | Effect::ReviewWaived => Effect::ApprovalSeen,
+            Effect::Captured if first(Effect::ReviewSeen).is_some() => Effect::ReviewSeen,
+            Effect::Captured => Effect::ReviewWaived,
+            // Compensations run in reverse.
+            Effect::Released if first(Effect::Unbooked).is_some() => Effect::Unbooked,
+            Effect::Released => Effect::Reserved,
+            Effect::Packed => Effect::Picked,
+            Effect::Shipped => Effect::Packed,
             _ => return false,
         };
-        let first = |effect| evidence.entries(order, effect).next().map(|entry| entry.position);
-        first(effect).is_some() && first(effect) < first(before)
+        first(before).is_none_or(|earlier| position < earlier)
     })
 }
 
@@ -185,12 +196,23 @@ fn early(evidence: &Evidence) -> Vec<String> {
         .collect()
 }
 
+/// The wait for the review begins after the approval was seen.
+fn timed_out_early(evidence: &Evidence) -> Vec<String> {
+    let is_early = |order: &&String| {
+        let moment = |effect| evidence.entries(order, effect).next().map(|entry| entry.moment);
+        let wait = moment(Effect::ApprovalSeen).zip(moment(Effect::ReviewWaived));
+        wait.is_some_and(|(from, to)| to.later(EARLY) < from.later(REVIEW_TIMEOUT))
+    };
+    evidence.journal.keys().filter(is_early).cloned().collect()
+}
+
 fn sagas(orders: &Orders, evidence: &Evidence) -> Vec<String> {
     let all: BTreeSet<&String> = orders.iter().chain(evidence.sagas.keys()).collect();
     let violations = all.into_iter().filter_map(|order| {
         let due = match orders.contains(order).then(|| OrderKind::of(order)) {
             None | Some(OrderKind::Unbillable) => "none",
             Some(OrderKind::Declined) => COMPENSATED,
+            Some(_) if evidence.came_in_time(order, Effect::Cancelled) => COMPENSATED,
             Some(_) => COMPLETED,
         };
         let found = evidence.sagas.get(order).map_or("none", String::as_str);
@@ -201,13 +223,13 @@ fn sagas(orders: &Orders, evidence: &Evidence) -> Vec<String> {
 
 /// Returns the id of each poison message, and the queues in one of which it must end.
 pub(super) fn planted(orders: &Orders) -> BTreeMap<String, Vec<String>> {
-    let parked = routes::POSTINGS.map(|queue| format!("{queue}.parked"));
+    let parked = routes::PARTITIONS.map(|queue| format!("{queue}.parked"));
     let poison = orders.iter().filter_map(|order| match OrderKind::of(order) {
         OrderKind::Unbillable => Some((order.clone(), vec![format!("{}.dlq", routes::BILLING)])),
         OrderKind::Unpickable => Some((order.clone(), vec![format!("{}.dlq", routes::PICK)])),
         OrderKind::Garbled => Some((order_kind::garbled(order), parked.to_vec())),
         OrderKind::Lethal => Some((order.clone(), vec![format!("{}.dlq", routes::INSPECTION)])),
-        OrderKind::Plain | OrderKind::Declined | OrderKind::Flaky => None,
+        _ => None,
     });
     poison.collect()
 }

@@ -28,10 +28,24 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(64);
 /// How often the backlog is printed while it drains.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 
+/// Waits until every queue has a consumer. A subscription would miss the events from before it has
+/// bound its queue.
+pub(super) async fn subscriptions(
+    fleet: &mut Fleet<'_>,
+    observer: &Observer,
+    names: &Names,
+) -> Result<()> {
+    for queue in routes::CONSUMED.into_iter().chain([&*names.work]) {
+        let subscribed = async || Ok(observer.has_consumer(queue).await?.then_some(()));
+        fleet.wait_for(&format!("a consumer of {queue}"), subscribed).await?;
+    }
+    Ok(())
+}
+
 /// Waits until an order has completed each route, so that faults hit a busy system.
 pub(super) async fn warm_up(fleet: &mut Fleet<'_>, shop: &Shop) -> Result<()> {
     const IS_WARM: &str = "SELECT count(DISTINCT effect) = 4 FROM journal \
-        WHERE effect IN ('Posted', 'Captured', 'Shipped', 'Reminded')";
+        WHERE effect IN ('posted', 'captured', 'shipped', 'reminded')";
     let end = Instant::now() + STALL_TIMEOUT;
     while !sqlx::query_scalar::<_, bool>(IS_WARM).fetch_one(&shop.pool).await? {
         ensure!(Instant::now() < end, "no order gets through, even without faults");
@@ -117,6 +131,8 @@ impl System<'_> {
         let evidence = Evidence::of_database(self.shop).await?;
         let mut left = rules::missing(&orders, &evidence);
         left.extend(evidence.unpublished.iter().map(|id| format!("{id}: unpublished")));
+        let running = evidence.sagas.iter().filter(|(_, status)| rules::is_running(status));
+        left.extend(running.map(|(order, status)| format!("{order}: {status}")));
         let mut add = |count, what: &str| left.extend(iter::repeat_n(what.to_owned(), count));
         add(self.tables.backlog().await?, "an unpublished order");
         add(unfinished(self.tables, self.observer, self.names).await?, "an unhandled order");

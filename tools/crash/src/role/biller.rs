@@ -1,89 +1,92 @@
-//! A transactional consumer whose charge, saga and outgoing posting commit together.
+//! A transactional subscription whose charge, saga and outgoing events commit together.
 
-use std::sync::Arc;
+use std::time::Duration;
 
-use acemq::{Envelope, HandlerError, Message, OutboxRecord, Partitions};
-use anyhow::Result;
+use acemq::{Client, Envelope, Event as _, Message, OutboxRecord, consume::Router};
+use acemq_sql::PostgresTx;
+use anyhow::{Result, bail};
 
-use super::{Fused, Order, Worker};
-use crate::shop::{
-    Effect, Numbered, Shop, Transaction,
-    order_kind::{self, OrderKind},
-    payment::{self, Payment},
-    retry_policy, routes,
+use super::Worker;
+use crate::{
+    events::OrderPlaced,
+    shop::{
+        Effect, Shop,
+        events::{Approved, CancellationRequested, Posting, Reviewed},
+        order_kind::{self, OrderKind},
+        payment::{self, Payment},
+        retry_policy, routes,
+    },
 };
 
 /// Locks the customer's row, so that postings are added and committed in the order of their
 /// numbers.
 const NEXT_POSTING: &str = "INSERT INTO customers VALUES ($1, 1) ON CONFLICT (name) \
     DO UPDATE SET postings = customers.postings + 1 RETURNING postings";
+/// About as long as an undisturbed saga takes, so that a random delay can end at any of its steps.
+const SAGA_TIME: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+struct Biller {
+    shop: Shop,
+    mq: Client,
+    payment: Payment,
+}
 
 pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
     worker
         .serve(async |mq| {
-            let biller = Biller {
-                shop: shop.clone(),
-                payment: payment::saga(&shop, mq, &worker.names)?,
-                postings: routes::postings(mq).await?,
-            };
-            let store = Fused::new(shop.idempotency.clone(), Arc::clone(&worker.fuse));
-            mq.consumer::<Order>(routes::BILLING)
+            let payment = payment::saga(&shop, mq)?;
+            let biller = Biller { shop: shop.clone(), mq: mq.clone(), payment };
+            mq.subscribe(routes::BILLING, Router::with_state(biller).on_event(bill))
                 .concurrency(3)
                 .retry(retry_policy())
-                .start_in_transaction(store, move |message, transaction| {
-                    biller.clone().bill(message, transaction)
-                })
+                .in_transaction(worker.inbox(&shop))
                 .await
         })
         .await
 }
 
-#[derive(Clone)]
-struct Biller {
-    shop: Shop,
-    payment: Payment,
-    postings: Partitions,
+async fn bill(biller: Biller, placed: Message<OrderPlaced>, tx: &mut PostgresTx) -> Result<()> {
+    let Biller { shop, mq, payment } = biller;
+    let order = &placed.payload().order;
+    shop.record(&mut **tx, order, Effect::Charged, 0).await?;
+    let _begun = payment.begin(tx, order, &()).await?;
+    let next = sqlx::query_scalar(NEXT_POSTING).bind(order_kind::customer(order));
+    let posting = Posting { order: order.clone(), number: next.fetch_one(&mut **tx).await? };
+    let posting = mq.record(&posting).id(order).caused_by(placed.envelope()).await?;
+    shop.outbox.add(tx, &posting).await?;
+    shop.outbox.add_all(tx, &decisions(&mq, order).await?).await?;
+    // Failing last leaves the most work to roll back.
+    match OrderKind::of(order) {
+        OrderKind::Unbillable => bail!(acemq::fatal(order_kind::POISON)),
+        OrderKind::Flaky if placed.attempt() == 1 => bail!("not yet"),
+        OrderKind::Garbled => Ok(shop.outbox.add(tx, &garbled_posting(order)?).await?),
+        _ => Ok(()),
+    }
 }
 
-impl Biller {
-    async fn bill(
-        self,
-        message: Message<Order>,
-        mut transaction: Transaction,
-    ) -> Result<Transaction, HandlerError> {
-        let order = &message.payload().order;
-        let customer = order_kind::customer(order);
-        self.shop.record(&mut *transaction, order, Effect::Charged, 0).await?;
-        let _begun = self.payment.begin(&mut transaction, order, &()).await?;
-        let number: i64 =
-            sqlx::query_scalar(NEXT_POSTING).bind(&customer).fetch_one(&mut *transaction).await?;
-        let body = serde_json::to_string(&Numbered { order: order.clone(), number })?;
-        let posting = self.posting(&customer, order, body)?;
-        self.shop.outbox.add(&mut transaction, &posting).await?;
-        // Failing last leaves the most work to roll back.
-        match OrderKind::of(order) {
-            OrderKind::Unbillable => return Err(HandlerError::fatal(order_kind::POISON)),
-            OrderKind::Flaky if message.attempt() == 1 => {
-                return Err(HandlerError::transient("not yet"));
-            }
-            OrderKind::Garbled => {
-                let garbled =
-                    self.posting(&customer, &order_kind::garbled(order), "{".to_owned())?;
-                self.shop.outbox.add(&mut transaction, &garbled).await?;
-            }
-            _ => {}
-        }
-        Ok(transaction)
+/// What people decide about the order while its saga runs.
+async fn decisions(mq: &Client, order: &str) -> acemq::Result<Vec<OutboxRecord>> {
+    let kind = OrderKind::of(order);
+    let delay = || SAGA_TIME.mul_f64(fastrand::f64());
+    let mut records = Vec::new();
+    if kind.is_approved() {
+        records.push(mq.record(&Approved(order.to_owned())).after(delay()).await?);
     }
+    if kind.is_reviewed() {
+        // Around the time at which the review times out.
+        let delay = SAGA_TIME / 2 + delay();
+        records.push(mq.record(&Reviewed(order.to_owned())).after(delay).await?);
+    }
+    if kind.is_cancelled() {
+        records.push(mq.record(&CancellationRequested(order.to_owned())).after(delay()).await?);
+    }
+    Ok(records)
+}
 
-    fn posting(&self, customer: &str, id: &str, body: String) -> acemq::Result<OutboxRecord> {
-        let queue = self.postings.queue(self.postings.of(customer));
-        OutboxRecord::new(
-            "",
-            queue,
-            "application/json",
-            body,
-            &Envelope::new("posting").with_id(id),
-        )
-    }
+fn garbled_posting(order: &str) -> acemq::Result<OutboxRecord> {
+    let envelope = Envelope::new(Posting::TYPE)
+        .with_id(order_kind::garbled(order))
+        .with_ordering_key(order_kind::customer(order))?;
+    OutboxRecord::new(Posting::EXCHANGE, Posting::TYPE, "application/json", "{", &envelope)
 }

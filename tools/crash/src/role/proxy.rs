@@ -16,7 +16,7 @@ use lapin::{
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{RECONNECT_DELAY, Worker};
-use crate::{ledger::Event, shop::routes::PROXY};
+use crate::{events::INTERCEPTED, ledger::Event, shop::routes::PROXY};
 
 /// Deliveries within this window are shuffled.
 const WINDOW: Duration = Duration::from_millis(500);
@@ -79,8 +79,9 @@ async fn forward(window: &[Delivery], channel: &Channel, worker: &mut Worker) ->
     let mut confirms = Vec::new();
     for copy in &copies {
         let (key, properties) = (copy.routing_key.clone(), copy.properties.clone());
-        confirms
-            .push(channel.basic_publish(PROXY.into(), key, options, &copy.data, properties).await?);
+        confirms.push(
+            channel.basic_publish(INTERCEPTED.into(), key, options, &copy.data, properties).await?,
+        );
     }
     for confirm in confirms {
         ensure!(confirm.await? == Confirmation::Ack(None), "the broker did not take a copy");

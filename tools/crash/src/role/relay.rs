@@ -11,7 +11,10 @@ use acemq::{
 };
 use anyhow::Result;
 
-use super::{CrashPoint, Fuse, Worker, rejections::Rejections};
+use super::{
+    CrashPoint, Fuse, Worker,
+    redirects::{Rejections, intercept},
+};
 use crate::ledger::{Event, Ledger, Moment};
 
 /// Small, so that several relays work concurrently.
@@ -34,7 +37,13 @@ pub(super) async fn run(
         random: Mutex::new(worker.random),
     };
     let rejections = worker.is_ordered.then_some(rejections);
-    let store = Recording { inner: outbox, ledger: worker.ledger, fuse: worker.fuse, rejections };
+    let store = Recording {
+        inner: outbox,
+        ledger: worker.ledger,
+        fuse: worker.fuse,
+        exchange: worker.names.exchange,
+        rejections,
+    };
     let mut relay = OutboxRelay::builder(&mq, store).order(order).lease(worker.lease);
     if !worker.default_relay {
         relay = relay.batch(BATCH).poll(if worker.rate.is_some() { SLOW_POLL } else { POLL });
@@ -50,6 +59,8 @@ struct Recording {
     inner: SharedOutboxStore,
     ledger: Arc<Ledger>,
     fuse: Arc<Fuse>,
+    /// The run's own exchange.
+    exchange: String,
     rejections: Option<Rejections>,
 }
 
@@ -69,8 +80,9 @@ impl Recording {
             self.ledger.record_since(from, Event::Claimed, ids());
             self.fuse.reached(CrashPoint::AfterClaim, ids());
         }
-        let Some(rejections) = &self.rejections else { return Ok(claimed) };
-        Ok(claimed.into_iter().map(|record| rejections.apply(record, &self.ledger)).collect())
+        let claimed = claimed.into_iter().map(|record| intercept(record, &self.exchange));
+        let Some(rejections) = &self.rejections else { return Ok(claimed.collect()) };
+        Ok(claimed.map(|record| rejections.apply(record, &self.ledger)).collect())
     }
 }
 

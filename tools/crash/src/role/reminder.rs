@@ -1,46 +1,53 @@
-//! A scheduler, a consumer that schedules a reminder per order, and one that receives them.
+//! A scheduler, a subscription that schedules a reminder per order, and one that receives them.
 
-use std::sync::Arc;
-
-use acemq::{HandlerError, Message, Scheduler};
+use acemq::{Event as _, Message, Scheduler, consume::Router};
+use acemq_sql::PostgresTx;
 use anyhow::Result;
 
-use super::{Fused, Order, Worker};
+use super::Worker;
 use crate::{
+    events::OrderPlaced,
     ledger::Moment,
-    shop::{Effect, Numbered, REMIND_AFTER, Shop, retry_policy, routes},
+    shop::{Effect, REMIND_AFTER, Shop, events::ReminderDue, retry_policy, routes},
 };
 
 pub(super) async fn run(worker: Worker, shop: Shop) -> Result<()> {
     worker
         .serve(async |mq| {
-            let scheduler = mq.scheduler().await?;
-            let (scheduling, reminding) = (shop.clone(), shop.clone());
+            let router = Router::with_state((shop.clone(), mq.scheduler().await?));
+            let leases = shop.idempotency.clone();
             let orders = mq
-                .consumer::<Order>(routes::FOLLOW_UP)
+                .subscribe(routes::FOLLOW_UP, router.on_event(schedule))
                 .concurrency(2)
                 .retry(retry_policy())
                 // A second reminder would hide the loss of the first.
-                .idempotent(shop.idempotency.clone())
-                .start(move |order| schedule(scheduling.clone(), scheduler.clone(), order))
+                .consumer(|consumer| consumer.idempotent(leases))
                 .await?;
-            let store = Fused::new(shop.idempotency.clone(), Arc::clone(&worker.fuse));
-            let remind = move |reminder: Message<Numbered>, transaction| {
-                reminding.clone().apply(Effect::Reminded, reminder.into_payload(), transaction)
-            };
-            let reminders = mq.consumer::<Numbered>(routes::REMINDERS).retry(retry_policy());
-            Ok((orders, reminders.start_in_transaction(store, remind).await?))
+            let reminders = mq
+                .subscribe(routes::REMINDERS, Router::with_state(shop.clone()).on_event(remind))
+                .retry(retry_policy())
+                .in_transaction(worker.inbox(&shop))
+                .await?;
+            Ok((orders, reminders))
         })
         .await
 }
 
 async fn schedule(
-    shop: Shop,
-    scheduler: Scheduler,
-    message: Message<Order>,
-) -> Result<(), HandlerError> {
-    let due = Moment::now().later(REMIND_AFTER);
-    let reminder = Numbered { order: message.into_payload().order, number: due.0.cast_signed() };
-    scheduler.after(REMIND_AFTER, "", routes::REMINDERS, &reminder).id(&*reminder.order).await?;
-    Ok(shop.record(&shop.pool, &reminder.order, Effect::Scheduled, 0).await?)
+    (shop, scheduler): (Shop, Scheduler),
+    placed: Message<OrderPlaced>,
+) -> Result<()> {
+    let order = &placed.payload().order;
+    let due = Moment::now().later(REMIND_AFTER).0.cast_signed();
+    let reminder = ReminderDue { order: order.clone(), due };
+    scheduler
+        .after(REMIND_AFTER, ReminderDue::EXCHANGE, ReminderDue::TYPE, &reminder)
+        .id(order)
+        .await?;
+    Ok(shop.record(&shop.pool, order, Effect::Scheduled, 0).await?)
+}
+
+async fn remind(shop: Shop, reminder: Message<ReminderDue>, tx: &mut PostgresTx) -> Result<()> {
+    let ReminderDue { order, due } = reminder.payload();
+    Ok(shop.record(&mut **tx, order, Effect::Reminded, *due).await?)
 }

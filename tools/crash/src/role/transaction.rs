@@ -5,13 +5,15 @@ use std::{iter, sync::Arc, time::Duration};
 use acemq::{
     CommitError, TransactionClaim, TransactionalStore,
     consume::{BatchClaim, BatchTransactionalStore},
-    idempotency::TypedKey,
+    idempotency::{TypedClaim, TypedKey},
 };
 
 use super::{CrashPoint, Fuse};
 use crate::ledger::Event;
 
-/// A store wrapper that contains the consumer's crash points.
+/// A store wrapper that contains the consumer's crash points. It forwards every method, because a
+/// default would hide the store's own behaviour.
+#[derive(Clone)]
 pub(crate) struct Fused<S> {
     inner: S,
     fuse: Arc<Fuse>,
@@ -32,9 +34,17 @@ impl<S: TransactionalStore> TransactionalStore for Fused<S> {
         key: &str,
         wait: Duration,
     ) -> acemq::Result<TransactionClaim<S::Transaction, S::Hold>> {
-        let begun = self.inner.begin(key, wait).await?;
-        if matches!(begun, TransactionClaim::Owned { .. }) {
-            self.fuse.reached(CrashPoint::AfterClaim, iter::once(key));
+        self.inner.begin(key, wait).await
+    }
+
+    async fn begin_typed(
+        &self,
+        key: &TypedKey,
+        wait: Duration,
+    ) -> TypedClaim<TransactionClaim<S::Transaction, S::Hold>> {
+        let begun = self.inner.begin_typed(key, wait).await?;
+        if matches!(begun, Ok(TransactionClaim::Owned { .. })) {
+            self.fuse.reached(CrashPoint::AfterClaim, iter::once(key.key()));
         }
         Ok(begun)
     }
@@ -58,6 +68,26 @@ impl<S: TransactionalStore> TransactionalStore for Fused<S> {
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
         self.inner.is_conflict(error)
     }
+
+    fn is_contention(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        self.inner.is_contention(error)
+    }
+
+    fn set_handler_timeout(&mut self, timeout: Duration) {
+        self.inner.set_handler_timeout(timeout);
+    }
+
+    fn pool_size(&self) -> Option<usize> {
+        self.inner.pool_size()
+    }
+
+    async fn check(&self) -> acemq::Result<()> {
+        self.inner.check().await
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        self.inner.retention()
+    }
 }
 
 impl<S: BatchTransactionalStore> BatchTransactionalStore for Fused<S> {
@@ -66,8 +96,16 @@ impl<S: BatchTransactionalStore> BatchTransactionalStore for Fused<S> {
         keys: &[&str],
         wait: Duration,
     ) -> acemq::Result<BatchClaim<S::Transaction, S::Hold>> {
-        let begun = self.inner.begin_batch(keys, wait).await?;
-        self.fuse.reached(CrashPoint::AfterClaim, keys.iter().copied());
+        self.inner.begin_batch(keys, wait).await
+    }
+
+    async fn begin_batch_typed(
+        &self,
+        keys: &[TypedKey],
+        wait: Duration,
+    ) -> acemq::Result<BatchClaim<S::Transaction, S::Hold>> {
+        let begun = self.inner.begin_batch_typed(keys, wait).await?;
+        self.fuse.reached(CrashPoint::AfterClaim, keys.iter().map(TypedKey::key));
         Ok(begun)
     }
 

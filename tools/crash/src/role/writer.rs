@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use acemq::Client;
 use anyhow::Result;
 use futures_util::future::join_all;
 use tokio::time::sleep;
@@ -21,12 +22,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 const MAX_BATCHES_AHEAD: usize = 8;
 
 pub(super) async fn run(mut worker: Worker) -> Result<()> {
+    // Building a record needs no connection, so orders continue while the broker is down.
+    let mq = acemq::connect_lazy(&*worker.broker)?;
     let batch = if worker.default_relay { relay::DEFAULT_BATCH } else { relay::BATCH };
     let mut workload = Workload::new(&worker.process, batch, worker.random.fork());
     while !worker.stop.is_cancelled() {
         if !worker.is_ordered {
             let transaction = workload.plain();
-            place(&worker, &transaction).await;
+            place(&worker, &mq, &transaction).await;
             let count = transaction.orders(transaction.intent).len();
             let pause = match worker.rate {
                 Some(rate) => Duration::from_secs((count * Role::Writer.replicas()) as u64) / rate,
@@ -34,7 +37,8 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
             };
             sleep(pause).await;
         } else if worker.tables.unapplied().await.is_ok_and(|it| it < MAX_BATCHES_AHEAD * batch) {
-            join_all(workload.round().iter().map(|it| place(&worker, it))).await;
+            join_all(workload.round().iter().map(|transaction| place(&worker, &mq, transaction)))
+                .await;
         } else {
             sleep(RETRY_DELAY).await;
         }
@@ -42,7 +46,11 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
     Ok(())
 }
 
-async fn place(Worker { tables, names, ledger, fuse, .. }: &Worker, transaction: &Transaction) {
+async fn place(
+    Worker { tables, names, ledger, fuse, .. }: &Worker,
+    mq: &Client,
+    transaction: &Transaction,
+) {
     let [kept, doomed] = [Intent::Commit, Intent::RollBack].map(|it| transaction.ids(it));
     for (event, ids) in [(Event::Began, &kept), (Event::Doomed, &doomed)] {
         if !ids.is_empty() {
@@ -54,7 +62,7 @@ async fn place(Worker { tables, names, ledger, fuse, .. }: &Worker, transaction:
             ledger.record_since(Moment::now().later(delay), Event::Scheduled, [&order.id]);
         }
     }
-    match tables.place(transaction, names, ledger, fuse).await {
+    match tables.place(transaction, mq, names, ledger, fuse).await {
         Ok(()) if transaction.intent == Intent::Commit => {
             fuse.reached(CrashPoint::AfterCommit, kept.iter().copied());
             ledger.record(Event::Committed, kept);

@@ -15,10 +15,16 @@ pub(crate) enum OrderKind {
     Unpickable,
     /// Its posting is followed by an undecodable one.
     Garbled,
-    /// Its first attempts at the biller and in the pipeline fail, and at the inspector it hangs.
+    /// Its first attempt fails at most handlers, and at the inspector it hangs.
     Flaky,
     /// It crashes the inspector.
     Lethal,
+    /// Its booking takes effect but keeps failing, until the order is cancelled.
+    Unbookable,
+    /// It is never approved, and is cancelled.
+    Abandoned,
+    /// Its cancellation races with the completion of its saga.
+    Regretted,
 }
 
 impl OrderKind {
@@ -30,8 +36,24 @@ impl OrderKind {
             5 => Self::Garbled,
             6 => Self::Flaky,
             7 if serial(order) % 240 == 7 => Self::Lethal,
+            9 => Self::Unbookable,
+            10 => Self::Abandoned,
+            11 => Self::Regretted,
             _ => Self::Plain,
         }
+    }
+
+    pub(crate) fn is_approved(self) -> bool {
+        self != Self::Abandoned
+    }
+
+    /// The review of the others times out.
+    pub(crate) fn is_reviewed(self) -> bool {
+        matches!(self, Self::Plain | Self::Regretted)
+    }
+
+    pub(crate) fn is_cancelled(self) -> bool {
+        matches!(self, Self::Unbookable | Self::Abandoned | Self::Regretted)
     }
 }
 

@@ -1,47 +1,122 @@
-//! An order's durable saga: reserve, authorize and capture. Compensation releases the reservation.
+//! An order's durable saga, which has a step of each kind.
 
 use std::time::Duration;
 
-use acemq::{Client, DurableSaga, HandlerError, Saga, StepContext};
-use acemq_sql::PostgresSagaStore;
+use acemq::{Client, DurableSaga, OutboxRecord, Saga, StepContext};
+use acemq_sql::{PostgresSagaStore, PostgresTx};
+use anyhow::{Result, ensure};
 
-use super::{ATTEMPTS, Effect, Shop, Transaction, retry_policy, routes};
-use crate::{names::Names, role::Order};
+use super::{
+    ATTEMPTS, Effect, IN_TIME, Shop,
+    events::{Authorize, Void},
+    order_kind::OrderKind,
+    retry_policy,
+};
 
 /// The step that waits for the bank.
 pub(crate) const AUTHORIZE: &str = "authorize";
-/// Consecutive faults outlast the default of 30 s, and only the bank may decide the outcome.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(3_600);
+pub(crate) const APPROVAL: &str = "approval";
+pub(crate) const REVIEW: &str = "review";
+pub(crate) const REVIEW_TIMEOUT: Duration = Duration::from_secs(1);
+/// Outlasts any run. The last check at a timeout would hide a lost `notify`.
+const NO_TIMEOUT: Duration = Duration::from_hours(24 * 30);
+/// Long enough that some cancellations find the step running.
+const BOOKING_TIME: Duration = Duration::from_millis(50);
 
 /// An instance needs no data apart from its id, which is the order's.
 pub(crate) type Payment = DurableSaga<(), (), PostgresSagaStore>;
 
-pub(crate) fn saga(shop: &Shop, mq: &Client, names: &Names) -> acemq::Result<Payment> {
-    let having = |effect: Effect| {
-        let shop = shop.clone();
-        move |(): (), step: StepContext, mut transaction: Transaction| {
-            let shop = shop.clone();
-            async move {
-                shop.record(&mut *transaction, step.id(), effect, 0).await?;
-                Ok::<_, HandlerError>(((), transaction))
-            }
-        }
-    };
-    let bank = mq.publisher::<Order>(&*names.exchange, routes::BANK);
-    let request = move |(): (), step: StepContext| {
-        let (bank, order) = (bank.clone(), Order { order: step.id().to_owned() });
-        async move { Ok::<_, HandlerError>([bank.record(&order).await?]) }
-    };
+type Step = StepContext<State>;
+
+struct State {
+    shop: Shop,
+    mq: Client,
+}
+
+pub(crate) fn saga(shop: &Shop, mq: &Client) -> acemq::Result<Payment> {
     Saga::durable("payment", shop.sagas.clone())
+        .with_state(State { shop: shop.clone(), mq: mq.clone() })
         .lease(shop.lease)
         .max_crashes(ATTEMPTS)
-        .step_in_transaction("reserve", having(Effect::Reserved))
+        .transactional_step("reserve", reserve)
         .retry(retry_policy())
-        .compensate_in_transaction(having(Effect::Released))
+        .transactional_compensation(release)
         .compensation_retry(retry_policy())
-        .step_by_message::<(), _, _, _>(AUTHORIZE, request)
-        .timeout(REPLY_TIMEOUT)
-        .step_in_transaction("capture", having(Effect::Captured))
+        .external_step("book", book, unbook)
+        .retry(retry_policy())
+        .compensation_retry(retry_policy())
+        .message_step::<()>(AUTHORIZE, authorize, void)
+        .timeout(NO_TIMEOUT)
+        .wait_until(APPROVAL, NO_TIMEOUT, approval)
+        .retry(retry_policy())
+        .wait_until(REVIEW, REVIEW_TIMEOUT, review)
+        .retry(retry_policy())
+        .on_timeout(waive_review)
+        .transactional_step("capture", capture)
         .retry(retry_policy())
         .build()
+}
+
+async fn reserve((): (), step: Step, tx: &mut PostgresTx) -> Result<()> {
+    record(&step, Effect::Reserved, tx).await
+}
+
+async fn release((): (), step: Step, tx: &mut PostgresTx) -> Result<()> {
+    record(&step, Effect::Released, tx).await
+}
+
+/// Stands for a call to a courier, which can fail after it has taken effect.
+async fn book((): (), step: Step) -> Result<()> {
+    let shop = &step.state().shop;
+    shop.record(&shop.pool, step.id(), Effect::Booked, 0).await?;
+    tokio::time::sleep(BOOKING_TIME).await;
+    let is_answered = match OrderKind::of(step.id()) {
+        OrderKind::Unbookable => false,
+        OrderKind::Flaky => step.attempt() > 1,
+        _ => true,
+    };
+    ensure!(is_answered, "the courier did not answer");
+    Ok(())
+}
+
+async fn unbook((): (), step: Step) -> Result<()> {
+    let shop = &step.state().shop;
+    Ok(shop.record(&shop.pool, step.id(), Effect::Unbooked, 0).await?)
+}
+
+async fn authorize((): (), step: Step) -> Result<[OutboxRecord; 1]> {
+    Ok([step.state().mq.record(&Authorize(step.id().to_owned())).await?])
+}
+
+async fn void((): (), step: Step) -> Result<[OutboxRecord; 1]> {
+    Ok([step.state().mq.record(&Void(step.id().to_owned())).await?])
+}
+
+// The checks write first, so that one that keeps waiting has something to roll back.
+async fn approval((): (), step: Step, tx: &mut PostgresTx) -> Result<Option<()>> {
+    record(&step, Effect::ApprovalSeen, tx).await?;
+    Ok(came_in_time(&step, Effect::Approved, tx).await?.then_some(()))
+}
+
+async fn review((): (), step: Step, tx: &mut PostgresTx) -> Result<Option<()>> {
+    record(&step, Effect::ReviewSeen, tx).await?;
+    Ok(came_in_time(&step, Effect::Reviewed, tx).await?.then_some(()))
+}
+
+async fn waive_review((): (), step: Step, tx: &mut PostgresTx) -> Result<()> {
+    record(&step, Effect::ReviewWaived, tx).await
+}
+
+async fn capture((): (), step: Step, tx: &mut PostgresTx) -> Result<()> {
+    record(&step, Effect::Captured, tx).await
+}
+
+async fn record(step: &Step, effect: Effect, tx: &mut PostgresTx) -> Result<()> {
+    Ok(step.state().shop.record(&mut **tx, step.id(), effect, 0).await?)
+}
+
+async fn came_in_time(step: &Step, effect: Effect, tx: &mut PostgresTx) -> Result<bool> {
+    let select = "SELECT 1 FROM journal WHERE order_id = $1 AND effect = $2 AND number = $3";
+    let select = sqlx::query(select).bind(step.id()).bind(effect.name()).bind(IN_TIME);
+    Ok(select.fetch_optional(&mut **tx).await?.is_some())
 }

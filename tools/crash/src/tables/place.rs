@@ -1,15 +1,16 @@
 //! Runs a writer's transaction.
 
-use acemq::{Envelope, OutboxRecord};
+use acemq::{Client, OutboxRecord};
 use anyhow::Result;
 use sqlx::Connection;
 
 use super::{Database, Sql, Table};
 use crate::{
     entities::{self, Stage},
+    events::OrderPlaced,
     ledger::{Event, Ledger},
     names::Names,
-    role::{CrashPoint, Fuse, Order},
+    role::{CrashPoint, Fuse},
     workload::{Intent, NewOrder, Step, Transaction},
 };
 
@@ -17,6 +18,7 @@ impl<DB: Database> Sql<DB> {
     pub(super) async fn transact(
         &self,
         plan: &Transaction,
+        mq: &Client,
         names: &Names,
         ledger: &Ledger,
         fuse: &Fuse,
@@ -25,10 +27,10 @@ impl<DB: Database> Sql<DB> {
         for step in &plan.steps {
             match step {
                 Step::Lock(entity) => DB::execute(&mut open, self.numbering.lock(entity)).await?,
-                Step::Add(orders) => self.add(&mut open, orders, names).await?,
+                Step::Add(orders) => self.add(&mut open, orders, mq, names).await?,
                 Step::Savepoint(orders, intent) => {
                     let mut savepoint = Connection::begin(&mut *open).await?;
-                    self.add(&mut savepoint, orders, names).await?;
+                    self.add(&mut savepoint, orders, mq, names).await?;
                     match intent {
                         Intent::Commit => savepoint.commit().await?,
                         Intent::RollBack => savepoint.rollback().await?,
@@ -55,12 +57,13 @@ impl<DB: Database> Sql<DB> {
         &self,
         open: &mut sqlx::Transaction<'_, DB>,
         orders: &[NewOrder],
+        mq: &Client,
         names: &Names,
     ) -> Result<()> {
         let (mut rows, mut records) = (Vec::new(), Vec::new());
         for order in orders {
             rows.push(format!("('{}')", order.id));
-            records.push(record(order, names)?);
+            records.push(record(order, mq, names).await?);
             let Some(entity) = entities::of(&order.id, order.key.as_deref()) else { continue };
             for sql in self.numbering.append(Stage::Committed, entity, &order.id) {
                 DB::execute(open, sql).await?;
@@ -87,15 +90,19 @@ impl<DB: Database> Sql<DB> {
     }
 }
 
-fn record(NewOrder { id, key, delay }: &NewOrder, names: &Names) -> Result<OutboxRecord> {
-    let mut envelope = Envelope::new(Names::ROUTING_KEY).with_id(&**id);
-    if let Some(key) = key {
-        envelope = envelope.with_ordering_key(&**key)?;
+async fn record(order: &NewOrder, mq: &Client, names: &Names) -> Result<OutboxRecord> {
+    let NewOrder { id, key, delay } = order;
+    let placed = OrderPlaced { order: id.clone(), key: key.clone() };
+    let partition;
+    let mut record = if names.publishes_to_partitions {
+        partition = mq.publisher(&*names.exchange, names.routing_key(key.as_deref()));
+        let record = partition.record(&placed);
+        key.iter().fold(record, |record, key| record.ordering_key(&**key))
+    } else {
+        mq.record(&placed)
+    };
+    if let Some(delay) = delay {
+        record = record.after(*delay);
     }
-    let (route, body) = (names.routing_key(key.as_deref()), Order::body(id)?);
-    let record = OutboxRecord::new(&*names.exchange, route, "application/json", body, &envelope)?;
-    Ok(match delay {
-        Some(delay) => record.after(*delay),
-        None => record,
-    })
+    Ok(record.id(&**id).await?)
 }

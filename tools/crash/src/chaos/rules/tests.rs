@@ -15,23 +15,39 @@ struct Run {
 }
 
 impl Run {
-    /// One order of each kind. `o-1` and `o-6` belong to the same customer.
+    /// One order of each kind. `o-1`, `o-6` and `o-11` belong to the same customer.
     fn new() -> Self {
         let mut run = Self { history: History::default(), evidence: Evidence::default() };
-        let plain = &[Charged, Posted, Reserved, Captured, Picked, Shipped][..];
-        for (order, effects, saga) in [
-            ("o-1", plain, Some(COMPLETED)),
-            ("o-2", &[Charged, Posted, Reserved, Released, Picked, Shipped][..], Some(COMPENSATED)),
-            ("o-3", &[Picked, Picked, Shipped][..], None),
-            ("o-4", &[Charged, Posted, Reserved, Captured][..], Some(COMPLETED)),
-            ("o-5", plain, Some(COMPLETED)),
-            ("o-6", plain, Some(COMPLETED)),
-        ] {
+        let waived =
+            &[Reserved, Booked, Authorized, Approved, ApprovalSeen, ReviewWaived, Captured];
+        let reviewed =
+            &[Reserved, Booked, Authorized, Approved, ApprovalSeen, Reviewed, ReviewSeen, Captured];
+        let sagas: [(&str, &[Effect], _); 9] = [
+            ("o-1", reviewed, Some(COMPLETED)),
+            ("o-2", &[Reserved, Booked, Approved, Unbooked, Released], Some(COMPENSATED)),
+            ("o-3", &[], None),
+            ("o-4", waived, Some(COMPLETED)),
+            ("o-5", waived, Some(COMPLETED)),
+            ("o-6", waived, Some(COMPLETED)),
+            // The booking was in doubt.
+            ("o-9", &[Reserved, Approved, Cancelled, Unbooked, Released], Some(COMPENSATED)),
+            (
+                "o-10",
+                &[Reserved, Booked, Booked, Authorized, Cancelled, Unbooked, Voided, Released],
+                Some(COMPENSATED),
+            ),
+            // It was cancelled before its first step.
+            ("o-11", &[Cancelled, Approved, Reviewed], Some(COMPENSATED)),
+        ];
+        for (order, steps, saga) in sagas {
             run.history.orders.insert(order.to_owned());
-            effects
-                .iter()
-                .chain(&[Scheduled, Reminded, Inspected, Dispatched])
-                .for_each(|effect| run.add(order, *effect));
+            let billing: &[Effect] = if order == "o-3" { &[] } else { &[Charged, Posted] };
+            let packing: &[Effect] =
+                if order == "o-4" { &[] } else { &[Picked, Picked, Packed, Shipped] };
+            let others = &[Scheduled, Reminded, Inspected, Dispatched];
+            for effect in [billing, steps, packing, others].concat() {
+                run.add(order, effect);
+            }
             saga.into_iter().for_each(|status| run.saga(order, status));
             run.live(
                 Role::Packer,
@@ -41,7 +57,12 @@ impl Run {
         run.evidence.deploys = Some(Deploys { from: Moment(10), to: Moment(20), stalled: vec![] });
         run.live(Role::Biller, &["11 11 redelivered billing/o-1/1"; 8]);
         run.live(Role::Biller, &["21 21 redelivered billing/o-1/1"]);
-        run.entry("o-6", Posted).number = 2;
+        for (order, number) in [("o-6", 2), ("o-9", 2), ("o-10", 2), ("o-11", 3)] {
+            run.entry(order, Posted).number = number;
+        }
+        for order in ["o-4", "o-5", "o-6"] {
+            run.entry(order, ReviewWaived).moment = Moment(NOW).later(REVIEW_TIMEOUT);
+        }
         run.entry("o-1", Reminded).number = NOW;
         run.dead_letter_queues("billing.dlq", "o-3");
         run.dead_letter_queues("fulfilment.pick.dlq", "o-4");
@@ -101,12 +122,34 @@ fn each_shop_rule_detects_corrupted_books() {
         ("has no effect", "x-1: Picked", |run| run.add("x-1", Picked)),
         ("has no effect", "o-3: Charged", |run| run.add("o-3", Charged)),
         ("has no effect", "o-2: Captured", |run| run.add("o-2", Captured)),
+        // A cancelled saga undoes exactly what took effect, and never completes.
+        ("all its effects", "o-10: Released", |run| run.remove("o-10", Released)),
+        ("all its effects", "o-10: Unbooked", |run| run.remove("o-10", Unbooked)),
+        ("all its effects", "o-10: Voided", |run| run.remove("o-10", Voided)),
+        ("has no effect", "o-11: Released", |run| run.add("o-11", Released)),
+        ("has no effect", "o-11: Unbooked", |run| run.add("o-11", Unbooked)),
+        ("has no effect", "o-9: Voided", |run| run.add("o-9", Voided)),
+        ("has no effect", "o-2: Voided", |run| run.add("o-2", Voided)),
+        ("has no effect", "o-11: Captured", |run| run.add("o-11", Captured)),
+        ("twice", "o-10: Released", |run| run.add("o-10", Released)),
+        ("saga", "o-11: COMPLETED", |run| run.saga("o-11", COMPLETED)),
+        ("saga", "o-11: COMPENSATED", |run| run.entry("o-11", Cancelled).number = 0),
+        // A wait ends by its event if that was in time, and otherwise by its timeout.
+        ("has no effect", "o-1: ReviewWaived", |run| run.add("o-1", ReviewWaived)),
+        ("has no effect", "o-1: ReviewSeen", |run| run.entry("o-1", Reviewed).number = 0),
+        ("has no effect", "o-10: ApprovalSeen", |run| run.add("o-10", ApprovalSeen)),
+        ("twice", "o-1: ApprovalSeen", |run| run.add("o-1", ApprovalSeen)),
+        ("twice", "o-1: Packed", |run| run.add("o-1", Packed)),
         ("twice", "o-1: Charged", |run| run.add("o-1", Charged)),
         ("twice", "o-1: Shipped", |run| run.add("o-1", Shipped)),
         ("twice", "o-1: Reminded", |run| run.add("o-1", Reminded)),
-        ("in their order", "o-1: Shipped", |run| run.entry("o-1", Picked).position = 99),
-        ("postings", "o-6: number 2 after 0", |run| run.entry("o-1", Posted).position = 99),
-        ("early", "o-1", |run| run.entry("o-1", Reminded).number = NOW + 100_000),
+        ("in their order", "o-1: Packed", |run| run.entry("o-1", Packed).position = 0),
+        ("in their order", "o-1: Shipped", |run| run.entry("o-1", Packed).position = 999),
+        ("in their order", "o-2: Released", |run| run.entry("o-2", Unbooked).position = 999),
+        ("in their order", "o-11: Booked", |run| run.add("o-11", Booked)),
+        ("times out early", "o-4", |run| run.entry("o-4", ReviewWaived).moment = Moment(NOW)),
+        ("postings", "o-6: number 2 after 0", |run| run.entry("o-1", Posted).position = 999),
+        ("reminder is early", "o-1", |run| run.entry("o-1", Reminded).number = NOW + 100_000),
         ("saga", "o-1: WAITING", |run| run.saga("o-1", "WAITING")),
         ("saga", "o-1: COMPENSATED", |run| run.saga("o-1", COMPENSATED)),
         ("saga", "x-1: COMPLETED", |run| run.saga("x-1", COMPLETED)),
