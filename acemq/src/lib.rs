@@ -161,7 +161,7 @@ pub use object_store;
 
 // For the CLI. Not part of the stable API.
 #[doc(hidden)]
-pub use self::util::text_file;
+pub use self::{handler::inbox_key, util::text_file};
 
 #[doc(inline)]
 pub use self::{

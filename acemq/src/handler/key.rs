@@ -78,17 +78,26 @@ impl<T> MessageKey<T> {
     }
 
     fn scoped(&self, Received { queue, properties, .. }: &Received, id: &str) -> String {
-        let key = match self.scope {
-            KeyScope::Queue => format!("{queue}/{id}"),
-            KeyScope::Family => id.to_owned(),
+        match self.scope {
+            KeyScope::Queue => inbox_key(queue, id),
+            KeyScope::Family => storable(id.to_owned()),
             KeyScope::Offset => {
                 stream_offset(&properties.headers).map(|it| it.to_string()).unwrap_or_default()
             }
-        };
-        // PostgreSQL's text type cannot hold U+0000.
-        if key.len() <= MAX_KEY && !key.contains('\0') {
-            return key;
         }
-        sha256_hex(key.as_bytes())
     }
+}
+
+/// The default idempotency key of the message `id` in `queue`.
+#[must_use]
+pub fn inbox_key(queue: &str, id: &str) -> String {
+    storable(format!("{queue}/{id}"))
+}
+
+fn storable(key: String) -> String {
+    // PostgreSQL's text type cannot hold U+0000.
+    if key.len() <= MAX_KEY && !key.contains('\0') {
+        return key;
+    }
+    sha256_hex(key.as_bytes())
 }

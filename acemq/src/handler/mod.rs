@@ -38,6 +38,8 @@ mod transactional;
 mod verdict;
 mod watchdog;
 
+#[doc(hidden)]
+pub use self::key::inbox_key;
 pub use self::{
     ack::Ack,
     counters::ConsumerCounters,

@@ -64,6 +64,19 @@ impl TypedKey {
         Self { key, tag: Some(tag), is_type_stated: message_type.is_some(), events: Some(events) }
     }
 
+    /// Whether a stored text is a tag, and not another library's token.
+    #[must_use]
+    pub fn is_tag(text: &str) -> bool {
+        Names::of(text).is_some()
+    }
+
+    /// Whether some consumer would write `tag` for a message with this type and routing key.
+    #[must_use]
+    pub fn is_tag_of(tag: &str, message_type: &str, routing_key: &str) -> bool {
+        let routed = Self::routed(String::new(), Some(message_type), routing_key, Arc::default());
+        tag == type_tag(message_type) || routed.tag() == Some(tag)
+    }
+
     /// The key itself.
     #[must_use]
     pub fn key(&self) -> &str {

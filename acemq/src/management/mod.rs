@@ -38,6 +38,8 @@ pub use self::responses::{
     Binding, Cluster, Consumer, ExchangeBinding, ExchangeDetails, Node, Permissions, QueueDetails,
     User,
 };
+#[doc(hidden)]
+pub use self::routes::Routes;
 use self::{address::Target, http::Http};
 #[cfg(doc)]
 use crate::error::ErrorKind;

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::{Management, json};
 use crate::{
     envelope::{HeaderValue, Headers},
-    error::{Error, ErrorKind, Result},
+    error::Result,
     transport::{HeaderMatch, topic_matches},
 };
 
@@ -20,34 +20,44 @@ struct Outgoing {
     arguments: Headers,
 }
 
+/// Where an exchange would route a message.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Routes {
+    /// The queues that are certain.
+    pub queues: BTreeSet<String>,
+    /// Why there may be others. Empty if there are none.
+    pub doubts: Vec<String>,
+}
+
 impl Management {
     /// Returns the queues to which a named exchange would route a message now, through exchange
-    /// bindings and alternate exchanges. Empty if the exchange does not exist.
+    /// bindings and alternate exchanges.
     ///
     /// # Errors
-    /// [`ErrorKind::Unsupported`] if the result depends on a plugin, a policy or a `CC` or `BCC`
-    /// header. Otherwise see [`Management`].
+    /// See [`Management`].
     #[doc(hidden)]
     pub async fn routes_of(
         &self,
         exchange: &str,
         routing_key: &str,
         headers: &Headers,
-    ) -> Result<BTreeSet<String>> {
-        let unsupported = |why: String| {
-            let text = format!("cannot follow the bindings of exchange \"{exchange}\": {why}");
-            Err(Error::new(ErrorKind::Unsupported, text))
-        };
-        if headers.contains_key("CC") || headers.contains_key("BCC") {
-            return unsupported("the message has a CC or BCC header".to_owned());
+    ) -> Result<Routes> {
+        let Routes { mut queues, mut doubts } = Routes::default();
+        let has_copies = headers.contains_key("CC") || headers.contains_key("BCC");
+        if has_copies {
+            doubts.push("the message has a CC or BCC header".to_owned());
         }
-        let (mut queues, mut visited) = (BTreeSet::new(), BTreeSet::new());
+        let mut visited = BTreeSet::new();
         let mut pending = vec![exchange.to_owned()];
         while let Some(name) = pending.pop() {
             if !visited.insert(name.clone()) {
                 continue;
             }
-            let Some(details) = self.exchange(&name).await? else { continue };
+            let Some(details) = self.exchange(&name).await? else {
+                doubts.push(format!("virtual host {} has no exchange {name}", self.vhost));
+                continue;
+            };
             let operation = format!("read the bindings of exchange \"{name}\"");
             let path = ["exchanges", &self.vhost, &name, "bindings", "source"];
             let bindings: Option<Vec<Outgoing>> = self.http.find(&operation, &path, &[]).await?;
@@ -59,14 +69,16 @@ impl Management {
                 "headers" => bindings.retain(|it| {
                     HeaderMatch::of(&it.arguments).is_ok_and(|it| it.matches(headers))
                 }),
-                kind => return unsupported(format!("\"{name}\" is of type {kind}")),
+                kind => {
+                    doubts.push(format!("exchange {name} is of type {kind}"));
+                    continue;
+                }
             }
-            if bindings.is_empty() {
+            if bindings.is_empty() && !has_copies {
                 match details.arguments.get("alternate-exchange").and_then(HeaderValue::as_str) {
                     Some(alternate) => pending.push(alternate.to_owned()),
                     None if details.policy.is_some() => {
-                        let why = format!("the policy of \"{name}\" may set an alternate exchange");
-                        return unsupported(why);
+                        doubts.push(format!("the policy of {name} may set an alternate exchange"));
                     }
                     None => {}
                 }
@@ -79,6 +91,6 @@ impl Management {
                 }
             }
         }
-        Ok(queues)
+        Ok(Routes { queues, doubts })
     }
 }

@@ -12,7 +12,10 @@ use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
     retry::RetryPolicy,
-    topology::{Exchange, NO_DELIVERY_LIMIT, Queue, Topology, check_names_of, is_ordered_queue},
+    topology::{
+        Exchange, NO_DELIVERY_LIMIT, Queue, Topology, check_names_of, is_ordered_queue,
+        names::partition_queue,
+    },
     util::BoxFuture,
 };
 
@@ -237,7 +240,7 @@ impl DeclarePartitions {
                  keys differently; use {power}, or `rust_only()` if only Rust publishes"
             )
         } else {
-            let last = format!("{}.p{}", self.name, count - 1);
+            let last = partition_queue(&self.name, count - 1);
             return check_names_of(&last, &RetryPolicy::none());
         };
         Err(self.error(ErrorKind::Config, &fault))
@@ -306,7 +309,7 @@ impl Partitions {
     /// The queue of a partition.
     #[must_use]
     pub fn queue(&self, partition: u32) -> String {
-        format!("{}.p{partition}", self.name)
+        partition_queue(&self.name, partition)
     }
 
     /// The partition of a key, which may be empty.

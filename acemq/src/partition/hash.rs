@@ -2,7 +2,8 @@
 
 /// Maps a key to one of `count` partitions. If `count` is not a power of two, only the Java library
 /// computes the same result.
-pub(super) fn partition_of(key: &str, count: u32) -> u32 {
+#[must_use]
+pub fn partition_of(key: &str, count: u32) -> u32 {
     if count <= 1 {
         return 0;
     }

@@ -30,6 +30,8 @@ mod hash;
 mod publisher;
 mod subscription;
 
+#[doc(hidden)]
+pub use self::hash::partition_of;
 pub use self::{
     batch::PartitionedBatchBuilder,
     consumer::{

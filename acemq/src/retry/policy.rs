@@ -295,8 +295,8 @@ impl Default for RetryPolicy {
     }
 }
 
-/// Formats a delay for a queue name, in the largest unit that divides it.
-fn render(wait: Duration) -> String {
+/// Formats a delay in the largest unit that divides it. Queue names depend on this format.
+pub(crate) fn render(wait: Duration) -> String {
     let millis = wait.as_millis();
     [(3_600_000, "h"), (60_000, "m"), (1_000, "s")]
         .into_iter()

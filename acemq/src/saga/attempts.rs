@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::failure::{StepFailure, StepPhase};
 use crate::{
     error::{HandlerError, panic_text},
-    retry::RetryPolicy,
+    retry::{RetryPolicy, render_delay},
 };
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -112,7 +112,7 @@ pub(super) async fn guarded<T>(
     match AssertUnwindSafe(bounded).catch_unwind().await {
         Ok(Ok(Ok(output))) => Ok(output),
         Ok(Ok(Err(error))) => Err(AttemptError { error, in_doubt: false }),
-        Ok(Err(_elapsed)) => Err(in_doubt(format!("timed out after {limit:?}"))),
+        Ok(Err(_elapsed)) => Err(in_doubt(format!("timed out after {}", render_delay(limit)))),
         Err(panic) => Err(in_doubt(format!("it panicked: {}", panic_text(&*panic)))),
     }
 }

@@ -31,7 +31,9 @@ mod headers;
 mod limits;
 #[cfg(feature = "_management")]
 mod managed;
-mod names;
+// For the CLI. Not part of the stable API.
+#[doc(hidden)]
+pub mod names;
 mod objects;
 mod on_demand;
 mod ordered;

@@ -12,19 +12,39 @@ pub(crate) const RETRY_EXCHANGE: &str = "acemq.retry";
 /// The exchange of dead-letter and parking queues.
 pub(crate) const DEAD_LETTER_EXCHANGE: &str = "acemq.dlx";
 
+/// The suffix of a dead-letter queue.
+pub const DEAD_LETTERS: &str = ".dlq";
+
+/// The suffix of a parking queue.
+pub const PARKED: &str = ".parked";
+
 /// The name of a queue's dead-letter queue.
-pub(crate) fn dead_letter_queue(queue: &str) -> String {
-    format!("{queue}.dlq")
+#[must_use]
+pub fn dead_letter_queue(queue: &str) -> String {
+    format!("{queue}{DEAD_LETTERS}")
 }
 
 /// The name of the queue for a queue's undecodable messages.
-pub(crate) fn parking_queue(queue: &str) -> String {
-    format!("{queue}.parked")
+#[must_use]
+pub fn parking_queue(queue: &str) -> String {
+    format!("{queue}{PARKED}")
+}
+
+/// The queue whose dead-letter or parking queue has that name.
+#[must_use]
+pub fn home_of(queue: &str) -> Option<&str> {
+    queue.strip_suffix(DEAD_LETTERS).or_else(|| queue.strip_suffix(PARKED))
 }
 
 /// Whether `queue` is a dead-letter or parking queue.
 pub(crate) fn holds_failures(queue: &str) -> bool {
-    queue.ends_with(".dlq") || queue.ends_with(".parked")
+    home_of(queue).is_some()
+}
+
+/// The queue of a partition.
+#[must_use]
+pub fn partition_queue(name: &str, partition: u32) -> String {
+    format!("{name}.p{partition}")
 }
 
 /// The classic delay queue with the same delay and target as the quorum delay queue `name`.

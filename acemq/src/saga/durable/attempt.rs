@@ -19,6 +19,7 @@ use crate::{
     envelope,
     error::{Error, HandlerError},
     outbox::OutboxRecord,
+    retry::render_delay,
     saga::attempts::{AttemptError, guarded},
 };
 
@@ -67,7 +68,7 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         if let NextAction::AwaitReply(_) = self.action {
             let limit = match is_overdue {
                 true => "before the saga's deadline".to_owned(),
-                false => format!("within {:?}", engine.limits(self.action).timeout),
+                false => format!("within {}", render_delay(engine.limits(self.action).timeout)),
             };
             let reason = format!("no reply arrived {limit}");
             return Some(Failure { reason, in_doubt: true, fatal: false });
@@ -84,7 +85,7 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
 
     fn deadline_failure(&self, in_doubt: bool) -> Failure {
         let deadline = self.instance.engine.settings.deadline.unwrap_or_default();
-        let reason = format!("the saga exceeded its deadline of {deadline:?}");
+        let reason = format!("the saga exceeded its deadline of {}", render_delay(deadline));
         Failure { reason, in_doubt, fatal: true }
     }
 

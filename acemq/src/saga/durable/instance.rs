@@ -74,6 +74,9 @@ pub struct SagaStep {
     pub is_in_doubt: bool,
     /// The note recorded on manual resolution.
     pub note: Option<String>,
+    /// Whether its wait has timed out, so that its output is that of `on_timeout`.
+    #[doc(hidden)]
+    pub has_timed_out: bool,
 }
 
 /// The status of a step in an instance.
@@ -219,6 +222,7 @@ impl SagaStep {
             attempts: StepAttempts::from_log(entry.action),
             compensation: StepAttempts::from_log(entry.undo),
             note: entry.note,
+            has_timed_out: entry.wait.is_some_and(|wait| wait.timed_out),
         }
     }
 }

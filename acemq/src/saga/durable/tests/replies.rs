@@ -106,7 +106,7 @@ async fn reply_after_timeout_is_late_and_ignored() {
     assert_eq!(trace.all(), ["pay 1 #1", "ask room 2 #1", "ask room 2 #1", "undo pay 2 #1"]);
     let room = instance.step("room").unwrap();
     assert!(room.is_in_doubt && room.status == SagaStepStatus::Compensated, "{room:?}");
-    assert!(room.attempts.failure.as_deref().unwrap().contains("no reply arrived within 60s"));
+    assert!(room.attempts.failure.as_deref().unwrap().contains("no reply arrived within 1m"));
 }
 
 #[tokio::test(start_paused = true)]
