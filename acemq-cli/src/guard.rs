@@ -8,6 +8,7 @@ use std::{
 use acemq::{
     Client, HeaderValue, Peek, PeekHazard, QueueInfo, ReplayBuilder,
     management::{Management, QueueDetails},
+    topology::names::home_of,
 };
 use tokio::sync::OnceCell;
 
@@ -71,7 +72,7 @@ impl<'a> Guard<'a> {
 
     /// Whether the queue's order must not change. A quorum work queue with unknown arguments counts.
     pub(crate) async fn must_keep_order(&self, queue: &str) -> Result<bool> {
-        if self.allow_reorder || holds_failures(queue) {
+        if self.allow_reorder || home_of(queue).is_some() {
             return Ok(false);
         }
         let hazard = self.probe(queue).await?;
@@ -175,7 +176,7 @@ impl<'a> Guard<'a> {
 
     /// Whether a quorum queue is safe to read because the library republishes its messages.
     pub(crate) async fn can_republish(&self, queue: &str) -> Result<bool> {
-        if !holds_failures(queue) {
+        if home_of(queue).is_none() {
             return Ok(false);
         }
         let declared = self.mq.peek(queue).delivery_limit().await?;
@@ -220,10 +221,6 @@ impl<'a> Guard<'a> {
     async fn details(&self, queue: &str) -> Option<QueueDetails> {
         self.management().await.as_ref().ok()?.queue(queue).await.ok()?
     }
-}
-
-fn holds_failures(queue: &str) -> bool {
-    queue.ends_with(".dlq") || queue.ends_with(".parked")
 }
 
 pub(crate) fn has_single_active_consumer(queue: &QueueDetails) -> bool {

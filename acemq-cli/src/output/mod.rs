@@ -106,6 +106,11 @@ impl Output {
         self.json
     }
 
+    /// The number of columns, unless the output is redirected.
+    pub(crate) fn width(&self) -> Option<usize> {
+        self.width
+    }
+
     /// Prints a line of text.
     pub(crate) fn line(&self, line: impl Into<Line>) -> Result {
         self.write(line.into().render(self.colours).as_bytes(), true)

@@ -1,13 +1,13 @@
 //! The texts of a message, record or instance that a search covers.
 
-use std::{borrow::Cow, io::Read as _};
+use std::{borrow::Cow, cmp::Reverse, io::Read as _};
 
 use acemq::{ClaimCheck, HeaderValue, Headers, QueuedMessage, SagaInstance};
 use acemq_sql::OutboxEntry;
 use flate2::read::MultiGzDecoder;
 use serde_json::Value;
 
-use super::term::{Match, Term, folded, readable};
+use super::term::{Fit, Match, Term, folded, readable};
 use crate::output::header_value;
 
 /// How many bytes of a body are searched without an index. This bounds decompression.
@@ -71,6 +71,7 @@ impl<'a> Fields<'a> {
 
     pub(crate) fn of_saga(instance: &'a SagaInstance) -> Self {
         let mut fields = Self::default();
+        fields.add("id", Some(&*instance.id));
         // This is also the correlation id of the instance's messages.
         fields.add("id", Some(format!("{}/{}", instance.saga, instance.id)));
         fields.add("input", Some(&*instance.input));
@@ -93,8 +94,15 @@ impl<'a> Fields<'a> {
         self
     }
 
+    /// The closest match, and of those the most telling.
     pub(crate) fn find(&self, term: &Term) -> Option<Match> {
-        self.texts.iter().find_map(|(field, text)| term.find(field, text))
+        let matches = self.texts.iter().filter_map(|(field, text)| {
+            let found = term.find(field, text)?;
+            // A reason is prose, so its punctuation delimits no value.
+            let fit = if *field == "reason" { found.fit.min(Fit::Word) } else { found.fit };
+            Some(Match { fit, ..found })
+        });
+        matches.min_by_key(|found| Reverse(found.fit))
     }
 
     /// One folded text that contains a term exactly if [`find`](Self::find) finds it.

@@ -7,5 +7,5 @@ mod term;
 pub(crate) use self::{
     fields::{Fields, readable_body, unreadable_note, unwrapped},
     stores::{SCANNED, sagas, stuck_records},
-    term::{Match, Term},
+    term::{Fit, Match, Term},
 };

@@ -2,7 +2,7 @@
 //!
 //! Both sides are folded, so that case, JSON escapes and JSON layout make no difference.
 
-use std::{fmt, str::FromStr};
+use std::{cmp::Reverse, fmt, str::FromStr};
 
 use serde::{Serialize, Serializer};
 
@@ -23,12 +23,45 @@ pub(crate) struct Match {
     pub(crate) before: String,
     pub(crate) text: String,
     pub(crate) after: String,
+    pub(crate) fit: Fit,
+}
+
+/// How closely a term matches, loosest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fit {
+    /// `5000` in `15000`.
+    Part,
+    /// `5000` in `order-5000`.
+    Word,
+    /// A whole id, header value or JSON value.
+    Whole,
+}
+
+impl Fit {
+    /// The fit of a term between these two parts of a folded text.
+    fn between(before: &str, after: &str) -> Self {
+        let is_string = before.ends_with('"') && after.starts_with('"');
+        let is_name = after.starts_with("\":");
+        let starts_value = before.is_empty() || before.ends_with([':', ',', '{', '[', '=']);
+        let ends_value = after.is_empty() || after.starts_with([',', '}', ']']);
+        if is_string && !is_name || starts_value && ends_value {
+            Self::Whole
+        } else if before.ends_with(char::is_alphanumeric)
+            || after.starts_with(char::is_alphanumeric)
+        {
+            Self::Part
+        } else {
+            Self::Word
+        }
+    }
 }
 
 impl Term {
     /// `None` for a blank text.
     pub(crate) fn new(text: &str) -> Option<Self> {
-        let term = Self { typed: text.trim().replace('\0', " "), folded: folded(text) };
+        // In JSON, a final backslash merges with the closing quote.
+        let folded = folded(text.trim_end().trim_end_matches('\\'));
+        let term = Self { typed: text.trim().replace('\0', " "), folded };
         Some(term).filter(|term| !term.folded.is_empty())
     }
 
@@ -42,8 +75,13 @@ impl Term {
         &self.typed
     }
 
+    /// The first of the closest matches.
     pub(super) fn find(&self, field: &'static str, text: &str) -> Option<Match> {
-        let found = folded(text).find(&self.folded)?;
+        let haystack = folded(text);
+        let fits = haystack
+            .match_indices(&self.folded)
+            .map(|(at, term)| (at, Fit::between(&haystack[..at], &haystack[at + term.len()..])));
+        let (found, fit) = fits.min_by_key(|(_, fit)| Reverse(*fit))?;
         // Folding changes lengths, so the offsets have to be translated.
         let (text, mut offset, mut start, mut end) = (readable(text), 0, 0, 0);
         fold(&text, |source, c| {
@@ -63,6 +101,7 @@ impl Term {
             before: [ellipsis(first > 0), &text[first..start]].concat(),
             text: text[start..end].to_owned(),
             after: [&text[end..last], ellipsis(last < text.len())].concat(),
+            fit,
         })
     }
 }
@@ -108,9 +147,13 @@ fn fold(text: &str, mut emit: impl FnMut(usize, char)) {
 }
 
 /// A text on one line, with single spaces and with JSON's escapes of printable characters decoded.
+/// A run of backslashes becomes one, so that it matches however often it was escaped.
 pub(super) fn readable(text: &str) -> String {
     let (mut readable, mut rest) = (String::with_capacity(text.len()), text.chars());
     while let Some(mut c) = rest.next() {
+        if c == '\\' && rest.as_str().starts_with('\\') {
+            continue;
+        }
         if c == '\\'
             && let Some((decoded, after)) = unescape(rest.as_str())
         {
@@ -146,7 +189,7 @@ fn code_unit(text: &str) -> Option<(u16, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::Term;
+    use super::{Fit, Term};
 
     #[test]
     fn term_ignores_case_escapes_and_json_layout() {
@@ -159,6 +202,9 @@ mod tests {
             (r#""order":4711"#, "{\n  \"order\" : 4711\n}", r#"{ <"order" : 4711> }"#),
             ("/orders/17", r#""\/orders\/17""#, r#""</orders/17>""#),
             ("new", r"C:\new\u12", r"C:\<new>\u12"),
+            (r"CORP\jdoe", r#""CORP\\jdoe""#, r#""<CORP\jdoe>""#),
+            (r"\\nas\files\", r#""\\\\nas\\files\\""#, r#""<\nas\files>""#),
+            ("5000", "[15000,5000]", "[15000,<5000>]"),
             ("bul", "İİ İstanbul", "İİ İstan<bul>"),
         ] {
             let found = Term::new(term).unwrap().find("body", text).expect(text);
@@ -166,5 +212,22 @@ mod tests {
         }
         assert!(Term::new("a b").unwrap().find("body", "ab").is_none());
         assert_eq!(Term::new(" \n"), None);
+    }
+
+    #[test]
+    fn fit_tells_values_from_words_and_parts() {
+        for (fit, texts) in [
+            (Fit::Whole, ["5000", r#"{"id": 5000 }"#, r#"["1","5000"]"#, "tenant=5000"]),
+            (Fit::Word, ["o-5000", r#"{"5000":1}"#, r#"{"eur":5000.5}"#, "<id>5000</id>"]),
+            (Fit::Part, ["15000", r#"{"id":50001}"#, r#""o-15000""#, "a5000f"]),
+        ] {
+            for text in texts {
+                assert_eq!(
+                    Term::new("5000").unwrap().find("body", text).unwrap().fit,
+                    fit,
+                    "{text}"
+                );
+            }
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use acemq::Result;
+use acemq::{Result, idempotency::TypedKey};
 use sqlx::Pool;
 
 use super::searched::{Query, Searched, prelude, query};
@@ -25,8 +25,9 @@ pub struct Key {
     pub is_confirmed: bool,
     /// Whether the lease or retention has ended.
     pub is_expired: bool,
-    /// The message type or its hash. Only a confirmed key of the form `queue/id` can have one.
-    pub message_type: Option<String>,
+    /// The [tag](TypedKey::tag) of the message's type. Only a confirmed key of the form `queue/id`
+    /// can have one.
+    pub tag: Option<String>,
     /// When it was claimed or confirmed.
     pub recorded_at: Option<SystemTime>,
     /// The end of the lease or retention.
@@ -38,7 +39,7 @@ pub trait InboxSearch: Send + Sync {
     /// Returns those of the keys that exist, expired or not.
     fn keys<'a>(&'a self, keys: &'a [String]) -> Query<'a, Vec<Key>>;
 
-    /// Returns those of the `limit` keys from `prefix` on that start with it.
+    /// Returns up to `limit` keys that start with `prefix`.
     fn sample<'a>(&'a self, prefix: &'a str, limit: usize) -> Query<'a, Vec<Key>>;
 }
 
@@ -104,9 +105,7 @@ impl<DB: SqlDatabase> Searched<DB, Sql> {
             key: row.text(KeyColumns::key).unwrap_or_default(),
             is_confirmed: row.flag(KeyColumns::is_confirmed),
             is_expired: row.flag(KeyColumns::is_expired),
-            message_type: row
-                .text(KeyColumns::tag)
-                .and_then(|tag| tag.strip_prefix("type:").map(str::to_owned)),
+            tag: row.text(KeyColumns::tag).filter(|text| TypedKey::is_tag(text)),
             recorded_at: row.time(KeyColumns::recorded_at),
             expires_at: row.time(KeyColumns::expires_at),
         };
@@ -125,15 +124,24 @@ impl<DB: SqlDatabase> InboxSearch for Searched<DB, Sql> {
         })
     }
 
-    // `LIKE` cannot use the primary key under every collation.
+    // `LIKE` alone cannot use the primary key under every collation.
     fn sample<'a>(&'a self, prefix: &'a str, limit: usize) -> Query<'a, Vec<Key>> {
         Box::pin(async move {
-            let from_prefix = |Sql { keys, .. }: &Sql| {
-                query(format!("{keys} message_id >= $1 ORDER BY message_id LIMIT {limit}"))
-                    .text(prefix.replace('\0', ""))
+            let prefix = prefix.replace('\0', "");
+            let from_prefix = |sql: &Sql, condition: &str| {
+                let first = format!("ORDER BY message_id LIMIT {limit}");
+                query(format!("{} message_id >= $1 {condition} {first}", sql.keys))
+                    .text(prefix.clone())
             };
-            let mut keys = self.read(from_prefix).await?;
-            keys.retain(|it| it.key.starts_with(prefix));
+            let mut keys = self.read(|sql| from_prefix(sql, "")).await?;
+            // A collation that ignores punctuation can sort all of `billing-1/` before `billing/o`.
+            if keys.len() == limit && !keys.iter().any(|found| found.key.starts_with(&prefix)) {
+                let within = "AND message_id < $2 AND message_id LIKE $3 ESCAPE '!'";
+                let end = format!("{prefix}zzzzzzzz");
+                let pattern = prefix.replace('!', "!!").replace('%', "!%").replace('_', "!_") + "%";
+                keys = self.read(|sql| from_prefix(sql, within).text(end).text(pattern)).await?;
+            }
+            keys.retain(|found| found.key.starts_with(&prefix));
             Ok(keys)
         })
     }

@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+pub(crate) use acemq::topology::names::{DEAD_LETTERS, PARKED, home_of};
 use acemq::{Client, QueueInfo, QueuedMessage};
 use clap::Args;
 
@@ -15,14 +16,6 @@ use crate::{
     management::{HOW_TO_NAME, ManagementArguments},
     output::counted,
 };
-
-pub(crate) const DEAD_LETTERS: &str = ".dlq";
-pub(crate) const PARKED: &str = ".parked";
-
-/// The queue whose dead-letter or parking queue has that name.
-pub(crate) fn home_of(queue: &str) -> Option<&str> {
-    queue.strip_suffix(DEAD_LETTERS).or_else(|| queue.strip_suffix(PARKED))
-}
 
 // The arguments of every `dlq` command.
 #[derive(Args, Debug)]

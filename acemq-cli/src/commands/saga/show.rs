@@ -1,7 +1,5 @@
 //! `acemq saga show`: one instance, step by step.
 
-use std::time::Duration;
-
 use acemq::{SagaInstance, SagaStatus, SagaStep, SagaStore, StepAttempts};
 use clap::Args;
 
@@ -9,7 +7,8 @@ use super::{
     InstanceArguments,
     cancel::cancel_advice,
     view::{
-        InstanceView, STRANDED_ADVICE, decisive, instance_status, name, shortened, status, wait,
+        InstanceView, OVERDUE, STRANDED_ADVICE, decisive, instance_status, name, shortened, status,
+        wait,
     },
 };
 use crate::{
@@ -17,9 +16,6 @@ use crate::{
     output::{Output, Table, counted, escape::quoted, when},
     store::Store,
 };
-
-/// An instance that has been due for this long has no worker, or too few.
-const OVERDUE: Duration = Duration::from_secs(60);
 
 /// Show an instance's input, step outputs and failures
 #[derive(Args, Debug)]

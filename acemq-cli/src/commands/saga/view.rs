@@ -1,5 +1,7 @@
 //! Formatting an instance as text and JSON.
 
+use std::time::Duration;
+
 use acemq::{SagaInstance, SagaStatus, SagaStep, SagaStepStatus, StepAttempts};
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
@@ -11,6 +13,9 @@ use crate::{
 
 /// The most bytes of an input, output or reason in text output.
 const SHOWN: usize = 1_000;
+
+/// An instance that has been due for this long has no worker, or too few.
+pub(crate) const OVERDUE: Duration = Duration::from_secs(60);
 
 /// The remedy for an instance whose stored values a worker cannot read.
 pub(crate) const STRANDED_ADVICE: &str = "deploy a release that can read the stored values, for \

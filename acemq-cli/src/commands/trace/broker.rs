@@ -6,17 +6,14 @@ use std::{
 };
 
 use acemq::{
-    Client, ErrorKind,
-    management::{Management, QueueDetails},
+    Client, Headers,
+    management::{Management, QueueDetails, Routes},
+    topology::names::{home_of, partition_queue},
 };
 use tokio::time::timeout;
 
-use super::{coverage::Coverage, message::Address};
-use crate::{
-    commands::{dlq::home_of, doctor::delay_target},
-    guard::has_single_active_consumer,
-    output::counted,
-};
+use super::coverage::Coverage;
+use crate::{commands::doctor::delay_target, guard::has_single_active_consumer, output::counted};
 
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -34,13 +31,24 @@ pub(crate) struct Broker {
 /// A count is `None` if the broker has not reported it.
 #[derive(Clone, Default)]
 pub(super) struct Depth {
+    pub(super) queue: String,
+    pub(super) is_missing: bool,
     pub(super) ready: Option<u64>,
     pub(super) unacknowledged: Option<u64>,
     pub(super) consumers: Option<u64>,
     /// In its delay queues.
     pub(super) retrying: Option<u64>,
+    /// Whether the management API's last count had messages, which may since have been delivered.
+    pub(super) was_busy: bool,
     pub(super) is_ordered: bool,
     pub(super) is_stream: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Counts {
+    pub(super) exists: bool,
+    pub(super) ready: u64,
+    consumers: u64,
 }
 
 impl Broker {
@@ -77,66 +85,85 @@ impl Broker {
         listed.chain(&self.named).cloned().collect()
     }
 
-    /// The queues that are bound now. `None` if they are unknown, which becomes a gap.
-    pub(super) async fn routes(
-        &mut self,
-        address: &Address,
-        coverage: &mut Coverage<'_>,
-    ) -> Option<BTreeSet<String>> {
-        let Address { exchange, routing_key, headers } = address;
+    /// The queues that are bound now.
+    pub(super) async fn routes(&mut self, exchange: &str, key: &str, headers: &Headers) -> Routes {
+        let mut routes = Routes::default();
         if exchange.is_empty() {
-            return Some([routing_key.clone()].into());
+            routes.queues.insert(key.to_owned());
+            return routes;
         }
-        let why = match &self.management {
-            Err(why) => why.clone(),
-            Ok(api) => match api.routes_of(exchange, routing_key, headers).await {
-                Ok(queues) => return Some(queues),
-                Err(error) if error.kind() == ErrorKind::Unsupported => error.to_string(),
-                Err(error) => {
-                    self.management = Err(error.to_string());
-                    error.to_string()
-                }
-            },
-        };
-        coverage.gap(format!("the queues that are bound to {exchange} are unknown: {why}"));
-        None
+        if let Ok(api) = &self.management {
+            match api.routes_of(exchange, key, headers).await {
+                Ok(routes) => return routes,
+                Err(error) => self.management = Err(error.to_string()),
+            }
+        }
+        routes.doubts.extend(self.blindness().cloned());
+        routes
     }
 
-    pub(super) async fn depth(&mut self, queue: &str, coverage: &mut Coverage<'_>) -> Depth {
-        let details = self.listed.get(queue).cloned();
-        let delays = self.listed.values().filter(|it| delay_target(it) == Some(queue));
-        let delays = Vec::from_iter(delays.map(|it| it.name.clone()));
-        let mut retrying = details.as_ref().map(|_| 0);
-        for delay in delays {
-            let waiting = self.inspect(&delay, coverage).await;
-            retrying = retrying.zip(waiting).map(|(sum, (ready, _))| sum + ready);
+    /// The queue, followed by the partitions to which its subscription forwards.
+    pub(super) async fn with_partitions(
+        &mut self,
+        queue: &str,
+        coverage: &mut Coverage<'_>,
+    ) -> Vec<String> {
+        let mut queues = vec![queue.to_owned()];
+        for name in (0..).map(|partition| partition_queue(queue, partition)) {
+            if !self.inspect(&name, coverage).await.is_some_and(|counts| counts.exists) {
+                break;
+            }
+            queues.push(name);
         }
-        let (ready, consumers) = self.inspect(queue, coverage).await.unzip();
+        queues
+    }
+
+    pub(super) async fn depth(&mut self, queue: String, coverage: &mut Coverage<'_>) -> Depth {
+        let details = self.listed.get(&queue).cloned();
+        let delays = self.listed.values().filter(|other| delay_target(other) == Some(&queue));
+        let delays = Vec::from_iter(delays.cloned());
+        let mut retrying = details.as_ref().map(|_| 0);
+        for delay in &delays {
+            let waiting = self.inspect(&delay.name, coverage).await;
+            retrying = retrying.zip(waiting).map(|(sum, counts)| sum + counts.ready);
+        }
+        let counts = self.inspect(&queue, coverage).await;
+        let consumers = counts.map(|counts| counts.consumers);
         Depth {
-            ready,
+            queue,
+            is_missing: counts.is_some_and(|counts| !counts.exists),
+            ready: counts.map(|counts| counts.ready),
+            unacknowledged: match consumers {
+                Some(0) => Some(0),
+                _ => details.as_ref().and_then(|details| details.messages_unacknowledged),
+            },
             consumers,
             retrying,
-            unacknowledged: details.as_ref().and_then(|it| it.messages_unacknowledged),
+            was_busy: details.iter().chain(&delays).any(|listed| listed.messages_ready > Some(0)),
             is_ordered: details.as_ref().is_some_and(has_single_active_consumer),
-            is_stream: details.is_some_and(|it| it.kind == "stream"),
+            is_stream: details.is_some_and(|details| details.kind == "stream"),
         }
     }
 
-    /// The current numbers of ready messages and consumers. A missing queue has none.
+    /// The current counts. `None` if the broker does not tell.
     pub(super) async fn inspect(
         &mut self,
         queue: &str,
         coverage: &mut Coverage<'_>,
-    ) -> Option<(u64, u64)> {
+    ) -> Option<Counts> {
         // The broker logs an error for a missing queue, and refuses an exclusive one.
         match self.listed.get(queue) {
-            None if self.management.is_ok() => return Some((0, 0)),
+            None if self.management.is_ok() || queue.len() > u8::MAX.into() => {
+                return Some(Counts::default());
+            }
             Some(details) if details.exclusive => return None,
             _ => {}
         }
         let why = match timeout(INSPECT_TIMEOUT, self.mq.as_ref()?.inspect_queue(queue)).await {
-            Ok(Ok(info)) => {
-                return Some(info.map_or((0, 0), |it| (it.messages, it.consumers.into())));
+            Ok(Ok(None)) => return Some(Counts::default()),
+            Ok(Ok(Some(info))) => {
+                let consumers = info.consumers.into();
+                return Some(Counts { exists: true, ready: info.messages, consumers });
             }
             Ok(Err(error)) if !error.is_transient() => {
                 coverage.gap(error.to_string());
@@ -152,20 +179,29 @@ impl Broker {
 }
 
 impl Depth {
+    /// Not the opposite of [`has_messages`](Self::has_messages), because a count may be unknown.
     pub(super) fn is_empty(&self) -> bool {
-        [self.ready, self.unacknowledged, self.retrying] == [Some(0); 3]
+        [self.ready, self.unacknowledged, self.retrying] == [Some(0); 3] && !self.was_busy
     }
 
-    pub(super) fn facts(&self) -> Vec<String> {
+    pub(super) fn has_messages(&self) -> bool {
+        [self.ready, self.unacknowledged, self.retrying].iter().any(|count| *count > Some(0))
+    }
+
+    pub(super) fn needs_consumer(&self) -> bool {
+        self.consumers == Some(0) && self.has_messages() && !self.is_stream
+    }
+
+    /// The counts of a queue that has messages.
+    pub(super) fn describe(&self) -> String {
         let positive = |count: Option<u64>| count.filter(|count| *count > 0);
         let holder = if self.is_ordered { "its ordered consumer" } else { "a consumer" };
         let facts = [
-            self.ready.map(|it| format!("{} ready", counted(it, "message"))),
-            positive(self.unacknowledged).map(|it| format!("{it} held by {holder}")),
-            positive(self.retrying).map(|it| format!("{it} waiting for a retry")),
-            self.consumers.filter(|it| *it == 0).map(|_| "no consumer".to_owned()),
+            positive(self.ready).map(|count| format!("{} ready", counted(count, "message"))),
+            positive(self.unacknowledged).map(|count| format!("{count} held by {holder}")),
+            positive(self.retrying).map(|count| format!("{count} waiting for a retry")),
+            self.needs_consumer().then(|| "no consumer".to_owned()),
         ];
-        let facts = Vec::from_iter(facts.into_iter().flatten());
-        if facts.is_empty() { facts } else { vec![format!("the queue has {}", facts.join(", "))] }
+        format!("{} has {}", self.queue, Vec::from_iter(facts.into_iter().flatten()).join(", "))
     }
 }

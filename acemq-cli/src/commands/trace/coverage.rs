@@ -5,7 +5,7 @@ use std::{collections::HashSet, time::Duration};
 use acemq::ErrorKind;
 use tokio::time::timeout;
 
-use super::sources::{Sources, Table};
+use super::sources::{Sources, Table, may_lag};
 use crate::{failure::is_lost, store::BEFORE_THE_SQL};
 
 /// Lets the server's statement timeout end a call first.
@@ -15,6 +15,8 @@ pub(super) struct Coverage<'a> {
     pub(super) sources: &'a Sources,
     pub(super) searched: Vec<String>,
     pub(super) gaps: Vec<String>,
+    /// The databases that may lack recent changes.
+    pub(super) replicas: HashSet<usize>,
     /// Each further call to these would wait for the same timeout.
     failed: HashSet<(usize, String)>,
     unreachable: HashSet<usize>,
@@ -27,6 +29,7 @@ impl<'a> Coverage<'a> {
             sources,
             searched: Vec::new(),
             gaps: Vec::new(),
+            replicas: HashSet::new(),
             failed: HashSet::new(),
             unreachable: HashSet::new(),
             missing: HashSet::new(),
@@ -83,6 +86,26 @@ impl<'a> Coverage<'a> {
         self.failed.insert(key(table));
         self.gap_in(table, &why);
         None
+    }
+
+    /// Reports the replicas that may lag.
+    pub(super) async fn find_replicas(&mut self) {
+        let Sources { databases, names, timeout: limit, .. } = self.sources;
+        for (index, (database, name)) in databases.iter().zip(names).enumerate() {
+            if self.unreachable.contains(&index) {
+                continue;
+            }
+            match timeout(*limit + GRACE, may_lag(database)).await {
+                Ok(Ok(false)) => continue,
+                Ok(Ok(true)) => self.gap(format!(
+                    "database {name} is a replica, and may lack recent changes; use its primary"
+                )),
+                Ok(Err(_)) | Err(_) => {
+                    self.gap(format!("database {name} did not tell whether it is a replica"));
+                }
+            }
+            self.replicas.insert(index);
+        }
     }
 
     /// Reports the named tables that no database has, and the databases without any table.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use acemq::{idempotency::TypedKey, partition::partition_of};
 use acemq_sql::search::Key;
 
 use super::{
@@ -13,66 +14,100 @@ use crate::output::elapsed;
 
 /// The management API's counts may not include a message that is younger than this.
 const STATISTICS_LAG: Duration = Duration::from_secs(15);
-/// A key has the hash of a longer message type.
-const MAX_TYPE: usize = 59;
 
-/// A queue's inbox, depth and unread dead letters.
+/// What is known about a queue.
 #[derive(Clone)]
 pub(super) struct Evidence {
     pub(super) inbox: Inbox,
-    pub(super) depth: Depth,
-    /// Its dead-letter and parking queues that may hold the message.
+    pub(super) queue: Depth,
+    pub(super) partitions: Vec<Depth>,
+    /// Their dead-letter and parking queues that may hold the message.
     pub(super) unread: Vec<String>,
 }
 
-/// The state that a key proves. An expired claim proves none.
-pub(super) fn with_key(queue: &str, key: &Key, message_type: Option<&str>) -> Option<Step> {
-    let place = Place::Queue { queue: queue.to_owned() };
-    let is_plain =
-        |it: &&str| it.len() <= MAX_TYPE && it.bytes().all(|it| matches!(it, b' '..=b'~'));
-    let step = match key.message_type.as_deref().zip(message_type.filter(is_plain)) {
-        Some((handled, stated)) if handled != stated => Step::new("unknown", Tone::Unknown, place)
-            .details([format!("a message of type {handled} was handled under the same id")]),
+impl Evidence {
+    fn depths(&self) -> impl Iterator<Item = &Depth> {
+        [&self.queue].into_iter().chain(&self.partitions)
+    }
+
+    /// The queues with messages, among which one with this ordering key would be.
+    pub(super) fn busy(&self, ordering_key: Option<&str>) -> Vec<&Depth> {
+        let partition =
+            partition_of(ordering_key.unwrap_or_default(), self.partitions.len() as u32);
+        // A subscription can order by another key, so the other partitions are not ruled out.
+        let own = self.partitions.get(partition as usize).filter(|own| own.has_messages());
+        let depths = [&self.queue].into_iter().chain(own);
+        let others = self.partitions.iter().filter(|_| own.is_none());
+        depths.chain(others).filter(|depth| depth.has_messages()).collect()
+    }
+}
+
+/// The state that a key proves. An expired claim proves none. `names` are the message's type and
+/// routing key.
+pub(super) fn with_key(queue: &str, key: &Key, names: Option<(&str, &str)>) -> Option<Step> {
+    let place = Place::queue(queue);
+    let step = match key.tag.as_deref().zip(names) {
+        Some((tag, (message_type, routing_key)))
+            if !TypedKey::is_tag_of(tag, message_type, routing_key) =>
+        {
+            Step::new("unknown", Tone::Unknown, place)
+                .detail(format!("another message was handled under the same id ({tag})"))
+        }
         _ if key.is_confirmed => Step::new("handled", Tone::Good, place),
         _ if key.is_expired => return None,
-        _ => {
-            Step::new("claimed", Tone::Pending, place).details(["a handler is running".to_owned()])
-        }
+        _ => Step::new("claimed", Tone::Pending, place).detail("a handler holds its lease"),
     };
     Some(step.at(key.recorded_at))
 }
 
 /// The state of a message that was published `age` ago, and has neither a key nor a dead letter.
-pub(super) fn without_key(queue: &str, age: Duration, evidence: &Evidence) -> Step {
-    let Evidence { inbox, depth, unread } = evidence;
-    let doubt = match *inbox {
-        _ if depth.is_stream => {
-            Some("it is a stream, whose readers keep offsets and no keys".to_owned())
+pub(super) fn without_key(age: Duration, ordering_key: Option<&str>, evidence: &Evidence) -> Step {
+    let Evidence { queue, unread, .. } = evidence;
+    let place = Place::queue(&queue.queue);
+    let unknown = Step::new("unknown", Tone::Unknown, place.clone());
+    if queue.is_missing {
+        return unknown.detail("this virtual host has no such queue");
+    }
+    if queue.is_stream {
+        return unknown.detail("it is a stream, whose readers keep offsets and no keys");
+    }
+    let busy = evidence.busy(ordering_key);
+    let is_counted = age > STATISTICS_LAG;
+    let is_empty = is_counted && evidence.depths().all(Depth::is_empty);
+    let step = match doubt(evidence.inbox, age) {
+        doubt if !unread.is_empty() => {
+            let empty = is_empty.then(|| "the queue appears empty".to_owned());
+            let unread = format!("it may be in {}, which was not read", unread.join(" or "));
+            unknown.detail(unread).details(empty).details(doubt)
         }
-        Inbox::Failed => Some("an inbox could not be read".to_owned()),
-        Inbox::Unseen => Some(
-            "no given database has an idempotency key of this queue: its database was not given, \
-             or its consumer has no inbox or has handled nothing lately"
-                .to_owned(),
-        ),
-        Inbox::Custom => Some("its consumer appears to use a custom idempotency key".to_owned()),
-        Inbox::ById(retention) if age >= retention => {
-            Some(format!("its idempotency key would have expired after {}", elapsed(retention)))
+        Some(doubt) if is_empty => {
+            Step::new("unknown", Tone::Gone, place).detail("the queue appears empty").detail(doubt)
         }
-        Inbox::ById(_) if depth.is_empty() && age > STATISTICS_LAG && unread.is_empty() => Some(
-            "it has no idempotency key, and the queue is empty: it was handled just now, has \
-             expired, was discarded or predates the binding"
-                .to_owned(),
-        ),
-        Inbox::ById(_) => None,
-    };
-    let place = Place::Queue { queue: queue.to_owned() };
-    let step = match doubt {
-        Some(doubt) => Step::new("unknown", Tone::Unknown, place).details([doubt]),
+        Some(doubt) => unknown.detail(doubt),
+        None if is_empty => unknown
+            .detail("it has no idempotency key, and the queue appears empty")
+            .detail("it has expired, was discarded or moved, or predates the binding"),
+        None if is_counted && busy.is_empty() => unknown
+            .detail("it has no idempotency key, and the queue may or may not hold it")
+            .detail("only the management API counts unacknowledged messages and retries"),
         None => Step::new("not handled yet", Tone::Pending, place),
     };
-    let unread = unread.iter().map(|queue| format!("it may be in {queue}, which was not read"));
-    step.details(depth.facts()).details(unread)
+    step.details(busy.into_iter().map(Depth::describe))
+}
+
+/// Why a missing key proves nothing.
+fn doubt(inbox: Inbox, age: Duration) -> Option<String> {
+    let doubt = match inbox {
+        Inbox::ById(retention) if age < retention => return None,
+        Inbox::ById(retention) => {
+            &format!("its idempotency key would have expired after {}", elapsed(retention))
+        }
+        Inbox::Custom => "its consumer appears to use a custom idempotency key",
+        Inbox::Unseen => "no inbox in the given databases has keys of this queue",
+        Inbox::Unreliable => "an inbox could not be read, or is on a replica",
+        Inbox::Ahead => "the run may not have reached this step",
+    };
+    Some(doubt.to_owned())
 }
 
 #[cfg(test)]
@@ -82,41 +117,53 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3_600);
 
     #[test]
-    fn missing_key_proves_something_only_if_a_key_would_be_there() {
+    fn missing_key_proves_something_only_if_the_alternatives_are_ruled_out() {
         let busy = Depth { ready: Some(3), consumers: Some(0), ..Depth::default() };
         let none = Some(0);
         let empty = Depth { ready: none, unacknowledged: none, retrying: none, ..Depth::default() };
+        let drained = Depth { was_busy: true, ..empty.clone() };
         let stream = Depth { is_stream: true, ..Depth::default() };
+        let missing = Depth { is_missing: true, ..empty.clone() };
         let known = Inbox::ById(24 * HOUR);
-        for (inbox, depth, unread, age, state, detail) in [
-            (known, &busy, None, HOUR, "not handled yet", "3 messages ready, no consumer"),
-            (known, &empty, None, Duration::ZERO, "not handled yet", "0 messages ready"),
-            (known, &empty, Some("q.dlq"), HOUR, "not handled yet", "may be in q.dlq"),
-            (known, &empty, None, HOUR, "unknown", "the queue is empty"),
-            (known, &busy, None, 25 * HOUR, "unknown", "expired after 24h"),
-            (known, &stream, None, HOUR, "unknown", "stream"),
-            (Inbox::Custom, &busy, None, HOUR, "unknown", "custom idempotency key"),
-            (Inbox::Unseen, &busy, None, HOUR, "unknown", "has no inbox"),
-            (Inbox::Failed, &busy, None, HOUR, "unknown", "could not be read"),
+        for (inbox, depths, unread, age, state, detail) in [
+            (known, &[&busy][..], None, HOUR, "not handled yet", "3 messages ready, no consumer"),
+            (known, &[&empty, &empty, &busy], None, HOUR, "not handled yet", "3 messages ready"),
+            (known, &[&empty], None, Duration::ZERO, "not handled yet", ""),
+            (known, &[&empty], Some("q.dlq"), HOUR, "unknown", "may be in q.dlq"),
+            (known, &[&busy], Some("q.dlq"), HOUR, "unknown", "may be in q.dlq"),
+            (known, &[&empty], None, HOUR, "unknown", "the queue appears empty"),
+            (known, &[&drained], None, HOUR, "unknown", "may or may not hold it"),
+            (known, &[&missing], None, HOUR, "unknown", "no such queue"),
+            (known, &[&busy], None, 25 * HOUR, "unknown", "expired after 24h"),
+            (known, &[&stream], None, HOUR, "unknown", "stream"),
+            (Inbox::Custom, &[&busy], None, HOUR, "unknown", "custom idempotency key"),
+            (Inbox::Unseen, &[&busy], None, HOUR, "unknown", "no inbox"),
+            (Inbox::Unreliable, &[&busy], None, HOUR, "unknown", "could not be read"),
         ] {
+            let mut partitions = Vec::from_iter(depths.iter().copied().cloned());
+            let queue = partitions.remove(0);
             let unread = Vec::from_iter(unread.map(str::to_owned));
-            let step = without_key("q", age, &Evidence { inbox, depth: depth.clone(), unread });
+            let step = without_key(age, None, &Evidence { inbox, queue, partitions, unread });
             assert_eq!(step.state, state, "{detail}");
             assert!(step.details.join("; ").contains(detail), "{:?}", step.details);
         }
     }
 
     #[test]
-    fn key_proves_handling_only_for_the_same_type() {
+    fn key_proves_handling_only_for_the_same_message() {
         let state = |is_confirmed, is_expired, tag: Option<&str>| {
-            let (key, message_type) = ("q/1".to_owned(), tag.map(str::to_owned));
-            let (recorded_at, expires_at) = (None, None);
-            let key = Key { key, is_confirmed, is_expired, message_type, recorded_at, expires_at };
-            with_key("q", &key, Some("placed")).map(|step| step.state)
+            let key = "q/1".to_owned();
+            let tag = tag.map(str::to_owned);
+            let key =
+                Key { key, is_confirmed, is_expired, tag, recorded_at: None, expires_at: None };
+            with_key("q", &key, Some(("placed", "eu"))).map(|step| step.state)
         };
-        assert_eq!(state(true, true, Some("placed")), Some("handled"));
-        assert_eq!(state(true, false, None), Some("handled"));
-        assert_eq!(state(true, false, Some("paid")), Some("unknown"));
+        for tag in [Some("type:placed"), Some("both:placed|eu"), None] {
+            assert_eq!(state(true, true, tag), Some("handled"), "{tag:?}");
+        }
+        for tag in ["type:paid", "both:paid|eu", "both:placed|us"] {
+            assert_eq!(state(true, false, Some(tag)), Some("unknown"), "{tag}");
+        }
         assert_eq!(state(false, false, None), Some("claimed"));
         assert_eq!(state(false, true, None), None);
     }

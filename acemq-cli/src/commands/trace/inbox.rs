@@ -2,12 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use aws_lc_rs::digest::{SHA256, digest};
+use acemq::inbox_key;
 
 use super::tracer::Tracer;
 
-/// A consumer hashes a longer key.
-const MAX_KEY: usize = 255;
 const KEYS_PER_READ: usize = 1_000;
 /// How many keys of a queue show how its consumer makes them.
 const SAMPLED: usize = 50;
@@ -21,18 +19,19 @@ pub(super) enum Inbox {
     Custom,
     /// No given table has a key of the queue.
     Unseen,
-    /// A table that may have its keys has failed.
-    Failed,
+    /// A table that may have its keys has failed, or lags.
+    Unreliable,
+    /// The queue is a later step of a pipeline, which the run need not reach.
+    Ahead,
 }
 
 impl Tracer<'_> {
-    /// Looks for the keys of a message in its bound queues and in `others`.
-    pub(super) async fn add_keys(&mut self, index: usize, others: BTreeSet<String>) {
+    /// Looks for the keys of a message in these queues.
+    pub(super) async fn add_keys(&mut self, index: usize, queues: BTreeSet<String>) {
         let message = &mut self.messages[index];
         let Some(id) = message.id.clone() else { return };
-        let queues =
-            Vec::from_iter(others.into_iter().chain(message.routes.clone().unwrap_or_default()));
-        let mut keys = Vec::from_iter(queues.iter().map(|queue| key(queue, &id)));
+        let queues = Vec::from_iter(queues);
+        let mut keys = Vec::from_iter(queues.iter().map(|queue| inbox_key(queue, &id)));
         keys.push(id);
         for table in &self.sources.inboxes {
             for some in keys.chunks(KEYS_PER_READ) {
@@ -53,19 +52,22 @@ impl Tracer<'_> {
     }
 
     pub(super) async fn inbox_of(&mut self, queue: &str) -> Inbox {
-        let (prefix, mut sample) = (format!("{queue}/"), Vec::new());
+        let prefix = inbox_key(queue, "");
+        let mut sample = Vec::new();
         for table in &self.sources.inboxes {
             let keys = self.coverage.ask(table, table.search.sample(&prefix, SAMPLED)).await;
-            sample.extend(keys.unwrap_or_default().into_iter().filter(|key| key.is_confirmed));
-        }
-        if self.sources.inboxes.iter().any(|table| self.coverage.has_failed(table)) {
-            return Inbox::Failed;
+            let keys = keys.unwrap_or_default();
+            let lags = !keys.is_empty() && self.coverage.replicas.contains(&table.database);
+            if lags || self.coverage.has_failed(table) {
+                return Inbox::Unreliable;
+            }
+            sample.extend(keys.into_iter().filter(|key| key.is_confirmed));
         }
         let retentions =
             sample.iter().filter_map(|it| it.expires_at?.duration_since(it.recorded_at?).ok());
         let Some(retention) = retentions.min() else { return Inbox::Unseen };
-        // Only a key that is made of the message id has a type. Older versions wrote none.
-        if sample.iter().any(|key| key.message_type.is_some()) {
+        // Only a key that is made of the message id has a tag. Older versions wrote none.
+        if sample.iter().any(|key| key.tag.is_some()) {
             return Inbox::ById(retention);
         }
         let ids = Vec::from_iter(sample.iter().map(|it| it.key[prefix.len()..].to_owned()));
@@ -75,13 +77,4 @@ impl Tracer<'_> {
             Inbox::ById(retention)
         }
     }
-}
-
-/// The default key of a consumer.
-fn key(queue: &str, id: &str) -> String {
-    let key = format!("{queue}/{id}");
-    if key.len() <= MAX_KEY && !key.contains('\0') {
-        return key;
-    }
-    digest(&SHA256, key.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }

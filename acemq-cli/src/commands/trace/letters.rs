@@ -3,14 +3,18 @@
 
 use std::{collections::BTreeSet, time::SystemTime};
 
-use acemq::QueuedMessage;
+use acemq::{
+    QueuedMessage,
+    itinerary::Itinerary,
+    topology::names::{PARKED, dead_letter_queue, home_of, parking_queue},
+};
 
 use super::{
+    ranking::Rank,
     sources::Sources,
-    story::{Link, Place, Step, Tone},
+    story::{Gap, Link, Place, Step, Tone},
 };
 use crate::{
-    commands::dlq::{PARKED, home_of},
     output::counted,
     search::{Fields, Match, Term},
 };
@@ -26,8 +30,10 @@ pub(super) struct Letter {
     pub(super) matched: Option<Match>,
     /// The queue in which it failed.
     pub(super) home: String,
+    /// How many steps of a pipeline it has passed.
+    pub(super) passed: Option<usize>,
     /// The queue that holds it.
-    queue: String,
+    pub(super) queue: String,
     fingerprint: String,
     position: u64,
     attempt: u32,
@@ -39,15 +45,18 @@ pub(crate) struct Letters {
     term: Term,
     ids: BTreeSet<String>,
     limit: usize,
-    /// Those that have one of the ids, or were caused by one.
+    /// Those that have one of the ids as their own, causation or correlation id.
     pub(super) related: Vec<Letter>,
-    /// The newest others that contain the term.
+    /// The closest and newest others that contain the term.
     pub(super) matching: Vec<Letter>,
-    pub(super) has_more: bool,
+    pub(super) omitted: Vec<Rank>,
+    pub(super) has_more_related: bool,
     /// The queues that were searched completely.
     pub(crate) read: BTreeSet<String>,
     /// The queues that may hold messages which were not searched.
     pub(crate) unread: BTreeSet<String>,
+    /// The story has only those that could change it.
+    pub(super) gaps: Vec<Gap>,
 }
 
 /// Bounds the copies and follow-ups of known messages.
@@ -55,8 +64,23 @@ const MAX_RELATED: usize = 500;
 
 impl Letters {
     pub(super) fn new(term: Term, ids: BTreeSet<String>, limit: usize) -> Self {
-        let (related, matching, read, unread) = Default::default();
-        Self { term, ids, limit, related, matching, has_more: false, read, unread }
+        Self {
+            term,
+            ids,
+            limit,
+            related: Vec::new(),
+            matching: Vec::new(),
+            omitted: Vec::new(),
+            has_more_related: false,
+            read: BTreeSet::new(),
+            unread: BTreeSet::new(),
+            gaps: Vec::new(),
+        }
+    }
+
+    /// Records what was not searched in one queue, or else in any.
+    pub(crate) fn gap(&mut self, queue: Option<&str>, text: impl Into<String>) {
+        self.gaps.push(Gap { queue: queue.map(str::to_owned), text: text.into() });
     }
 
     /// Every wanted dead letter contains one of these.
@@ -69,8 +93,8 @@ impl Letters {
     pub(crate) fn offer(&mut self, message: &QueuedMessage, fields: &Fields<'_>) -> bool {
         let (envelope, matched) = (message.envelope(), fields.find(&self.term));
         let id = Some(message.id()).filter(|_| message.has_id());
-        let is_related =
-            id.into_iter().chain(envelope.causation_id()).any(|it| self.ids.contains(it));
+        let links = [id, envelope.causation_id(), Some(envelope.correlation_id())];
+        let is_related = links.into_iter().flatten().any(|link| self.ids.contains(link));
         if !is_related && matched.is_none() {
             return false;
         }
@@ -79,6 +103,7 @@ impl Letters {
         if kept.iter().any(|it| it.queue == queue && it.position == position) {
             return true;
         }
+        let slip = Itinerary::of(envelope).ok().flatten().map(|slip| slip.done().len());
         kept.push(Letter {
             id: id.map(str::to_owned),
             message_type: envelope.message_type().to_owned(),
@@ -88,6 +113,7 @@ impl Letters {
             failed_at: message.failed_at(),
             matched,
             home: message.replay_target(home_of(queue).unwrap_or(queue)).to_owned(),
+            passed: slip.or_else(|| envelope.route().map(|route| route.position)),
             queue: queue.to_owned(),
             fingerprint: message.fingerprint(),
             position,
@@ -95,15 +121,31 @@ impl Letters {
             reason: message.reason().map(str::to_owned),
         });
         if kept.len() > if is_related { MAX_RELATED } else { self.limit } {
-            let oldest = (0..kept.len()).min_by_key(|&it| kept[it].failed_at).unwrap_or_default();
-            kept.remove(oldest);
-            self.has_more = true;
+            let last = (0..kept.len()).min_by_key(|&index| kept[index].rank()).unwrap_or_default();
+            self.omitted.push(kept.remove(last).rank());
+            self.has_more_related |= is_related;
         }
         true
     }
 }
 
+/// The dead-letter and parking queues of a queue, unless it is one.
+pub(super) fn failure_queues(name: &str) -> Vec<String> {
+    match home_of(name) {
+        Some(_) => vec![name.to_owned()],
+        None => vec![dead_letter_queue(name), parking_queue(name)],
+    }
+}
+
 impl Letter {
+    pub(super) fn rank(&self) -> Rank {
+        Rank::new(
+            self.matched.as_ref(),
+            self.failed_at,
+            self.id.as_ref().unwrap_or(&self.fingerprint),
+        )
+    }
+
     pub(super) fn step(&self, sources: &Sources) -> Step {
         let Self { queue, position, .. } = self;
         let state = if queue.ends_with(PARKED) { "parked" } else { "dead-lettered" };
@@ -113,7 +155,7 @@ impl Letter {
             None => vec!["--position".to_owned(), position.to_string()],
         };
         let selector = Vec::from_iter(selector.iter().map(String::as_str));
-        let mut step = Step::new(state, Tone::Bad, Place::Queue { queue: self.home.clone() })
+        let mut step = Step::new(state, Tone::Bad, Place::queue(&self.home))
             .at(self.failed_at)
             .details([
                 self.reason.clone().unwrap_or_else(|| "no reason was recorded".to_owned()),

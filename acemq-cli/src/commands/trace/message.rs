@@ -1,11 +1,11 @@
 //! What a trace has learnt about one message.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     time::{Duration, SystemTime},
 };
 
-use acemq::{HeaderValue, Headers};
+use acemq::{HeaderValue, Headers, OutboxRecord, itinerary::Itinerary, management::Routes};
 use acemq_sql::{
     RecordState,
     search::{Key, OutboxSearch, Record},
@@ -13,12 +13,13 @@ use acemq_sql::{
 
 use super::{
     letters::Letter,
+    ranking::Rank,
     sources::{Sources, Table},
     story::{Link, Step, Tone},
 };
 use crate::{
     commands::outbox::records::{destination, state_name},
-    output::counted,
+    output::{counted, elapsed},
     search::Match,
 };
 
@@ -34,12 +35,17 @@ pub(super) struct Message<'a> {
     pub(super) message_type: Option<String>,
     pub(super) correlation_id: Option<String>,
     pub(super) causation_id: Option<String>,
+    pub(super) ordering_key: Option<String>,
+    /// The saga step that has sent it.
+    pub(super) saga_step: Option<String>,
+    /// How many steps of a pipeline its run had passed when it was sent.
+    pub(super) passed: Option<usize>,
     pub(super) at: Option<SystemTime>,
     pub(super) matched: Option<Match>,
     pub(super) record: Option<Stored<'a>>,
     pub(super) letters: Vec<Letter>,
-    /// The queues that are bound to its record, if they are known.
-    pub(super) routes: Option<BTreeSet<String>>,
+    /// The queues that are bound to each of its record's [stops](Address::stops).
+    pub(super) routes: Vec<Routes>,
     /// Its idempotency keys, by queue.
     pub(super) keys: BTreeMap<String, Key>,
     /// Its bare id as a key, which names no queue.
@@ -59,9 +65,24 @@ pub(super) struct Stored<'a> {
 }
 
 pub(super) struct Address {
-    pub(super) exchange: String,
-    pub(super) routing_key: String,
+    /// An exchange and routing key: the record's own, then those of a pipeline's later steps.
+    pub(super) stops: Vec<(String, String)>,
     pub(super) headers: Headers,
+}
+
+/// How many steps the record's pipeline run has passed, and the stops after the record's own.
+fn run_of(record: &OutboxRecord) -> Option<(usize, Vec<(String, String)>)> {
+    let header = |name: &str| record.headers().get(name);
+    if let Some(slip) = header(Itinerary::HEADER) {
+        let slip = Itinerary::parse(slip.as_str()?).ok()?;
+        let later = slip.steps().iter().skip(1);
+        let later = later.map(|stop| (stop.exchange().to_owned(), stop.routing_key().to_owned()));
+        return Some((slip.done().len(), later.collect()));
+    }
+    let number = |value: &HeaderValue| value.as_i64().or_else(|| value.as_str()?.parse().ok());
+    let passed = header("x-acemq-route-position").map_or(Some(0), number)?.try_into().ok()?;
+    let later = header("x-acemq-route")?.as_str()?.split(',').skip(passed).skip(1);
+    Some((passed, later.map(|step| (record.exchange().to_owned(), step.to_owned())).collect()))
 }
 
 impl<'a> Message<'a> {
@@ -71,15 +92,19 @@ impl<'a> Message<'a> {
         let header = |name: &str| {
             record.ok()?.headers().get(name).and_then(HeaderValue::as_str).map(str::to_owned)
         };
-        let address = record.map_err(ToString::to_string).map(|it| Address {
-            exchange: it.exchange().to_owned(),
-            routing_key: it.routing_key().to_owned(),
-            headers: it.headers().clone(),
+        let (passed, later) = record.ok().and_then(run_of).unzip();
+        let address = record.map_err(ToString::to_string).map(|record| {
+            let own = (record.exchange().to_owned(), record.routing_key().to_owned());
+            let stops = [own].into_iter().chain(later.unwrap_or_default()).collect();
+            Address { stops, headers: record.headers().clone() }
         });
         Self {
             message_type: header("x-acemq-type"),
             correlation_id: header("x-acemq-correlation"),
             causation_id: header("x-acemq-causation"),
+            ordering_key: record.ok().and_then(OutboxRecord::ordering_key).map(str::to_owned),
+            saga_step: header("acemq-saga-step"),
+            passed,
             at: record.ok().map(|it| it.created_at()).or(published_at),
             record: Some(Stored {
                 table,
@@ -101,9 +126,30 @@ impl<'a> Message<'a> {
             message_type: Some(letter.message_type.clone()).filter(|it| !it.is_empty()),
             correlation_id: letter.correlation_id.clone(),
             causation_id: letter.causation_id.clone(),
+            passed: letter.passed,
             at: letter.published_at.or(letter.failed_at),
             ..Self::default()
         }
+    }
+
+    pub(super) fn rank(&self) -> Rank {
+        Rank::new(self.matched.as_ref(), self.sent_at(), self.id.as_deref().unwrap_or_default())
+    }
+
+    pub(super) fn address(&self) -> Option<&Address> {
+        self.record.as_ref()?.address.as_ref().ok()
+    }
+
+    /// The exchange and routing key of its record.
+    pub(super) fn destination(&self) -> Option<(&str, &str)> {
+        self.address()?.stops.first().map(|(exchange, key)| (&**exchange, &**key))
+    }
+
+    /// Whether the letter is a copy of it. Another message can have its id, but only a pipeline
+    /// changes its type.
+    pub(super) fn is_original_of(&self, letter: &Letter) -> bool {
+        let has_type = self.message_type.as_ref().is_none_or(|own| *own == letter.message_type);
+        self.id.is_some() && self.id == letter.id && (has_type || letter.passed.is_some())
     }
 
     pub(super) fn has_id(&self, id: &str) -> bool {
@@ -152,20 +198,22 @@ impl<'a> Message<'a> {
                 format!("check that {database} has a relay, and no stuck record ahead of {id}"),
                 command("outbox status", None),
             ),
-            RecordState::Claimed => Step::new("waiting", Tone::Pending, place)
-                .details(["a relay is publishing it".to_owned()]),
+            RecordState::Claimed => {
+                Step::new("waiting", Tone::Pending, place).detail("a relay has claimed it")
+            }
             state => Step::new(state_name(state), Tone::Pending, place),
         };
-        let address = match &record.address {
-            Ok(it) => format!("to {}", destination(&it.exchange, &it.routing_key)),
-            Err(why) => why.clone(),
-        };
+        let address = self.destination().map(|(exchange, key)| destination(exchange, key));
+        let due = self.at.and_then(|at| at.duration_since(SystemTime::now()).ok());
+        let due = due.filter(|_| state == RecordState::Scheduled);
         let link = Link::Record { table: table.name.clone(), id: id.to_owned() };
         let mut step = step
             .at(self.sent_at())
-            .details([address])
-            .details(record.timer.as_ref().map(|name| format!("timer {name}")))
-            .details(failure.filter(|_| state != RecordState::Published));
+            .details(failure.filter(|_| state != RecordState::Published))
+            .details(due.map(|due| format!("due in {}", elapsed(due))))
+            .details(record.address.as_ref().err().cloned())
+            .details(address.map(|address| format!("to {address}")))
+            .details(record.timer.as_ref().map(|name| format!("timer {name}")));
         step.link = Some(link).filter(|_| table.database == 0);
         Some(step)
     }

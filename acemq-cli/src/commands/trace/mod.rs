@@ -5,13 +5,18 @@
 mod broker;
 mod coverage;
 mod delivery;
+mod headline;
 mod inbox;
+mod instance;
 mod letters;
 mod message;
 mod print;
 mod question;
+mod queues;
+mod ranking;
 mod reading;
 mod records;
+pub(super) mod rows;
 mod sagas;
 mod scope;
 mod sources;
@@ -58,9 +63,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Show where a message is: in an outbox, handled, waiting or dead-lettered
 ///
-/// Prints the matching messages and saga instances in time order, with follow-ups under their
-/// causes, then what was not searched, and the commands that fix what it found. Changes no row, and
-/// never reads a work queue. Bound queues come from the management API.
+/// Prints a one-line answer, a timeline of the closest matches with their follow-ups and saga steps,
+/// and the commands that fix what it found. Changes no row, and never reads a work queue. Bound
+/// queues come from the management API.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Trace {
@@ -76,8 +81,14 @@ pub(crate) struct Trace {
     /// Maximum number of matching records, dead letters and saga instances, each
     #[arg(long, short = 'n', value_name = "NUMBER", default_value_t = DEFAULT_LIMIT as u16, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     limit: u16,
-    /// Read only this queue's .dlq and .parked; may be repeated [default: all, which needs the
-    /// management API]
+    /// Also show looser matches, such as 15000 and order-5000 for 5000
+    #[arg(long)]
+    loose: bool,
+    /// List what was searched, even if something was found
+    #[arg(long, short)]
+    verbose: bool,
+    /// Read only the .dlq and .parked of this queue and its partitions; may be repeated [default:
+    /// all, which needs the management API]
     #[arg(long, value_name = "QUEUE", value_parser = NonEmptyStringValueParser::new())]
     queue: Vec<String>,
     /// Also read quorum dead-letter queues. This republishes their messages to the same queue, which
@@ -129,11 +140,18 @@ Examples:
   acemq trace ada@example.com --since 7days --read-quorum
   acemq trace 4711 --json | jq -c '.steps[]?'
 
-Exit codes: 0 if something was found, 5 if nothing was, and 1 if anything could not be searched.";
+Exit codes: 0 if something was found, 5 if nothing was, and 1 if what could not be searched
+could change the answer.";
 
 impl Trace {
     pub(crate) async fn run(self, context: &Context) -> Result {
-        let question = Question::new(self.text.clone(), self.since, self.until, self.limit.into())?;
+        let question = Question::new(
+            self.text.clone(),
+            self.since,
+            self.until,
+            self.limit.into(),
+            self.loose,
+        )?;
         let sources = self.databases.open(self.broker.is_given(), context)?;
         let registry = self.registry.open(&sources.databases)?;
         if sources.databases.is_empty() && self.registry.is_given() {
@@ -161,7 +179,7 @@ impl Trace {
             on_database!(database, pool => timeout(CLOSE_TIMEOUT, pool.close()).await.ok());
         }
         let story = story?;
-        ignore_broken_pipe(print::print(&story, took, &context.output))?;
+        ignore_broken_pipe(print::print(&story, took, self.verbose, &context.output))?;
         verdict(&story)
     }
 
@@ -187,9 +205,9 @@ impl Trace {
             Ok(mq) => mq,
             Err(failure) => {
                 let broker = Broker::new(None, Err("no broker".to_owned()), &self.queue).await;
-                let mut tracer = Tracer::start(question, sources, registry, broker).await;
-                tracer.gap(format!("no queue was searched: {}", failure.text()));
-                let letters = tracer.letters();
+                let tracer = Tracer::start(question, sources, registry, broker).await;
+                let mut letters = tracer.letters();
+                letters.gap(None, format!("no queue was searched: {}", failure.text()));
                 return tracer.finish(letters).await;
             }
         };
@@ -199,12 +217,11 @@ impl Trace {
         let mut tracer = Tracer::start(question, sources, registry, broker).await;
         let mut letters = tracer.letters();
         let reader = Reader { mq, guard: &guard, registry, read_quorum: self.read_quorum };
-        let has_skipped = reader.read(&self.queue, &mut tracer, &mut letters).await;
+        let skipped = reader.read(&self.queue, &mut tracer, &mut letters).await;
         let mut story = tracer.finish(letters).await;
-        if has_skipped {
+        if story.gaps.iter().flat_map(|gap| &gap.queue).any(|queue| skipped.contains(queue)) {
             story.fixes.push(Fix {
-                advice: "add --read-quorum to read the quorum queues; their messages are \
-                         republished to the same queue, and can change order"
+                advice: "read the quorum queues too; that can reorder their dead letters"
                     .to_owned(),
                 command: with_read_quorum(),
             });

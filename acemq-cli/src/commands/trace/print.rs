@@ -1,78 +1,145 @@
 //! Prints a story.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use serde_json::json;
+use unicode_width::UnicodeWidthStr as _;
 
-use super::story::{Entry, Kind, Story, Tone};
+use super::{
+    rows::{Row, Timeline, timelines},
+    scope::to_the_second,
+    story::{Place, Story, Tone},
+};
 use crate::{
     failure::Result,
-    output::{Line, Output, when},
+    output::{Line, Output, counted},
+    search::Fit,
+    store::age,
 };
 
-/// The length of the longest state.
-const STATE_WIDTH: usize = "not handled yet".len();
-/// Deeper follow-ups are not indented further.
-const MAX_DEPTH: usize = 8;
+const TIME_WIDTH: usize = "00:00:00".len();
+/// The width to which redirected output is laid out.
+const DEFAULT_WIDTH: usize = 120;
 
-pub(super) fn print(story: &Story, took: Duration, output: &Output) -> Result {
-    let Story { entries, searched, gaps, fixes } = story;
+pub(super) fn print(story: &Story, took: Duration, is_verbose: bool, output: &Output) -> Result {
     if output.is_json() {
-        entries.iter().try_for_each(|entry| output.object(entry))?;
+        story.entries.iter().try_for_each(|entry| output.object(entry))?;
         return output.object(&json!({
             "kind": "summary",
-            "complete": gaps.is_empty(),
-            "searched": searched,
-            "not_searched": gaps,
-            "fixes": fixes,
+            "headline": story.headline,
+            "complete": story.gaps.is_empty(),
+            "looser_matches": story.looser,
+            "searched": story.searched,
+            "not_searched": Vec::from_iter(story.gaps.iter().map(ToString::to_string)),
+            "fixes": story.fixes,
             "seconds": took.as_secs_f64(),
         }));
     }
-    for entry in entries {
-        print_entry(entry, output)?;
+    output.line(toned(Line::new(), story.tone, &story.headline))?;
+    let timelines = Vec::from_iter(timelines(&story.entries));
+    let states = timelines.iter().flat_map(|timeline| &timeline.rows).map(|row| row.state.len());
+    let state_width = states.max().unwrap_or_default();
+    let mut printer = Printer { output, state_width, date: String::new() };
+    timelines.iter().try_for_each(|timeline| printer.timeline(timeline))?;
+    let footer = footer(story, is_verbose);
+    if !footer.is_empty() {
         output.line("")?;
     }
-    output.line(Line::new().strong("Searched"))?;
-    searched.iter().try_for_each(|it| output.line(Line::new().text("  ").faint(it)))?;
-    if !gaps.is_empty() {
-        output.line(Line::new().doubtful("Not searched"))?;
-        gaps.iter().try_for_each(|it| output.line(Line::new().text("  ").text(it)))?;
-    }
-    for fix in fixes {
-        output.line("")?;
-        output.line(Line::new().good("help: ").text(&fix.advice))?;
-        output.line(Line::new().text("  ").strong(&fix.command))?;
-    }
-    Ok(())
+    footer.into_iter().try_for_each(|line| output.line(line))
 }
 
-fn print_entry(entry: &Entry, output: &Output) -> Result {
-    let indent = "    ".repeat(entry.depth.min(MAX_DEPTH));
-    let start = |extra: usize| Line::new().text(&indent).text(" ".repeat(extra));
-    let label = match entry.kind {
-        Kind::Saga => "saga",
-        Kind::Message => entry.message_type.as_deref().unwrap_or("message"),
+fn footer(story: &Story, is_verbose: bool) -> Vec<Line> {
+    let mut lines = Vec::new();
+    if story.looser > 0 {
+        let looser = counted(story.looser, "looser result");
+        lines.push(Line::new().faint(format!("{looser} not shown; add --loose")));
+    }
+    if story.is_by_id {
+        lines.push(Line::new().faint("found by id; add --since 24h to search for it as text too"));
+    }
+    if is_verbose || story.entries.is_empty() {
+        lines.push(Line::new().strong("Searched"));
+        lines.extend(story.searched.iter().map(|source| Line::new().text("  ").faint(source)));
+    }
+    for gap in &story.gaps {
+        lines.push(Line::new().doubtful("incomplete: ").text(gap.to_string()));
+    }
+    for fix in &story.fixes {
+        lines.push(Line::new().good("help: ").text(&fix.advice));
+        lines.push(Line::new().text("  ").strong(&fix.command));
+    }
+    lines
+}
+
+struct Printer<'a> {
+    output: &'a Output,
+    state_width: usize,
+    /// The date of the last row. Rows have only the time of day.
+    date: String,
+}
+
+impl Printer<'_> {
+    fn timeline(&mut self, timeline: &Timeline<'_>) -> Result {
+        self.output.line("")?;
+        // The rows show an id anyway.
+        let matched =
+            timeline.matched.filter(|found| found.field != "id" || found.fit < Fit::Whole);
+        if let Some(matched) = matched {
+            self.output.line(Line::new().faint(format!("matches {matched}")))?;
+        }
+        timeline.rows.iter().try_for_each(|row| self.row(row))
+    }
+
+    fn row(&mut self, row: &Row<'_>) -> Result {
+        let stamp = row.at.map(to_the_second).unwrap_or_default();
+        let (date, time) = stamp.trim_end_matches('Z').split_once('T').unwrap_or_default();
+        if let Some(at) = row.at.filter(|_| date != self.date) {
+            let age =
+                if at.elapsed().is_ok() { format!(", {} ago", age(at)) } else { String::new() };
+            self.output.line(Line::new().faint(format!("{date} UTC{age}")))?;
+            date.clone_into(&mut self.date);
+        }
+        let state = format!("{:1$}  ", row.state, self.state_width);
+        let indent = "  ".repeat(row.depth);
+        let (name, rest) = subject(row);
+        let margin = TIME_WIDTH + 2 + state.len() + indent.len();
+        let line = toned(Line::new().faint(format!("{time:TIME_WIDTH$}  ")), row.tone, &state);
+        let line = line.text(indent);
+        let line = if row.entry.is_some() { line.strong(&name) } else { line.text(&name) };
+        let line = line.faint(&rest);
+        let details = row.details.join("; ");
+        let width = margin + name.width() + rest.width() + 2 + details.width();
+        if details.is_empty() {
+            self.output.line(line)
+        } else if width <= self.output.width().unwrap_or(DEFAULT_WIDTH) {
+            self.output.line(line.text(": ").text(details))
+        } else {
+            self.output.line(line)?;
+            let below = |detail| Line::new().text(" ".repeat(margin + 2)).text(detail);
+            row.details.iter().try_for_each(|detail| self.output.line(below(detail)))
+        }
+    }
+}
+
+/// What a row is about, and the less important rest.
+fn subject(row: &Row<'_>) -> (String, String) {
+    let Some(entry) = row.entry else {
+        return (row.place.map(Place::name).unwrap_or_default(), String::new());
     };
-    output.line(start(0).strong(label).text(" ").strong(entry.name()))?;
-    let matched = entry.matched.as_ref().map(|it| format!("matches {it}"));
-    let cause = entry.unshown_cause().map(|id| format!("caused by {id}"));
-    matched.iter().chain(&cause).try_for_each(|it| output.line(start(2).faint(it)))?;
-    for step in &entry.steps {
-        let state = format!("{:STATE_WIDTH$}  ", step.state);
-        let line = match step.tone {
-            Tone::Good => start(2).good(state),
-            Tone::Pending => start(2).strong(state),
-            Tone::Unknown => start(2).doubtful(state),
-            Tone::Bad => start(2).bad(state),
-        };
-        let at = step.at.map(|at| format!("  {}", when(to_millis(at)))).unwrap_or_default();
-        output.line(line.text(step.place.name()).faint(at))?;
-        step.details.iter().try_for_each(|it| output.line(start(STATE_WIDTH + 4).text(it)))?;
+    let mut rest = format!(" {}", entry.name());
+    if let Some(Place::Table { database, .. }) = row.place {
+        rest += &format!(" in {database}");
     }
-    entry.notes.iter().try_for_each(|it| output.line(start(2).doubtful("note: ").text(it)))
+    rest.extend(entry.unshown_cause().map(|cause| format!(", caused by {cause}")));
+    (entry.label().to_owned(), rest)
 }
 
-fn to_millis(at: SystemTime) -> SystemTime {
-    let fraction = at.duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
-    at - Duration::from_nanos((fraction % 1_000_000).into())
+fn toned(line: Line, tone: Tone, text: &str) -> Line {
+    match tone {
+        Tone::Good => line.good(text),
+        Tone::Gone => line.text(text),
+        Tone::Pending => line.strong(text),
+        Tone::Unknown => line.doubtful(text),
+        Tone::Bad => line.bad(text),
+    }
 }

@@ -20,6 +20,8 @@ pub(crate) struct Question {
     /// Whether the user stated a period, which is then searched even if the term is an id.
     pub(super) has_period: bool,
     pub(super) limit: usize,
+    /// Whether looser matches are shown beside the closest.
+    pub(super) is_loose: bool,
 }
 
 impl Question {
@@ -29,13 +31,14 @@ impl Question {
         since: Option<SystemTime>,
         until: Option<SystemTime>,
         limit: usize,
+        is_loose: bool,
     ) -> Result<Self> {
         let (has_period, end) = (since.or(until).is_some(), until.unwrap_or_else(SystemTime::now));
         let since = since.or_else(|| end.checked_sub(DEFAULT_WINDOW)).unwrap_or(end);
         if since > end {
             return Err(Failure::usage("the period ends before it starts"));
         }
-        Ok(Self { term, since, until, has_period, limit })
+        Ok(Self { term, since, until, has_period, limit, is_loose })
     }
 
     pub(super) fn window(&self) -> Window {

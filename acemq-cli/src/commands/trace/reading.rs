@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use acemq::{Client, PeekHazard, QueuedMessage};
+use acemq::{Client, PeekHazard, QueuedMessage, topology::names::home_of};
 use tokio::{runtime::Handle, task::block_in_place};
 
-use super::{letters::Letters, tracer::Tracer};
+use super::{
+    letters::{Letters, failure_queues},
+    tracer::Tracer,
+};
 use crate::{
     avro::{self, Registry},
-    commands::dlq::{DEAD_LETTERS, PARKED, home_of},
     failure::{Failure, Result},
     guard::Guard,
     management::HOW_TO_NAME,
@@ -27,45 +29,44 @@ pub(super) struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads the dead letters of the `named` queues, or else of all. Returns whether it has skipped a
-    /// quorum queue.
+    /// Reads the dead letters of the `named` queues, or else of all. Returns the quorum queues that it
+    /// has skipped.
     pub(super) async fn read(
         &self,
         named: &[String],
         tracer: &mut Tracer<'_>,
         letters: &mut Letters,
-    ) -> bool {
-        let mut has_skipped = false;
-        for queue in queues(named, tracer) {
+    ) -> Vec<String> {
+        let mut skipped = Vec::new();
+        for queue in queues(named, tracer, letters).await {
             let gap = match self.read_queue(&queue, letters).await {
                 Ok(Read::Missing) => continue,
                 Ok(Read::Whole { unreadable }) => {
                     if unreadable > 0 {
-                        let note = unreadable_note(&counted(unreadable, "message"));
-                        tracer.gap(format!("{queue}: {note}"));
+                        letters.gap(Some(&queue), unreadable_note(&counted(unreadable, "message")));
                     }
                     letters.read.insert(queue);
                     continue;
                 }
                 Ok(Read::Quorum { messages }) => {
-                    has_skipped = true;
-                    let messages = counted(messages, "message");
-                    format!("{queue} was not read: it is a quorum queue, with {messages}")
+                    skipped.push(queue.clone());
+                    format!(
+                        "{} not read, because it is a quorum queue",
+                        counted(messages, "message")
+                    )
                 }
-                Err(failure) => format!("{queue}: {}", failure.text()),
+                Err(failure) => failure.text().to_owned(),
             };
-            tracer.gap(gap);
+            letters.gap(Some(&queue), gap);
             letters.unread.insert(queue);
         }
         for name in named {
-            if failure_queues(name)
-                .iter()
-                .all(|it| !letters.read.contains(it) && !letters.unread.contains(it))
-            {
-                tracer.gap(format!("{name} has no dead-letter or parking queue"));
+            let exists = |queue| letters.read.contains(queue) || letters.unread.contains(queue);
+            if !failure_queues(name).iter().any(exists) {
+                tracer.coverage.gap(format!("{name} has no dead-letter or parking queue"));
             }
         }
-        has_skipped
+        skipped
     }
 
     async fn read_queue(&self, queue: &str, letters: &mut Letters) -> Result<Read> {
@@ -110,21 +111,23 @@ enum Read {
     Quorum { messages: u64 },
 }
 
-fn failure_queues(name: &str) -> Vec<String> {
-    match home_of(name) {
-        Some(_) => vec![name.to_owned()],
-        None => [DEAD_LETTERS, PARKED].map(|suffix| format!("{name}{suffix}")).into(),
+async fn queues(
+    named: &[String],
+    tracer: &mut Tracer<'_>,
+    letters: &mut Letters,
+) -> BTreeSet<String> {
+    let Tracer { broker, coverage, .. } = tracer;
+    let mut queues = BTreeSet::new();
+    for name in named {
+        let homes = broker.with_partitions(name, coverage).await;
+        queues.extend(homes.iter().flat_map(|home| failure_queues(home)));
     }
-}
-
-fn queues(named: &[String], tracer: &mut Tracer<'_>) -> BTreeSet<String> {
-    if !named.is_empty() {
-        return named.iter().flat_map(|name| failure_queues(name)).collect();
+    if named.is_empty() {
+        queues.extend(broker.listed().filter(|name| home_of(name).is_some()).cloned());
+        if let Some(why) = broker.blindness() {
+            let advice = format!("pass --queue, or {HOW_TO_NAME}");
+            letters.gap(None, format!("the dead-letter queues are unknown: {why}; {advice}"));
+        }
     }
-    if let Some(why) = tracer.broker.blindness() {
-        tracer.gap(format!(
-            "the dead-letter queues are unknown: {why}; pass --queue, or {HOW_TO_NAME}"
-        ));
-    }
-    tracer.broker.listed().filter(|name| home_of(name).is_some()).cloned().collect()
+    queues
 }

@@ -1,7 +1,6 @@
 //! Finds the matching outbox records and their follow-ups.
 
 use std::{
-    cmp::Reverse,
     slice,
     time::{Duration, SystemTime},
 };
@@ -16,7 +15,7 @@ use super::{
 };
 use crate::{
     output::{counted, timestamp},
-    search::{Fields, unreadable_note},
+    search::{Fields, Fit, unreadable_note},
 };
 
 /// How many unpublished records a text search covers, oldest first.
@@ -46,19 +45,16 @@ impl<'a> Tracer<'a> {
         found
     }
 
-    /// Adds the newest records that contain the term.
+    /// Adds the records that contain the term.
     pub(super) async fn search_records(&mut self) {
-        let (limit, mut found) = (self.question.limit, Vec::new());
+        let by_id = self.messages.len();
         for table in &self.sources.outboxes {
-            found.extend(self.search_outbox(table).await);
+            let mut found = self.search_outbox(table).await;
+            found.retain(|message| {
+                !self.messages[..by_id].iter().any(|known| known.id == message.id)
+            });
+            self.messages.extend(found);
         }
-        found.sort_by_key(|message| Reverse(message.sent_at()));
-        if found.len() > limit {
-            found.truncate(limit);
-            self.coverage
-                .gap(format!("more than {limit} records match; only the newest are shown"));
-        }
-        found.into_iter().for_each(|message| self.add(message));
     }
 
     async fn search_outbox(&mut self, table: &'a Outbox) -> Vec<Message<'a>> {
@@ -103,7 +99,7 @@ impl<'a> Tracer<'a> {
         found
     }
 
-    /// Decodes candidates until more than the limit match. Also returns the earliest publish time
+    /// Decodes candidates until the rest could not be shown. Also returns the earliest publish time
     /// that it has read.
     async fn matching(
         &mut self,
@@ -111,7 +107,12 @@ impl<'a> Tracer<'a> {
         ids: &[String],
     ) -> (Vec<Message<'a>>, Option<SystemTime>) {
         let (mut found, mut reached, mut unreadable) = (Vec::new(), None, 0);
+        let mut whole = 0;
         for ids in ids.chunks(RECORDS_PER_READ) {
+            if whole > self.question.limit {
+                self.ranking.has_stopped = true;
+                break;
+            }
             for record in self.read(table, ids).await {
                 reached = reached.into_iter().chain(record.published_at).min();
                 let avro = match &record.entry.record {
@@ -122,11 +123,12 @@ impl<'a> Tracer<'a> {
                 let fields = Fields::of_record(&record.entry).with_body(avro.as_deref());
                 match fields.find(&self.question.term) {
                     None => unreadable += u64::from(fields.is_unreadable),
-                    matched => found.push(Message { matched, ..Message::of_record(table, record) }),
+                    Some(matched) => {
+                        whole += usize::from(matched.fit == Fit::Whole);
+                        let message = Message::of_record(table, record);
+                        found.push(Message { matched: Some(matched), ..message });
+                    }
                 }
-            }
-            if found.len() > self.question.limit {
-                break;
             }
         }
         if unreadable > 0 {

@@ -174,6 +174,19 @@ fn in_each<S: ?Sized>(
     Ok(tables)
 }
 
+/// Whether a database is a replica that is not known to be up to date.
+pub(super) async fn may_lag(database: &Database) -> sqlx::Result<bool> {
+    const POSTGRES: &str = "SELECT 1 WHERE pg_is_in_recovery() \
+        AND coalesce(now() - pg_last_xact_replay_timestamp() > INTERVAL '1 second', TRUE)";
+    // The replication status needs a privilege. The variable is a number or a word.
+    const MYSQL: &str = "SELECT 1 FROM DUAL WHERE CAST(@@read_only AS CHAR) NOT IN ('0', 'OFF')";
+    Ok(match database {
+        Database::MySql(pool) => !sqlx::raw_sql(MYSQL).fetch_all(pool).await?.is_empty(),
+        Database::Postgres(pool) => !sqlx::raw_sql(POSTGRES).fetch_all(pool).await?.is_empty(),
+        Database::Sqlite(_) => false,
+    })
+}
+
 fn name_of(database: &Database) -> String {
     match database {
         Database::MySql(pool) => {

@@ -1,19 +1,33 @@
 //! The result of a trace, as the CLI and the console show it.
 
-use std::time::SystemTime;
+use std::{fmt, time::SystemTime};
 
 use serde::{Serialize, Serializer};
 
 use crate::{output::timestamp, search::Match};
 
 pub(crate) struct Story {
+    /// Where the order is, or what is wrong with it.
+    pub(crate) headline: String,
+    pub(crate) tone: Tone,
     /// In time order, with each follow-up after its cause.
     pub(crate) entries: Vec<Entry>,
+    /// How many looser matches are not among the entries.
+    pub(crate) looser: u64,
+    /// Whether the term is a record's id, and was therefore not searched for as text.
+    pub(crate) is_by_id: bool,
     /// The searched sources, with their limits.
     pub(crate) searched: Vec<String>,
-    /// What could hold a match or a state, and was not searched.
-    pub(crate) gaps: Vec<String>,
+    /// What was not searched, and could change the answer.
+    pub(crate) gaps: Vec<Gap>,
     pub(crate) fixes: Vec<Fix>,
+}
+
+#[derive(PartialEq)]
+pub(crate) struct Gap {
+    /// The dead-letter or parking queue that it is about.
+    pub(crate) queue: Option<String>,
+    pub(crate) text: String,
 }
 
 /// A message or a saga instance.
@@ -34,6 +48,9 @@ pub(crate) struct Entry {
     pub(crate) matched: Option<Match>,
     pub(crate) steps: Vec<Step>,
     pub(crate) notes: Vec<String>,
+    /// A saga's steps and compensations, in the order in which they ran.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) history: Vec<Step>,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize)]
@@ -43,7 +60,7 @@ pub(crate) enum Kind {
     Saga,
 }
 
-/// The state of an entry in one table or queue.
+/// The state of an entry in one table, queue or saga step.
 #[derive(Serialize)]
 pub(crate) struct Step {
     pub(crate) state: &'static str,
@@ -65,11 +82,14 @@ pub(crate) struct Step {
 pub(crate) enum Place {
     Queue { queue: String },
     Table { database: String, table: String },
+    Step { step: String },
 }
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Tone {
     Good,
+    /// It is no longer queued, and nothing records the outcome.
+    Gone,
     Pending,
     Unknown,
     Bad,
@@ -90,14 +110,46 @@ pub(crate) struct Fix {
     pub(crate) command: String,
 }
 
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.queue.iter().try_for_each(|queue| write!(f, "{queue}: "))?;
+        f.write_str(&self.text)
+    }
+}
+
 impl Entry {
+    pub(super) fn new(kind: Kind, id: Option<String>, at: Option<SystemTime>) -> Self {
+        Self {
+            kind,
+            id,
+            message_type: None,
+            correlation_id: None,
+            causation_id: None,
+            depth: 0,
+            at,
+            matched: None,
+            steps: Vec::new(),
+            notes: Vec::new(),
+            history: Vec::new(),
+        }
+    }
+
+    /// `saga`, or the message's type.
+    pub(crate) fn label(&self) -> &str {
+        match self.kind {
+            Kind::Saga => "saga",
+            Kind::Message => self.message_type.as_deref().unwrap_or("message"),
+        }
+    }
+
     pub(crate) fn name(&self) -> &str {
         self.id.as_deref().unwrap_or("(no id)")
     }
 
     /// The causation id, unless the entry is shown under its cause.
     pub(crate) fn unshown_cause(&self) -> Option<&str> {
-        self.causation_id.as_deref().filter(|_| self.depth == 0)
+        // A pipeline step forwards a message as its own cause.
+        self.causation_id.as_deref().filter(|cause| self.depth == 0 && *cause != self.name())
     }
 }
 
@@ -115,16 +167,25 @@ impl Step {
         self
     }
 
+    pub(super) fn detail(self, detail: impl Into<String>) -> Self {
+        self.details([detail.into()])
+    }
+
     pub(super) fn fix(self, advice: String, command: String) -> Self {
         Self { fix: Some(Fix { advice, command }), ..self }
     }
 }
 
 impl Place {
+    pub(super) fn queue(name: &str) -> Self {
+        Self::Queue { queue: name.to_owned() }
+    }
+
     pub(crate) fn name(&self) -> String {
         match self {
             Self::Queue { queue } => format!("queue {queue}"),
             Self::Table { database, table } => format!("{table} in {database}"),
+            Self::Step { step } => format!("step {step}"),
         }
     }
 }
@@ -136,7 +197,8 @@ pub(super) fn arranged(mut entries: Vec<Entry>) -> Vec<Entry> {
         entries.iter().position(|it| it.kind == kind && it.id.is_some() && it.id == *id)
     };
     let parent = |it: &Entry| {
-        place(Kind::Message, &it.causation_id).or_else(|| place(Kind::Saga, &it.correlation_id))
+        let cause = place(Kind::Message, &it.causation_id).filter(|_| it.causation_id != it.id);
+        cause.or_else(|| place(Kind::Saga, &it.correlation_id))
     };
     let parents = Vec::from_iter(entries.iter().map(parent));
     let all = 0..entries.len();
@@ -150,7 +212,22 @@ pub(super) fn arranged(mut entries: Vec<Entry>) -> Vec<Entry> {
         let children = all.clone().rev().filter(|&it| parents[it] == Some(index));
         stack.extend(children.map(|it| (it, depth + 1)));
     }
+    date_publishes_before_their_effects(&mut arranged);
     arranged
+}
+
+/// A relay marks a record as published after the confirm, by when a consumer may have handled it.
+/// The earliest effect is then the better estimate.
+fn date_publishes_before_their_effects(entries: &mut [Entry]) {
+    for index in (0..entries.len()).rev() {
+        let [entry, later @ ..] = &mut entries[index..] else { continue };
+        let follow_ups = later.iter().take_while(|other| other.depth > entry.depth);
+        let steps = follow_ups.flat_map(|other| &other.steps).chain(&entry.steps);
+        let earliest = steps.filter_map(|step| step.at).min();
+        if let Some(published) = entry.steps.first_mut().filter(|step| step.state == "published") {
+            published.at = published.at.and(earliest);
+        }
+    }
 }
 
 fn time<S: Serializer>(at: &Option<SystemTime>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -167,21 +244,14 @@ mod tests {
     fn follow_ups_come_under_their_causes_and_cycles_are_kept() {
         let causes = [("a", "-"), ("b", "-"), ("c", "a"), ("d", "c"), ("e", "a"), ("x", "y")];
         let entries = (0..).zip(causes.into_iter().chain([("y", "x"), ("z", "z")]));
-        let entries = entries.map(|(second, (id, cause))| Entry {
-            kind: Kind::Message,
-            id: Some(id.to_owned()),
-            message_type: None,
-            correlation_id: None,
-            causation_id: Some(cause.to_owned()),
-            depth: 0,
-            at: Some(UNIX_EPOCH + Duration::from_secs(second)),
-            matched: None,
-            steps: Vec::new(),
-            notes: Vec::new(),
+        let entries = entries.map(|(second, (id, cause))| {
+            let at = Some(UNIX_EPOCH + Duration::from_secs(second));
+            let entry = Entry::new(Kind::Message, Some(id.to_owned()), at);
+            Entry { causation_id: Some(cause.to_owned()), ..entry }
         });
         let mut entries = Vec::from_iter(entries);
         entries.reverse();
         let shown = arranged(entries).into_iter().map(|it| format!("{}{}", it.name(), it.depth));
-        assert_eq!(Vec::from_iter(shown).join(" "), "a0 c1 d2 e1 b0 x0 y1 z0");
+        assert_eq!(Vec::from_iter(shown).join(" "), "a0 c1 d2 e1 b0 z0 x0 y1");
     }
 }

@@ -3,40 +3,41 @@
 use std::{
     collections::{BTreeSet, HashMap},
     mem,
-    time::Duration,
 };
 
 use super::{
     broker::Broker,
     coverage::Coverage,
-    delivery::{self, Evidence},
-    letters::Letters,
+    delivery::Evidence,
+    headline::headline,
+    instance::Instance,
+    letters::{Letter, Letters},
     message::Message,
     question::Question,
+    ranking::Ranking,
     sources::Sources,
-    story::{Entry, Kind, Step, Story, Tone, arranged},
+    story::{Entry, Gap, Kind, Place, Step, Story, Tone, arranged},
 };
-use crate::{
-    avro::Registry,
-    commands::dlq::{DEAD_LETTERS, PARKED},
-    output::timestamp,
-};
+use crate::{avro::Registry, output::timestamp, search::Fit};
 
 pub(crate) struct Tracer<'a> {
     pub(super) question: &'a Question,
     pub(super) sources: &'a Sources,
     pub(super) registry: &'a Registry,
     pub(super) coverage: Coverage<'a>,
+    pub(super) ranking: Ranking,
     pub(super) messages: Vec<Message<'a>>,
-    pub(super) sagas: Vec<Entry>,
+    pub(super) sagas: Vec<Instance<'a>>,
     /// Whether the tables are searched for the term, and not only asked for it as an id.
     pub(super) is_text_search: bool,
     pub(super) broker: Broker,
-    evidence: HashMap<String, Evidence>,
+    pub(super) evidence: HashMap<String, Evidence>,
+    /// The dead-letter and parking queues on which a state depends.
+    pub(super) needed: BTreeSet<String>,
 }
 
 impl<'a> Tracer<'a> {
-    /// Finds the outbox records. Nothing fails: a source that does not answer becomes a gap.
+    /// Finds the records and sagas. Nothing fails: a source that does not answer becomes a gap.
     pub(crate) async fn start(
         question: &'a Question,
         sources: &'a Sources,
@@ -48,33 +49,22 @@ impl<'a> Tracer<'a> {
             sources,
             registry,
             coverage: Coverage::new(sources),
+            ranking: Ranking::new(question.limit, question.is_loose),
             messages: Vec::new(),
             sagas: Vec::new(),
             is_text_search: true,
             broker,
             evidence: HashMap::new(),
+            needed: BTreeSet::new(),
         };
-        tracer.messages = tracer.records_by_id(&[question.term.typed().to_owned()]).await;
-        tracer.is_text_search = tracer.messages.is_empty() || question.has_period;
-        if tracer.is_text_search {
-            tracer.search_records().await;
-        }
-        tracer.find_sagas().await;
-        // A saga's messages have the instance's key as their correlation id.
-        let sagas = tracer.sagas.iter().filter_map(|it| {
-            let changed = it.steps.iter().filter_map(|step| step.at);
-            Some((it.id.clone()?, it.at.into_iter().chain(changed).collect()))
-        });
-        tracer.add_follow_ups(sagas.collect()).await;
+        tracer.find_matches().await;
+        tracer.add_follow_ups(tracer.sagas.iter().map(Instance::as_cause).collect()).await;
         let mut first = 0;
         while first < tracer.messages.len() {
             let next = tracer.messages.len();
             tracer.locate(first).await;
-            tracer
-                .add_follow_ups(
-                    tracer.messages[first..].iter().filter_map(Message::as_cause).collect(),
-                )
-                .await;
+            let causes = tracer.messages[first..].iter().filter_map(Message::as_cause);
+            tracer.add_follow_ups(causes.collect()).await;
             first = next;
         }
         tracer
@@ -82,31 +72,109 @@ impl<'a> Tracer<'a> {
 
     /// The collector to which the caller offers dead letters.
     pub(crate) fn letters(&self) -> Letters {
-        let ids = self.messages.iter().filter_map(|it| it.id.clone()).collect();
-        Letters::new(self.question.term.clone(), ids, self.question.limit)
-    }
-
-    /// Records something that the caller could not search.
-    pub(crate) fn gap(&mut self, gap: String) {
-        self.coverage.gap(gap);
+        let ids = self.messages.iter().filter_map(|message| message.id.clone());
+        let ids = ids.chain(self.sagas.iter().map(|saga| saga.key.clone()));
+        Letters::new(self.question.term.clone(), ids.collect(), self.question.limit)
     }
 
     pub(crate) async fn finish(mut self, mut letters: Letters) -> Story {
         self.add_letters(&mut letters).await;
-        self.add_bare_keys().await;
         self.add_sending_sagas().await;
-        let mut entries = mem::take(&mut self.sagas);
-        for message in mem::take(&mut self.messages) {
-            entries.push(self.entry(message, &letters).await);
+        self.coverage.find_replicas().await;
+        let messages = mem::take(&mut self.messages);
+        let mut entries = Vec::from_iter(self.sagas.iter().map(|saga| saga.entry(self.sources)));
+        for message in &messages {
+            entries.push(self.entry(message, &messages, &mut letters).await);
         }
+        entries
+            .iter_mut()
+            .flat_map(|entry| &mut entry.steps)
+            .for_each(|step| self.doubt_replica(step));
+        // Otherwise the story is closed: each message's queues are known, and nothing awaits another.
+        let is_open = self.ranking.best == Fit::Part
+            || messages.iter().any(|message| message.record.is_none())
+            || self.sagas.iter().any(Instance::awaits_reply);
         let searched = self.scope(&letters).await;
-        let (entries, mut fixes) = (arranged(entries), Vec::new());
-        for fix in entries.iter().flat_map(|it| &it.steps).filter_map(|it| it.fix.as_ref()) {
+        let (matters, harmless): (Vec<_>, Vec<_>) = letters.gaps.into_iter().partition(|gap| {
+            is_open
+                || match &gap.queue {
+                    Some(queue) => self.needed.contains(queue) && letters.unread.contains(queue),
+                    None => !self.needed.is_empty(),
+                }
+        });
+        let harmless = harmless.iter().map(|gap| format!("not needed for this answer: {gap}"));
+        self.story(arranged(entries), searched.into_iter().chain(harmless).collect(), matters)
+    }
+
+    fn story(self, entries: Vec<Entry>, searched: Vec<String>, letter_gaps: Vec<Gap>) -> Story {
+        let is_partial = self.ranking.best == Fit::Part;
+        let (looser, is_limited) = self.ranking.missing_from(&entries);
+        let limit = self.question.limit;
+        let limited =
+            is_limited.then(|| format!("more than {limit} match; only the newest are shown"));
+        let gaps =
+            self.coverage.gaps.into_iter().chain(limited).map(|text| Gap { queue: None, text });
+        let gaps = Vec::from_iter(gaps.chain(letter_gaps));
+        let term = self.question.term.typed();
+        let (tone, headline) = match headline(&entries) {
+            None if !entries.is_empty() => (Tone::Unknown, format!("an inbox has the key {term}")),
+            None => (Tone::Unknown, format!("no match for {term} in what was searched")),
+            Some(_) if is_partial => {
+                (Tone::Unknown, format!("no exact match; these only contain {term}"))
+            }
+            Some((Tone::Good, line)) if !gaps.is_empty() => {
+                (Tone::Unknown, format!("{line}, but the trace is incomplete"))
+            }
+            Some(headline) => headline,
+        };
+        let mut fixes = Vec::new();
+        for fix in
+            entries.iter().flat_map(|entry| &entry.steps).filter_map(|step| step.fix.as_ref())
+        {
             if !fixes.contains(fix) {
                 fixes.push(fix.clone());
             }
         }
-        Story { entries, searched, gaps: self.coverage.gaps, fixes }
+        Story {
+            headline,
+            tone,
+            entries,
+            looser,
+            is_by_id: !self.is_text_search,
+            searched,
+            gaps,
+            fixes,
+        }
+    }
+
+    /// Keeps the closest matches among the records, keys and sagas.
+    async fn find_matches(&mut self) {
+        self.messages = self.records_by_id(&[self.question.term.typed().to_owned()]).await;
+        let is_record = !self.messages.is_empty();
+        self.is_text_search = !is_record || self.question.has_period;
+        if self.is_text_search {
+            self.search_records().await;
+        }
+        self.find_sagas().await;
+        let purged = if is_record { None } else { self.known_by_key().await };
+        if purged.is_some() {
+            self.ranking.best = Fit::Whole;
+        }
+        self.ranking.consider(self.sagas.iter().map(Instance::rank));
+        self.ranking.select(&mut self.messages, Message::rank);
+        self.ranking.select(&mut self.sagas, Instance::rank);
+        self.messages.extend(purged);
+    }
+
+    /// An inbox may know an id whose record is purged, or was never in an outbox.
+    async fn known_by_key(&mut self) -> Option<Message<'a>> {
+        let id = Some(self.question.term.typed().to_owned());
+        self.messages.push(Message { id, ..Message::default() });
+        self.locate(self.messages.len() - 1).await;
+        let message = self.messages.pop()?;
+        let keys = message.keys.values().chain(&message.shared_key);
+        let at = keys.filter_map(|key| key.recorded_at).min()?;
+        Some(Message { at: Some(at), ..message })
     }
 
     /// Adds a record, unless it is known.
@@ -122,28 +190,45 @@ impl<'a> Tracer<'a> {
     async fn locate(&mut self, first: usize) {
         for index in first..self.messages.len() {
             let message = &mut self.messages[index];
-            if let Some(address) = message.record.as_ref().and_then(|it| it.address.as_ref().ok()) {
-                message.routes = self.broker.routes(address, &mut self.coverage).await;
+            let mut routes = Vec::new();
+            if let Some(address) = message.address() {
+                for (exchange, key) in &address.stops {
+                    routes.push(self.broker.routes(exchange, key, &address.headers).await);
+                }
             }
             // A queue may have handled it under a binding that is gone.
-            let mut others = self.broker.work_queues();
-            others.extend(message.letters.iter().map(|letter| letter.home.clone()));
-            self.add_keys(index, others).await;
+            let mut queues = self.broker.work_queues();
+            queues.extend(routes.iter().flat_map(|routes| routes.queues.iter().cloned()));
+            queues.extend(message.letters.iter().map(|letter| letter.home.clone()));
+            message.routes = routes;
+            self.add_keys(index, queues).await;
         }
     }
 
     async fn add_letters(&mut self, letters: &mut Letters) {
-        if letters.has_more {
-            self.gap("more dead letters match; only the newest are shown".to_owned());
+        let mut found = mem::take(&mut letters.matching);
+        let mut related = mem::take(&mut letters.related);
+        let floor = self.ranking.floor();
+        self.ranking.consider(found.iter().map(Letter::rank));
+        // A dead letter matches more closely than anything in the tables.
+        if self.ranking.floor() > floor {
+            self.ranking.omit(self.messages.drain(..).map(|message| message.rank()));
+            self.ranking.omit(self.sagas.drain(..).map(|saga| saga.rank()));
+            found.append(&mut related);
+        } else if letters.has_more_related {
+            self.coverage.gap("there are more dead letters than shown".to_owned());
         }
+        self.ranking.select(&mut found, Letter::rank);
+        self.ranking.omit(letters.omitted.drain(..));
+        found.append(&mut related);
+
         let first = self.messages.len();
-        let found = [mem::take(&mut letters.related), mem::take(&mut letters.matching)];
         // A record outside the window is still found by its id.
-        let ids = Vec::from_iter(found.iter().flatten().filter_map(|it| it.id.clone()));
+        let ids = Vec::from_iter(found.iter().filter_map(|letter| letter.id.clone()));
         self.records_by_id(&ids).await.into_iter().for_each(|message| self.add(message));
-        for letter in found.into_iter().flatten() {
-            let is_same = |it: &Message<'_>| it.id.is_some() && it.id == letter.id;
-            let index = self.messages.iter().position(is_same).unwrap_or_else(|| {
+        for letter in found {
+            let known = self.messages.iter().position(|message| message.is_original_of(&letter));
+            let index = known.unwrap_or_else(|| {
                 self.messages.push(Message::of_letter(&letter));
                 self.messages.len() - 1
             });
@@ -154,108 +239,61 @@ impl<'a> Tracer<'a> {
         self.locate(first).await;
     }
 
-    /// An inbox may know an id whose record is purged, or was never in an outbox.
-    async fn add_bare_keys(&mut self) {
-        let (id, index) = (self.question.term.typed(), self.messages.len());
-        if !self.messages.iter().any(|message| message.has_id(id)) {
-            self.messages.push(Message { id: Some(id.to_owned()), ..Message::default() });
-            self.locate(index).await;
-            self.messages.pop_if(|message| {
-                let keys = message.keys.values().chain(&message.shared_key);
-                message.at = keys.filter_map(|key| key.recorded_at).min();
-                message.at.is_none()
-            });
-        }
-    }
-
-    async fn entry(&mut self, message: Message<'a>, letters: &Letters) -> Entry {
-        let mut steps = Vec::from_iter(message.letters.iter().map(|it| it.step(self.sources)));
-        let mut settled = BTreeSet::from_iter(message.letters.iter().map(|it| &it.home));
-        for (queue, key) in &message.keys {
-            if let Some(step) = delivery::with_key(queue, key, message.message_type.as_deref()) {
-                settled.insert(queue);
-                steps.push(step);
+    async fn entry(
+        &mut self,
+        message: &Message<'_>,
+        all: &[Message<'_>],
+        letters: &mut Letters,
+    ) -> Entry {
+        let queues = self.queue_steps(message, all, letters).await;
+        if message.is_published() {
+            for doubt in message.routes.iter().flat_map(|routes| &routes.doubts) {
+                self.coverage.gap(format!("the bound queues are not all known: {doubt}"));
             }
         }
-        steps.sort_by_key(|step| step.at);
-        let age = message.sent_at().and_then(|at| at.elapsed().ok()).unwrap_or_default();
-        let routes = message.routes.iter().flatten().filter(|_| message.is_published());
-        for queue in routes.filter(|queue| !settled.contains(queue)) {
-            steps.push(self.unsettled(queue, age, letters).await);
-        }
-        steps.splice(..0, message.outbox_step(self.sources));
-        let notes = notes(&message);
-        let Message { id, message_type, correlation_id, causation_id, at, matched, .. } = message;
-        let kind = Kind::Message;
         Entry {
-            kind,
-            id,
-            message_type,
-            correlation_id,
-            causation_id,
-            depth: 0,
-            at,
-            matched,
-            steps,
-            notes,
+            message_type: message.message_type.clone(),
+            correlation_id: message.correlation_id.clone(),
+            causation_id: message.causation_id.clone(),
+            matched: message.matched.clone(),
+            notes: notes(message),
+            steps: message.outbox_step(self.sources).into_iter().chain(queues).collect(),
+            ..Entry::new(Kind::Message, message.id.clone(), message.at)
         }
     }
 
-    async fn unsettled(&mut self, queue: &str, age: Duration, letters: &Letters) -> Step {
-        let evidence = match self.evidence.get(queue) {
-            Some(known) => known.clone(),
-            None => self.gather(queue, letters).await,
-        };
-        let step = delivery::without_key(queue, age, &evidence);
-        let depth = &evidence.depth;
-        let advice = match depth.consumers {
-            Some(0) if !depth.is_empty() => format!("start a consumer of {queue}"),
-            _ if step.tone == Tone::Pending
-                && depth.is_ordered
-                && depth.unacknowledged > Some(0) =>
-            {
-                format!("the health report of {queue}'s consumer names a failing key and its error")
-            }
-            _ => return step,
-        };
-        step.fix(advice, self.sources.on_broker("doctor", &[], queue))
-    }
-
-    async fn gather(&mut self, queue: &str, letters: &Letters) -> Evidence {
-        let mut unread = Vec::new();
-        for name in [DEAD_LETTERS, PARKED].map(|suffix| format!("{queue}{suffix}")) {
-            if letters.unread.contains(&name) {
-                unread.push(name);
-            } else if !letters.read.contains(&name)
-                && self.broker.inspect(&name, &mut self.coverage).await.is_none_or(|it| it.0 > 0)
-            {
-                self.gap(format!("{name} was not read"));
-                unread.push(name);
-            }
+    /// On a replica that lags, only a final state is certain.
+    fn doubt_replica(&self, step: &mut Step) {
+        let Place::Table { database, .. } = &step.place else { return };
+        let lags =
+            self.coverage.replicas.iter().any(|&index| self.sources.names[index] == *database);
+        if lags && matches!(step.tone, Tone::Pending | Tone::Bad) {
+            step.details.insert(0, format!("a replica has it as {}", step.state));
+            (step.state, step.tone, step.fix) = ("unknown", Tone::Unknown, None);
         }
-        let depth = self.broker.depth(queue, &mut self.coverage).await;
-        let evidence = Evidence { inbox: self.inbox_of(queue).await, depth, unread };
-        self.evidence.insert(queue.to_owned(), evidence.clone());
-        evidence
     }
 }
 
 fn notes(message: &Message<'_>) -> Vec<String> {
-    let no_record = "no given outbox has its record: it was purged, sent without an outbox, or is in \
-                     another database";
+    let mut notes = Vec::new();
+    if message.record.is_none() && message.id.is_some() {
+        notes.push(
+            "no given outbox has it: it was purged, sent directly, or is elsewhere".to_owned(),
+        );
+    }
+    if message
+        .routes
+        .first()
+        .is_some_and(|routes| routes.queues.is_empty() && routes.doubts.is_empty())
+    {
+        notes.push("no queue in this virtual host is bound to it now".to_owned());
+        let unroutable = "it went to another virtual host or an earlier binding, or was unroutable";
+        notes.extend(message.is_published().then(|| unroutable.to_owned()));
+    }
     let shared = message.shared_key.as_ref().filter(|key| key.is_confirmed);
-    let notes = [
-        (message.record.is_none() && message.id.is_some()).then(|| no_record.to_owned()),
-        message
-            .routes
-            .as_ref()
-            .filter(|it| it.is_empty())
-            .map(|_| "no queue is bound to it".to_owned()),
-        (message.is_published() && message.routes.is_none())
-            .then(|| "the queues that are bound to it are unknown".to_owned()),
-        shared.and_then(|key| key.recorded_at).map(|at| {
-            format!("handled at {} by a consumer whose keys name no queue", timestamp(at))
-        }),
-    ];
-    notes.into_iter().flatten().collect()
+    let handled = shared.and_then(|key| key.recorded_at).map(timestamp);
+    notes.extend(
+        handled.map(|at| format!("handled at {at} by a consumer whose keys name no queue")),
+    );
+    notes
 }

@@ -197,7 +197,9 @@ async fn search_decodes_bodies_and_names_the_field() {
         assert!(page.body.contains(&format!("<mark>{marked}</mark>")), "{}", page.body);
     }
     let page = console.until("/search?search=4711", "it is a quorum queue").await;
-    assert_eq!(listed(&page), ["c", "b"]);
+    assert_eq!(listed(&page), ["b"]);
+    let loose = console.get(&page.attributes("href", "loose=true")[0]).await;
+    assert_eq!(listed(&loose), ["b", "c"]);
     assert!(page.body.contains("Only the first 64 KiB"), "{}", page.body);
     for syntax in ["\"", "a* OR NEAR(b", "%_"] {
         let page = console.get(&format!("{}?{}", scene.page, encoded("search", syntax))).await;
@@ -211,6 +213,7 @@ async fn one_search_covers_queues_stuck_records_and_sagas() {
     let console = Console::start(&mut command(&["--demo"])).await;
     let search = |term| format!("/search?{}", encoded("search", term));
     let page = console.until(&search("1093"), "in orders.dlq").await;
+    assert!(page.body.contains("acemq saga resolve checkout/o-1093 --retry"), "{}", page.body);
     assert_eq!(listed(&page), ["checkout/o-1093", "o-1093"]);
     let page = console.until(&search(r#""order": 1002"#), "in payments.dlq").await;
     assert_eq!(listed(&page), ["receipt-1002", "o-1002"]);

@@ -126,9 +126,6 @@ async fn trace(
         lines.len() == 2 && lines[0]["id"] == id && lines[0]["steps"][1]["state"] == "handled";
     ensure!(is_found, "{id} was not traced: {lines:?}");
     let gaps = &lines[1]["not_searched"];
-    ensure!(
-        gaps.as_array().is_some_and(|it| it.len() == 1),
-        "more than the broker is missing: {gaps}"
-    );
+    ensure!(gaps.as_array().is_some_and(Vec::is_empty), "the trace is incomplete: {gaps}");
     lines[1]["seconds"].as_f64().context("the summary has no time")
 }

@@ -24,7 +24,7 @@ const DUMPED: usize = 256;
 
 /// An error text of the CLI as a sentence.
 pub(super) fn sentence(text: &str) -> String {
-    let (mut rest, stop) = (text.chars(), if text.ends_with(['.', '?']) { "" } else { "." });
+    let (mut rest, stop) = (text.chars(), if text.ends_with(['.', '?', '…']) { "" } else { "." });
     rest.next().map_or_else(String::new, |first| {
         format!("{}{}{stop}", first.to_uppercase(), rest.as_str())
     })

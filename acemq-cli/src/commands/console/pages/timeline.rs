@@ -1,67 +1,74 @@
-//! A trace's entries as a timeline.
+//! A trace's timelines.
 
 use std::time::SystemTime;
 
 use maud::{Markup, html};
 
 use super::{
-    parts::{ago, excerpt, sentence},
+    parts::{ago, excerpt},
     request::{link, queue_path},
 };
 use crate::{
     commands::{
         console::{app::App, decode::cut},
-        trace::story::{Entry, Kind, Link, Step, Tone},
+        trace::{
+            rows::{Row, Timeline},
+            story::{Link, Place, Tone},
+        },
     },
     output::{elapsed, escape::one_line, timestamp},
 };
 
-/// Deeper follow-ups are not indented further.
-const MAX_DEPTH: usize = 3;
-/// How many bytes of a reason are shown. The step's own page has the rest.
+/// How many bytes of a reason are shown. The row's own page has the rest.
 const DETAIL: usize = 500;
 
-pub(super) fn entry(app: &App, entry: &Entry) -> Markup {
-    let trace = |id: &str| link("/search", &[("search", id)]);
-    let page = entry.steps.iter().find_map(|step| href(app, step));
-    let name = one_line(entry.name());
+pub(super) fn timeline(app: &App, timeline: &Timeline<'_>) -> Markup {
     html! {
-        section.card.entry.{ "depth-" (entry.depth.min(MAX_DEPTH)) } {
-            div.title {
-                h2 { a.id href=(page.unwrap_or_else(|| trace(entry.name()))) data-row { (name) } }
-                span.muted { @match entry.kind {
-                    Kind::Saga => "saga",
-                    Kind::Message => (one_line(entry.message_type.as_deref().unwrap_or_default())),
-                } }
-                @if let Some(cause) = entry.unshown_cause() {
-                    span.muted { "Caused by " a.id href=(trace(cause)) { (one_line(cause)) } }
-                } @else { span.muted { @if entry.depth > 0 { "Follow-up" } } }
-            }
-            @if let Some(matched) = &entry.matched { (excerpt(matched)) }
-            ol.timeline { @for it in &entry.steps { (step(app, it)) } }
-            @for note in &entry.notes { p.muted { (sentence(note)) } }
+        section.card {
+            @if let Some(matched) = timeline.matched { (excerpt(matched)) }
+            ol.timeline { @for (index, item) in timeline.rows.iter().enumerate() {
+                // A saga's last row names it again.
+                (row(app, item, index == 0 || item.depth > 0))
+            } }
         }
     }
 }
 
-fn step(app: &App, step: &Step) -> Markup {
-    let tone = match step.tone {
+pub(super) const fn class(tone: Tone) -> &'static str {
+    match tone {
         Tone::Good => "ok",
+        Tone::Gone => "gone",
         Tone::Pending => "running",
         Tone::Unknown => "warning",
         Tone::Bad => "bad",
-    };
+    }
+}
+
+fn row(app: &App, row: &Row<'_>, is_first_mention: bool) -> Markup {
+    let trace = |id: &str| link("/search", &[("search", id)]);
+    let page = row.link.and_then(|target| href(app, target));
+    let place = row.place.map(Place::name).unwrap_or_default();
     html! {
-        li.(tone) {
-            span.badge { (step.state) }
+        li.(class(row.tone)).{ "depth-" (row.depth) } {
+            span.badge { (row.state) }
             div {
-                @if let Some(href) = href(app, step) { a href=(href) { (step.place.name()) } }
-                @else { (step.place.name()) }
-                @for detail in &step.details {
+                @if let Some(entry) = row.entry {
+                    strong { (one_line(entry.label())) } " "
+                    a.id href=(page.unwrap_or_else(|| trace(entry.name()))) data-row[is_first_mention] {
+                        (one_line(entry.name()))
+                    }
+                    " " span.muted {
+                        (place)
+                        @if let Some(cause) = entry.unshown_cause() {
+                            " caused by " a.id href=(trace(cause)) { (one_line(cause)) }
+                        }
+                    }
+                } @else if let Some(page) = page { a href=(page) { (place) } } @else { (place) }
+                @for detail in &row.details {
                     p.muted { (one_line(cut(detail, DETAIL))) @if detail.len() > DETAIL { "…" } }
                 }
             }
-            span.muted { @if let Some(at) = step.at { (moment(at)) } }
+            span.muted { @if let Some(at) = row.at { (moment(at)) } }
         }
     }
 }
@@ -76,8 +83,8 @@ fn moment(at: SystemTime) -> Markup {
     }
 }
 
-fn href(app: &App, step: &Step) -> Option<String> {
-    Some(match step.link.as_ref()? {
+fn href(app: &App, target: &Link) -> Option<String> {
+    Some(match target {
         Link::Letter { queue, fingerprint, position } => {
             format!("{}/{fingerprint}?position={position}", queue_path("dead-letters", queue))
         }

@@ -1,7 +1,7 @@
 //! What a trace says when it cannot see.
 
 use sqlx::{Connection as _, PgConnection};
-use testkit::PostgresDatabase;
+use testkit::{OwnPostgres, PostgresDatabase};
 
 use super::Story;
 use crate::{
@@ -17,7 +17,7 @@ async fn sqlite() -> Database {
 }
 
 #[tokio::test]
-async fn missing_key_is_unknown_unless_the_queue_has_keys_by_id() {
+async fn missing_key_is_doubted_unless_the_queue_has_keys_by_id() {
     let database = sqlite().await;
     for (queue, hours) in [("typed", 5), ("untyped", 4), ("custom", 3), ("bare", 2)] {
         database.published(&format!("to-{queue}"), queue, hours, "4711", "none").await;
@@ -27,19 +27,22 @@ async fn missing_key_is_unknown_unless_the_queue_has_keys_by_id() {
     database.key("untyped/earlier", "CONFIRMED", "").await;
     database.key("custom/order-17", "CONFIRMED", "").await;
     database.key("to-bare", "CONFIRMED", "").await;
-    for (queue, state, fact) in [
-        ("typed", "not handled yet", "no queue was searched"),
-        ("untyped", "not handled yet", "no queue was searched"),
-        ("custom", "unknown", "custom idempotency key"),
-        ("bare", "unknown", "a consumer whose keys name no queue"),
+    for (queue, doubt) in [
+        ("typed", None),
+        ("untyped", None),
+        ("custom", Some("its consumer appears to use a custom idempotency key")),
+        ("bare", Some("no inbox in the given databases has keys of this queue")),
     ] {
+        // Without a broker, it may also be a dead letter.
         let story = database.trace(&[&format!("to-{queue}")]);
-        assert_eq!(story.outline(), format!("placed: published, {queue} {state}"));
-        story.assert_says(fact);
+        assert_eq!(story.outline(), format!("placed: published, {queue} unknown"));
+        assert_eq!(story.entries[0]["steps"][1]["details"][1].as_str(), doubt);
+        story.assert_says("no queue was searched");
     }
+    database.trace(&["to-bare"]).assert_says("a consumer whose keys name no queue");
     let limited = database.trace(&["4711", "--limit", "3"]);
     assert_eq!(limited.ids(), ["to-untyped", "to-custom", "to-bare"]);
-    limited.assert_says("more than 3 records match");
+    limited.assert_says("more than 3 match");
 }
 
 #[tokio::test]
@@ -112,6 +115,50 @@ async fn locked_table_is_a_gap_and_the_server_cancels_the_statement() {
         story.says("canceling statement due to statement timeout")
     })
     .await;
+}
+
+#[tokio::test]
+async fn keys_are_sampled_under_a_collation_that_ignores_punctuation() {
+    let Some(postgres) = PostgresDatabase::create().await else { return };
+    let database = Database { url: postgres.url().to_owned(), kind: Kind::Postgres(postgres) };
+    database.with_trace_tables().await;
+    // It sorts as en_US.UTF-8 does, which need not be installed.
+    database
+        .run(
+            "CREATE COLLATION words (provider = icu, locale = 'en-u-ka-shifted'); \
+             ALTER TABLE acemq_idempotency ALTER message_id TYPE VARCHAR(255) COLLATE words; \
+             INSERT INTO acemq_idempotency SELECT 'billing-1/o-' || n, 'CONFIRMED', 'type:placed', \
+             now(), now() + INTERVAL '1 day' FROM generate_series(1, 100) AS n",
+        )
+        .await;
+    database.published("o-2", "billing", 2, "{}", "none").await;
+    assert!(database.trace(&["o-2"]).says("no inbox"));
+    database.key("billing/o-1", "CONFIRMED", "type:placed").await;
+    assert!(!database.trace(&["o-2"]).says("no inbox"));
+}
+
+#[tokio::test]
+async fn lagging_standby_gives_neither_waiting_nor_no_match() {
+    let Some(primary) = OwnPostgres::start().await else { return };
+    let mut writer = PgConnection::connect(&primary.url()).await.unwrap();
+    let schema = acemq(["outbox", "schema", "--database", &primary.url()]).ended().done().text();
+    sqlx::raw_sql(sqlx::AssertSqlSafe(schema)).execute(&mut writer).await.unwrap();
+    let insert = "INSERT INTO acemq_outbox (id, exchange_name, routing_key, body, body_encoding, \
+                  content_type, headers, created_at) VALUES ($1, '', 'q', '', 'utf-8', '', '{}', now())";
+    sqlx::query(insert).bind("early").execute(&mut writer).await.unwrap();
+    let standby = primary.standby().await;
+    let mut reader = PgConnection::connect(&standby.url()).await.unwrap();
+    sqlx::raw_sql("SELECT pg_wal_replay_pause()").execute(&mut reader).await.unwrap();
+    let trace = |server: &OwnPostgres, id| {
+        let mut command = acemq(["trace", id, "--json", "--no-management"]);
+        Story::of(&command.env("ACEMQ_DATABASE_URL", server.url()).ended())
+    };
+    assert_eq!(trace(&primary, "early").outline(), "message: waiting");
+    testkit::eventually("the standby lags", crate::console::PATIENCE, async || {
+        trace(&standby, "early").outline() == "message: unknown"
+    })
+    .await;
+    trace(&standby, "late").assert_says("is a replica");
 }
 
 #[tokio::test]

@@ -1,9 +1,11 @@
 //! `acemq trace`, and the same story in the console.
 
+mod hotel;
 mod limits;
 mod shop;
 mod states;
 mod tables;
+mod truth;
 
 use serde_json::Value;
 

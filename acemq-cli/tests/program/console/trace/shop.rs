@@ -114,7 +114,7 @@ impl Shop {
         let (shop, billing) = (Service::create().await?, Service::create().await?);
         let broker = OwnBroker::start_with(BrokerOptions {
             version: BrokerVersion::V4,
-            plugins: vec!["rabbitmq_management"],
+            plugins: vec!["rabbitmq_management", "rabbitmq_consistent_hash_exchange"],
             config: "collect_statistics_interval = 500".to_owned(),
             ..BrokerOptions::default()
         })

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use acemq::{Exchange, Queue, Topology, management::Management};
 use serde_json::json;
-use testkit::eventually;
+use testkit::{BrokerVersion, VirtualHost, eventually};
 use tokio::{
     task::block_in_place,
     time::{Duration, Instant, sleep},
@@ -27,7 +27,7 @@ const STORIES: [(&str, &str, &str); 8] = [
         "order.placed: published, billing handled\n\
          > invoice.sent: published, ledger handled, mailer unknown\n\
          order.packed: published, shipping handled",
-        "has no inbox",
+        "no inbox in the given databases",
     ),
     (RETRYING, "order.placed: published, billing not handled yet", "1 waiting for a retry"),
     (DEAD, "order.placed: published, billing dead-lettered", "blocked"),
@@ -90,23 +90,24 @@ async fn eight_orders_on_two_services_have_the_right_states() {
     assert_console_shows_the_same(&shop).await;
     assert_suggested_commands_fix_it(&shop).await;
     assert_routes_follow_every_kind_of_binding(&shop).await;
+    assert_unknown_routes_are_not_called_unbound(&shop).await;
 }
 
 async fn assert_unread_sources_are_named(shop: &Shop) {
-    let unread = "order.placed: published, billing not handled yet";
+    let unread = "order.placed: published, billing unknown";
     let story = shop.until(&[DEAD], unread, "it may be in billing.dlq, which was not read").await;
     assert_eq!(story.code, Some(1));
     eventually("it ends with the command that reads them", PATIENCE, async || {
         let text = shop.trace(&[DEAD]).text();
         assert!(!text.contains("postgres:"), "{text}");
-        text.contains("not handled yet  queue billing") && text.ends_with(" --read-quorum\n")
+        text.contains("in queue billing is unknown") && text.ends_with(" --read-quorum\n")
     })
     .await;
 
     let alone = [HANDLED, "--database", shop.shop.database.url()];
     let outline =
         "order.placed: published, billing unknown\norder.packed: published, shipping unknown";
-    let story = shop.until(&alone, outline, "its database was not given").await;
+    let story = shop.until(&alone, outline, "no inbox in the given databases").await;
 
     let id = story.ids()[0];
     let (_, by_text, _) = STORIES[0];
@@ -127,7 +128,12 @@ async fn assert_console_shows_the_same(shop: &Shop) {
     browser.fill("search", &format!("{DEAD}{ENTER}")).await;
     browser.sees("mark", DEAD).await;
     for (order, outline, fact) in STORIES {
-        let steps = Vec::from_iter(outline.lines().flat_map(|line| line.split(", ")));
+        let mut steps = Vec::from_iter(outline.lines().flat_map(|line| line.split(", ")));
+        // A saga's timeline has its start, its step's messages, the step and its status.
+        if order == IN_SAGA {
+            steps[0] = "begun";
+            steps.extend(["waiting", "waiting"]);
+        }
         let shows_it = format!(
             "(badges => badges.length == {} && {}.every((step, at) => step.endsWith(badges[at].innerText)))\
              (document.querySelectorAll('.timeline .badge')) && document.body.innerText.includes({})",
@@ -204,6 +210,34 @@ async fn assert_routes_follow_every_kind_of_binding(shop: &Shop) {
     ] {
         let routes =
             management.routes_of(exchange, key, &Default::default()).await.expect("routes");
-        assert_eq!(Vec::from_iter(routes).join(" "), queues, "{key}");
+        assert_eq!(Vec::from_iter(routes.queues).join(" "), queues, "{key}");
+        assert_eq!(routes.doubts.is_empty(), exchange != "none", "{key}");
+    }
+}
+
+async fn assert_unknown_routes_are_not_called_unbound(shop: &Shop) {
+    let plugin = lapin::Connection::connect(&shop.broker.url(), Default::default()).await;
+    let connection = plugin.expect("a connection");
+    let channel = connection.create_channel().await.expect("a channel");
+    let kind = lapin::ExchangeKind::Custom("x-consistent-hash".to_owned());
+    let declared =
+        channel.exchange_declare("hashed".into(), kind, Default::default(), Default::default());
+    declared.await.expect("an exchange");
+    let topology = Topology::new().bind_exchange("hashed", "orders", "#");
+    shop.mq.declare(&topology).await.expect("declared");
+    let (_, outline, fact) = STORIES[1];
+    let story = shop.until(&[RETRYING, "--read-quorum"], outline, fact).await;
+    story.assert_says("exchange hashed is of type x-consistent-hash");
+
+    // The broker of the trace is not the one to which the service publishes.
+    let other = VirtualHost::create(BrokerVersion::V4).await.expect("a virtual host");
+    for (order, gap) in [(HANDLED, "has no exchange orders"), (IN_SAGA, "has no queue warehouse")] {
+        let (url, management) = (other.url(), other.management_url());
+        let story =
+            Story::of(&shop.trace(&[order, "--json", "--url", &url, "--management", &management]));
+        story.assert_says(gap);
+        assert!(
+            story.code == Some(1) && !story.says("is bound to it") && !story.says("no consumer")
+        );
     }
 }

@@ -88,12 +88,20 @@ async fn every_database_is_searched_by_id_text_and_window() {
             ["old"]
         );
         database.trace(&["old"]).assert_says("would have expired after 24h");
+        // MySQL's string literals would need another escape.
+        database.published("login", "q", 1, r#"{"user":"CORP~~jdoe"}"#, "none").await;
+        let backslash = if matches!(database.kind, Kind::Postgres(_)) { "chr" } else { "char" };
+        database
+            .run(&format!("UPDATE acemq_outbox SET body = replace(body, '~', {backslash}(92))"))
+            .await;
+        assert_eq!(database.trace(&[r"CORP\jdoe"]).ids(), ["login"]);
         assert_eq!(database.trace(&[HOSTILE]).ids(), ["next"]);
         assert_eq!(database.trace(&["\\' OR 1=1 --"]).ids(), [""; 0]);
-        let sagas = database.trace(&["done"]);
+        assert_eq!(database.trace(&["done"]).outline(), "saga: completed");
+        let sagas = database.trace(&["done", "--loose"]);
         assert_eq!(sagas.outline(), "saga: completed\nsaga: unresolved", "{:#}", sagas.summary);
-        sagas.assert_says("acemq saga resolve trip/done-not --retry");
-        // The only thing that is missing is the broker.
-        assert_eq!(sagas.summary["not_searched"].as_array().map(Vec::len), Some(1));
+        sagas.assert_says("acemq saga show trip/done-not");
+        // The broker is missing, but could not change this answer.
+        assert_eq!(sagas.code, Some(0), "{:#}", sagas.summary);
     }
 }

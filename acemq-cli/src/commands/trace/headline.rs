@@ -1,0 +1,87 @@
+//! Sums up a story in one line.
+
+use super::story::{Entry, Kind, Step, Tone};
+use crate::{output::counted, store::age};
+
+/// How many bytes of a reason the line has. The timeline has the rest.
+const MAX_REASON: usize = 160;
+
+/// The state of the most urgent saga and of the most urgent message. `None` without entries.
+pub(super) fn headline(entries: &[Entry]) -> Option<(Tone, String)> {
+    let saga = most_urgent(entries, Kind::Saga);
+    let message = most_urgent(entries, Kind::Message)
+        // A saga's outcome says more than that its messages have arrived.
+        .filter(|(_, step)| saga.is_none() || urgency(step) > Urgency::Gone);
+    let mut shown = Vec::from_iter(saga.into_iter().chain(message));
+    shown.sort_by_key(|(_, step)| step.tone != Tone::Bad);
+    let (_, worst) = shown.iter().max_by_key(|(_, step)| urgency(step))?;
+    let tone = if worst.state == "published" { Tone::Unknown } else { worst.tone };
+    if tone == Tone::Good && saga.is_none() && entries.len() > 1 {
+        let last = worst.at.map(|at| format!(", the last {} ago", age(at))).unwrap_or_default();
+        return Some((tone, format!("all {} messages are handled{last}", entries.len())));
+    }
+    let mut clauses = Vec::from_iter(shown.iter().map(|(entry, step)| clause(entry, step)));
+    let is_open = |step: &Step| urgency(step) > Urgency::Gone;
+    let open = entries.iter().flat_map(outcomes).filter(|step| is_open(step)).count();
+    let others = open - shown.iter().filter(|(_, step)| is_open(step)).count();
+    clauses.extend((others > 0).then(|| counted(others as u64, "other open item")));
+    Some((tone, clauses.join("; ")))
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    Done,
+    Gone,
+    Scheduled,
+    Unknown,
+    Pending,
+    Bad,
+}
+
+fn urgency(step: &Step) -> Urgency {
+    match (step.state, step.tone) {
+        ("compensated" | "abandoned", _) | (_, Tone::Gone) => Urgency::Gone,
+        ("scheduled", _) => Urgency::Scheduled,
+        ("published", _) | (_, Tone::Unknown) => Urgency::Unknown,
+        (_, Tone::Good) => Urgency::Done,
+        (_, Tone::Pending) => Urgency::Pending,
+        (_, Tone::Bad) => Urgency::Bad,
+    }
+}
+
+/// An entry's steps, without a publish whose queues follow it.
+fn outcomes(entry: &Entry) -> &[Step] {
+    match &*entry.steps {
+        [first, queues @ ..] if first.state == "published" && !queues.is_empty() => queues,
+        steps => steps,
+    }
+}
+
+/// Of equally urgent steps, the latest.
+fn most_urgent(entries: &[Entry], kind: Kind) -> Option<(&Entry, &Step)> {
+    let entries = entries.iter().filter(|entry| entry.kind == kind);
+    let steps = entries.flat_map(|entry| outcomes(entry).iter().map(move |step| (entry, step)));
+    steps.max_by_key(|(_, step)| (urgency(step), step.at))
+}
+
+fn clause(entry: &Entry, step: &Step) -> String {
+    let label = entry.label();
+    let place = step.place.name();
+    let state = step.state;
+    let (subject, separator) = match (entry.kind, state) {
+        (Kind::Saga, "unknown") => (format!("the state of saga {} is unknown", entry.name()), ": "),
+        (Kind::Saga, _) => (format!("saga {} is {state}", entry.name()), " "),
+        (_, "published") => return format!("{label} is published, but its queues are unknown"),
+        (_, "unknown") => (format!("the state of {label} in {place} is unknown"), ": "),
+        _ => (format!("{label} is {state} in {place}"), ": "),
+    };
+    let reason = match entry.kind {
+        Kind::Saga => step.details.join("; "),
+        Kind::Message => step.details.first().cloned().unwrap_or_default(),
+    };
+    match reason.floor_char_boundary(MAX_REASON) {
+        0 => subject,
+        cut if cut < reason.len() => format!("{subject}{separator}{}…", &reason[..cut]),
+        _ => format!("{subject}{separator}{reason}"),
+    }
+}

@@ -1,0 +1,83 @@
+//! Selects the closest matches, and counts the others.
+
+use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
+
+use super::story::Entry;
+use crate::search::{Fit, Match};
+
+/// How many matches of each kind are shown if the term is only ever part of a word. It is then
+/// probably an id that does not exist.
+const PARTIAL_LIMIT: usize = 3;
+
+/// Orders matches by fit, then by age.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    /// `None` if it is only related to a match.
+    fit: Option<Fit>,
+    at: Option<SystemTime>,
+    /// The same for a record and its dead letter, which count as one match.
+    name: String,
+}
+
+impl Rank {
+    pub(super) fn new(matched: Option<&Match>, at: Option<SystemTime>, name: &str) -> Self {
+        Self { fit: matched.map(|matched| matched.fit), at, name: name.to_owned() }
+    }
+}
+
+pub(super) struct Ranking {
+    limit: usize,
+    is_loose: bool,
+    /// The closest fit so far.
+    pub(super) best: Fit,
+    /// The matches that were not selected.
+    omitted: BTreeMap<String, Fit>,
+    /// Whether a search has stopped at the limit.
+    pub(super) has_stopped: bool,
+}
+
+impl Ranking {
+    pub(super) fn new(limit: usize, is_loose: bool) -> Self {
+        Self { limit, is_loose, best: Fit::Part, omitted: BTreeMap::new(), has_stopped: false }
+    }
+
+    /// The loosest fit that is shown.
+    pub(super) fn floor(&self) -> Fit {
+        if self.is_loose { Fit::Part } else { self.best }
+    }
+
+    /// Whether only a few partial matches are shown, for lack of a closer one.
+    pub(super) fn is_sample(&self) -> bool {
+        self.best == Fit::Part && !self.is_loose
+    }
+
+    pub(super) fn consider(&mut self, ranks: impl IntoIterator<Item = Rank>) {
+        self.best = ranks.into_iter().filter_map(|rank| rank.fit).fold(self.best, Fit::max);
+    }
+
+    /// Keeps the closest and newest matches, up to the limit.
+    pub(super) fn select<T>(&mut self, found: &mut Vec<T>, rank: impl Fn(&T) -> Rank) {
+        self.consider(found.iter().map(&rank));
+        found.sort_by_cached_key(|item| Reverse(rank(item)));
+        let limit = if self.is_sample() { self.limit.min(PARTIAL_LIMIT) } else { self.limit };
+        let close = found.partition_point(|item| rank(item).fit >= Some(self.floor()));
+        self.omit(found.drain(close.min(limit)..).map(|item| rank(&item)));
+    }
+
+    pub(super) fn omit(&mut self, ranks: impl IntoIterator<Item = Rank>) {
+        for Rank { fit, name, .. } in ranks {
+            let Some(fit) = fit else { continue };
+            self.omitted.entry(name).and_modify(|known| *known = fit.max(*known)).or_insert(fit);
+        }
+    }
+
+    /// How many looser matches the entries lack, and whether they lack one because of the limit.
+    pub(super) fn missing_from(mut self, entries: &[Entry]) -> (u64, bool) {
+        for entry in entries {
+            self.omitted.remove(entry.name());
+        }
+        let is_looser = |fit: &&Fit| self.is_sample() || **fit < self.floor();
+        let looser = self.omitted.values().filter(is_looser).count();
+        (looser as u64, self.has_stopped || looser < self.omitted.len())
+    }
+}
