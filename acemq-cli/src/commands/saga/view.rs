@@ -70,7 +70,7 @@ pub(crate) fn reason(instance: &SagaInstance) -> Option<String> {
 }
 
 /// The step that an instance waits for, and until when.
-pub(crate) fn wait(instance: &SagaInstance) -> Option<String> {
+pub(super) fn wait(instance: &SagaInstance) -> Option<String> {
     Some(format!("{} until {}", instance.current_step()?.name, when(instance.waits_until?)))
 }
 

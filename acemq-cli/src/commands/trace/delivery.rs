@@ -103,7 +103,7 @@ fn doubt(inbox: Inbox, age: Duration) -> Option<String> {
             &format!("its idempotency key would have expired after {}", elapsed(retention))
         }
         Inbox::Custom => "its consumer appears to use a custom idempotency key",
-        Inbox::Unseen => "no inbox in the given databases has keys of this queue",
+        Inbox::Unseen => "no given inbox has keys of this queue",
         Inbox::Unreliable => "an inbox could not be read, or is on a replica",
         Inbox::Ahead => "the run may not have reached this step",
     };
@@ -137,7 +137,7 @@ mod tests {
             (known, &[&busy], None, 25 * HOUR, "unknown", "expired after 24h"),
             (known, &[&stream], None, HOUR, "unknown", "stream"),
             (Inbox::Custom, &[&busy], None, HOUR, "unknown", "custom idempotency key"),
-            (Inbox::Unseen, &[&busy], None, HOUR, "unknown", "no inbox"),
+            (Inbox::Unseen, &[&busy], None, HOUR, "unknown", "no given inbox"),
             (Inbox::Unreliable, &[&busy], None, HOUR, "unknown", "could not be read"),
         ] {
             let mut partitions = Vec::from_iter(depths.iter().copied().cloned());

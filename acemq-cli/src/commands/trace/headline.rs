@@ -1,13 +1,19 @@
 //! Sums up a story in one line.
 
 use super::story::{Entry, Kind, Step, Tone};
-use crate::{output::counted, store::age};
+use crate::{output::counted, search::Fit, store::age};
 
 /// How many bytes of a reason the line has. The timeline has the rest.
 const MAX_REASON: usize = 160;
 
-/// The state of the most urgent saga and of the most urgent message. `None` without entries.
-pub(super) fn headline(entries: &[Entry]) -> Option<(Tone, String)> {
+/// The state of the most urgent saga and message in the stories that match best. `None` if they have
+/// no states.
+pub(super) fn headline(entries: &[Entry], best: Fit) -> Option<(Tone, String)> {
+    let fit =
+        |story: &[Entry]| story.iter().filter_map(|entry| Some(entry.matched.as_ref()?.fit)).max();
+    let stories = entries.chunk_by(|_, next| next.depth > 0);
+    let entries =
+        &Vec::from_iter(stories.filter(|story| fit(story).is_none_or(|fit| fit >= best)).flatten());
     let saga = most_urgent(entries, Kind::Saga);
     let message = most_urgent(entries, Kind::Message)
         // A saga's outcome says more than that its messages have arrived.
@@ -22,7 +28,8 @@ pub(super) fn headline(entries: &[Entry]) -> Option<(Tone, String)> {
     }
     let mut clauses = Vec::from_iter(shown.iter().map(|(entry, step)| clause(entry, step)));
     let is_open = |step: &Step| urgency(step) > Urgency::Gone;
-    let open = entries.iter().flat_map(outcomes).filter(|step| is_open(step)).count();
+    let open =
+        entries.iter().flat_map(|entry| outcomes(entry)).filter(|step| is_open(step)).count();
     let others = open - shown.iter().filter(|(_, step)| is_open(step)).count();
     clauses.extend((others > 0).then(|| counted(others as u64, "other open item")));
     Some((tone, clauses.join("; ")))
@@ -58,8 +65,8 @@ fn outcomes(entry: &Entry) -> &[Step] {
 }
 
 /// Of equally urgent steps, the latest.
-fn most_urgent(entries: &[Entry], kind: Kind) -> Option<(&Entry, &Step)> {
-    let entries = entries.iter().filter(|entry| entry.kind == kind);
+fn most_urgent<'a>(entries: &[&'a Entry], kind: Kind) -> Option<(&'a Entry, &'a Step)> {
+    let entries = entries.iter().copied().filter(|entry| entry.kind == kind);
     let steps = entries.flat_map(|entry| outcomes(entry).iter().map(move |step| (entry, step)));
     steps.max_by_key(|(_, step)| (urgency(step), step.at))
 }
@@ -72,12 +79,16 @@ fn clause(entry: &Entry, step: &Step) -> String {
         (Kind::Saga, "unknown") => (format!("the state of saga {} is unknown", entry.name()), ": "),
         (Kind::Saga, _) => (format!("saga {} is {state}", entry.name()), " "),
         (_, "published") => return format!("{label} is published, but its queues are unknown"),
+        _ if step.tone == Tone::Gone => {
+            return format!("{label} appears to have left its queues; nothing records the outcome");
+        }
         (_, "unknown") => (format!("the state of {label} in {place} is unknown"), ": "),
         _ => (format!("{label} is {state} in {place}"), ": "),
     };
-    let reason = match entry.kind {
-        Kind::Saga => step.details.join("; "),
-        Kind::Message => step.details.first().cloned().unwrap_or_default(),
+    let reason = if entry.kind == Kind::Saga || state == "unknown" {
+        step.details.join("; ")
+    } else {
+        step.details.first().cloned().unwrap_or_default()
     };
     match reason.floor_char_boundary(MAX_REASON) {
         0 => subject,

@@ -46,11 +46,14 @@ impl<'a> Instance<'a> {
         (self.key.clone(), starts.flatten().chain([*created_at, *updated_at]).collect())
     }
 
-    /// A step that waits for a condition has made no attempt.
-    pub(super) fn awaits_reply(&self) -> bool {
+    /// Whether it awaits a reply, although none of its messages is held up.
+    pub(super) fn misses_reply(&self, entries: &[Entry]) -> bool {
+        // A step that waits for a condition has made no attempt.
         let awaits =
             |step: &SagaStep| step.status == SagaStepStatus::Waiting && step.attempts.begun > 0;
-        self.stored.current_step().is_some_and(awaits)
+        let own = entries.iter().filter(|entry| entry.correlation_id.as_ref() == Some(&self.key));
+        let is_held_up = own.flat_map(|entry| &entry.steps).any(Step::is_held_up);
+        self.stored.current_step().is_some_and(awaits) && !is_held_up
     }
 
     /// When a message step has used a reply. A timeout or cancellation leaves it in doubt instead.

@@ -146,9 +146,13 @@ impl Letter {
         )
     }
 
+    pub(super) fn is_parked(&self) -> bool {
+        self.queue.ends_with(PARKED)
+    }
+
     pub(super) fn step(&self, sources: &Sources) -> Step {
         let Self { queue, position, .. } = self;
-        let state = if queue.ends_with(PARKED) { "parked" } else { "dead-lettered" };
+        let state = if self.is_parked() { "parked" } else { "dead-lettered" };
         let selector = match &self.id {
             Some(id) if id.starts_with('-') => vec![format!("--id={id}")],
             Some(id) => vec!["--id".to_owned(), id.clone()],

@@ -145,11 +145,12 @@ impl<'a> Message<'a> {
         self.address()?.stops.first().map(|(exchange, key)| (&**exchange, &**key))
     }
 
-    /// Whether the letter is a copy of it. Another message can have its id, but only a pipeline
-    /// changes its type.
+    /// Whether the letter is a copy of it. A consumer parks a message of another type that has its id.
     pub(super) fn is_original_of(&self, letter: &Letter) -> bool {
-        let has_type = self.message_type.as_ref().is_none_or(|own| *own == letter.message_type);
-        self.id.is_some() && self.id == letter.id && (has_type || letter.passed.is_some())
+        let has_other_type =
+            self.message_type.as_ref().is_some_and(|own| *own != letter.message_type);
+        let collides = has_other_type && letter.is_parked() && letter.passed.is_none();
+        self.id.is_some() && self.id == letter.id && !collides
     }
 
     pub(super) fn has_id(&self, id: &str) -> bool {

@@ -85,8 +85,8 @@ pub(crate) struct Trace {
     #[arg(long)]
     loose: bool,
     /// List what was searched, even if something was found
-    #[arg(long, short)]
-    verbose: bool,
+    #[arg(long)]
+    show_searched: bool,
     /// Read only the .dlq and .parked of this queue and its partitions; may be repeated [default:
     /// all, which needs the management API]
     #[arg(long, value_name = "QUEUE", value_parser = NonEmptyStringValueParser::new())]
@@ -179,7 +179,7 @@ impl Trace {
             on_database!(database, pool => timeout(CLOSE_TIMEOUT, pool.close()).await.ok());
         }
         let story = story?;
-        ignore_broken_pipe(print::print(&story, took, self.verbose, &context.output))?;
+        ignore_broken_pipe(print::print(&story, took, self.show_searched, &context.output))?;
         verdict(&story)
     }
 

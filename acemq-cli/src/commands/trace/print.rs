@@ -21,7 +21,7 @@ const TIME_WIDTH: usize = "00:00:00".len();
 /// The width to which redirected output is laid out.
 const DEFAULT_WIDTH: usize = 120;
 
-pub(super) fn print(story: &Story, took: Duration, is_verbose: bool, output: &Output) -> Result {
+pub(super) fn print(story: &Story, took: Duration, show_searched: bool, output: &Output) -> Result {
     if output.is_json() {
         story.entries.iter().try_for_each(|entry| output.object(entry))?;
         return output.object(&json!({
@@ -39,16 +39,16 @@ pub(super) fn print(story: &Story, took: Duration, is_verbose: bool, output: &Ou
     let timelines = Vec::from_iter(timelines(&story.entries));
     let states = timelines.iter().flat_map(|timeline| &timeline.rows).map(|row| row.state.len());
     let state_width = states.max().unwrap_or_default();
-    let mut printer = Printer { output, state_width, date: String::new() };
+    let mut printer = Printer { output, state_width, date: String::new(), matched: String::new() };
     timelines.iter().try_for_each(|timeline| printer.timeline(timeline))?;
-    let footer = footer(story, is_verbose);
+    let footer = footer(story, show_searched);
     if !footer.is_empty() {
         output.line("")?;
     }
     footer.into_iter().try_for_each(|line| output.line(line))
 }
 
-fn footer(story: &Story, is_verbose: bool) -> Vec<Line> {
+fn footer(story: &Story, show_searched: bool) -> Vec<Line> {
     let mut lines = Vec::new();
     if story.looser > 0 {
         let looser = counted(story.looser, "looser result");
@@ -57,7 +57,7 @@ fn footer(story: &Story, is_verbose: bool) -> Vec<Line> {
     if story.is_by_id {
         lines.push(Line::new().faint("found by id; add --since 24h to search for it as text too"));
     }
-    if is_verbose || story.entries.is_empty() {
+    if show_searched || story.entries.is_empty() {
         lines.push(Line::new().strong("Searched"));
         lines.extend(story.searched.iter().map(|source| Line::new().text("  ").faint(source)));
     }
@@ -76,6 +76,8 @@ struct Printer<'a> {
     state_width: usize,
     /// The date of the last row. Rows have only the time of day.
     date: String,
+    /// The last match, which is not repeated.
+    matched: String,
 }
 
 impl Printer<'_> {
@@ -84,8 +86,10 @@ impl Printer<'_> {
         // The rows show an id anyway.
         let matched =
             timeline.matched.filter(|found| found.field != "id" || found.fit < Fit::Whole);
-        if let Some(matched) = matched {
+        if let Some(matched) = matched.map(ToString::to_string).filter(|text| *text != self.matched)
+        {
             self.output.line(Line::new().faint(format!("matches {matched}")))?;
+            self.matched = matched;
         }
         timeline.rows.iter().try_for_each(|row| self.row(row))
     }
@@ -127,9 +131,7 @@ fn subject(row: &Row<'_>) -> (String, String) {
         return (row.place.map(Place::name).unwrap_or_default(), String::new());
     };
     let mut rest = format!(" {}", entry.name());
-    if let Some(Place::Table { database, .. }) = row.place {
-        rest += &format!(" in {database}");
-    }
+    rest.extend(row.database().map(|database| format!(" in {database}")));
     rest.extend(entry.unshown_cause().map(|cause| format!(", caused by {cause}")));
     (entry.label().to_owned(), rest)
 }

@@ -27,9 +27,11 @@ impl Tracer<'_> {
             return proven;
         }
         let stops = Vec::from_iter(message.routes.iter().map(|routes| &routes.queues));
-        let is_proven = |queue: &String| proven.iter().any(|step| is_in(step, queue));
         let handed_on = steps_until_hop(message, all);
-        let reached = stops.iter().rposition(|queues| queues.iter().any(is_proven));
+        // A route can visit a queue twice, and a key proves only the first visit.
+        let first_visit =
+            |step| stops.iter().position(|queues| queues.iter().any(|queue| is_in(step, queue)));
+        let reached = proven.iter().filter_map(first_visit).max();
         let current = handed_on.or(reached).unwrap_or_default();
         let mut steps = Vec::new();
         for (index, queues) in stops.into_iter().enumerate().take(handed_on.unwrap_or(usize::MAX)) {
@@ -48,8 +50,7 @@ impl Tracer<'_> {
                 });
             }
             steps[first..].sort_by_key(|step| (step.at.is_none(), step.at));
-            let has_stopped = |step: &Step| matches!(step.tone, Tone::Bad | Tone::Pending);
-            if index >= current && steps[first..].iter().any(has_stopped) {
+            if index >= current && steps[first..].iter().any(Step::is_held_up) {
                 break;
             }
         }

@@ -7,7 +7,7 @@ use crate::search::{Fit, Match};
 
 /// How many matches of each kind are shown if the term is only ever part of a word. It is then
 /// probably an id that does not exist.
-const PARTIAL_LIMIT: usize = 3;
+const PARTIAL_LIMIT: usize = 1;
 
 /// Orders matches by fit, then by age.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ impl Ranking {
         if self.is_loose { Fit::Part } else { self.best }
     }
 
-    /// Whether only a few partial matches are shown, for lack of a closer one.
+    /// Whether a sample of the partial matches is shown, for lack of a closer one.
     pub(super) fn is_sample(&self) -> bool {
         self.best == Fit::Part && !self.is_loose
     }

@@ -1,12 +1,14 @@
 //! Lays out entries as timelines, for the terminal and the console.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use super::story::{Entry, Kind, Link, Place, Step, Tone};
 use crate::search::Match;
 
 /// Deeper follow-ups are not indented further.
 const MAX_DEPTH: usize = 6;
+/// SQLite truncates a record's time to this.
+const RESOLUTION: Duration = Duration::from_millis(1);
 
 pub(crate) struct Timeline<'a> {
     /// Why it is shown.
@@ -51,6 +53,12 @@ impl<'a> Row<'a> {
         }
     }
 
+    /// The database that has its record or instance.
+    pub(crate) fn database(&self) -> Option<&str> {
+        let Place::Table { database, .. } = self.place? else { return None };
+        Some(database)
+    }
+
     fn start(entry: &'a Entry, state: &'static str) -> Self {
         Self {
             depth: entry.depth.min(MAX_DEPTH),
@@ -65,20 +73,35 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Puts each message between the steps that ended before and after it was added.
+/// Puts each message between the saga's steps.
 fn saga_rows<'a>(saga: &'a Entry, messages: &'a [Entry]) -> Vec<Row<'a>> {
     let mut rows = vec![Row::start(saga, "begun")];
-    let mut history = saga.history.iter().map(|step| Row::of(step, 1)).peekable();
+    let mut shown = 0;
     for message in messages {
-        let is_earlier = |row: &Row<'_>| row.at.is_some() && row.at <= message.at;
-        while let Some(row) = history.next_if(|row| message.depth == 1 && is_earlier(row)) {
-            rows.push(row);
+        if message.depth == 1 {
+            let until = steps_before(message, &saga.history).max(shown);
+            rows.extend(saga.history[shown..until].iter().map(|step| Row::of(step, 1)));
+            shown = until;
         }
         rows.extend(message_rows(message));
     }
+    let history = saga.history[shown..].iter().map(|step| Row::of(step, 1));
     rows.extend(history);
     rows.extend(saga.steps.iter().map(|status| Row { entry: Some(saga), ..Row::of(status, 0) }));
     rows
+}
+
+/// How many rows of a saga's history precede a message. A command comes before its step's outcome,
+/// and the message that undoes it after the compensation. Times alone are too close to tell.
+fn steps_before(message: &Entry, history: &[Step]) -> usize {
+    let is_earlier =
+        |row: &Step| row.at.zip(message.at).is_some_and(|(at, sent)| at <= sent + RESOLUTION);
+    let is_own = |row: &Step| matches!(&row.place, Place::Step { step } if Some(step) == message.saga_step.as_ref());
+    match history.iter().position(is_own).zip(history.iter().rposition(is_own)) {
+        Some((action, undo)) if undo > action && is_earlier(&history[action]) => undo + 1,
+        Some((action, _)) => action,
+        None => history.iter().take_while(|row| is_earlier(row)).count(),
+    }
 }
 
 fn message_rows(entry: &Entry) -> Vec<Row<'_>> {

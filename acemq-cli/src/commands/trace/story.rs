@@ -51,6 +51,9 @@ pub(crate) struct Entry {
     /// A saga's steps and compensations, in the order in which they ran.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) history: Vec<Step>,
+    /// The saga step that has sent it.
+    #[serde(skip)]
+    pub(super) saga_step: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize)]
@@ -131,6 +134,7 @@ impl Entry {
             steps: Vec::new(),
             notes: Vec::new(),
             history: Vec::new(),
+            saga_step: None,
         }
     }
 
@@ -156,6 +160,11 @@ impl Entry {
 impl Step {
     pub(super) fn new(state: &'static str, tone: Tone, place: Place) -> Self {
         Self { state, place, at: None, details: Vec::new(), tone, link: None, fix: None }
+    }
+
+    /// Whether it is known to be waiting or failing here.
+    pub(super) fn is_held_up(&self) -> bool {
+        matches!(self.tone, Tone::Pending | Tone::Bad)
     }
 
     pub(super) fn at(self, at: Option<SystemTime>) -> Self {

@@ -93,7 +93,7 @@ impl<'a> Tracer<'a> {
         // Otherwise the story is closed: each message's queues are known, and nothing awaits another.
         let is_open = self.ranking.best == Fit::Part
             || messages.iter().any(|message| message.record.is_none())
-            || self.sagas.iter().any(Instance::awaits_reply);
+            || self.sagas.iter().any(|saga| saga.misses_reply(&entries));
         let searched = self.scope(&letters).await;
         let (matters, harmless): (Vec<_>, Vec<_>) = letters.gaps.into_iter().partition(|gap| {
             is_open
@@ -107,7 +107,7 @@ impl<'a> Tracer<'a> {
     }
 
     fn story(self, entries: Vec<Entry>, searched: Vec<String>, letter_gaps: Vec<Gap>) -> Story {
-        let is_partial = self.ranking.best == Fit::Part;
+        let best = self.ranking.best;
         let (looser, is_limited) = self.ranking.missing_from(&entries);
         let limit = self.question.limit;
         let limited =
@@ -116,11 +116,11 @@ impl<'a> Tracer<'a> {
             self.coverage.gaps.into_iter().chain(limited).map(|text| Gap { queue: None, text });
         let gaps = Vec::from_iter(gaps.chain(letter_gaps));
         let term = self.question.term.typed();
-        let (tone, headline) = match headline(&entries) {
+        let (tone, headline) = match headline(&entries, best) {
             None if !entries.is_empty() => (Tone::Unknown, format!("an inbox has the key {term}")),
             None => (Tone::Unknown, format!("no match for {term} in what was searched")),
-            Some(_) if is_partial => {
-                (Tone::Unknown, format!("no exact match; these only contain {term}"))
+            Some(_) if best == Fit::Part => {
+                (Tone::Unknown, format!("no exact match; {term} is only part of other values"))
             }
             Some((Tone::Good, line)) if !gaps.is_empty() => {
                 (Tone::Unknown, format!("{line}, but the trace is incomplete"))
@@ -257,6 +257,7 @@ impl<'a> Tracer<'a> {
             causation_id: message.causation_id.clone(),
             matched: message.matched.clone(),
             notes: notes(message),
+            saga_step: message.saga_step.clone(),
             steps: message.outbox_step(self.sources).into_iter().chain(queues).collect(),
             ..Entry::new(Kind::Message, message.id.clone(), message.at)
         }
@@ -267,7 +268,7 @@ impl<'a> Tracer<'a> {
         let Place::Table { database, .. } = &step.place else { return };
         let lags =
             self.coverage.replicas.iter().any(|&index| self.sources.names[index] == *database);
-        if lags && matches!(step.tone, Tone::Pending | Tone::Bad) {
+        if lags && step.is_held_up() {
             step.details.insert(0, format!("a replica has it as {}", step.state));
             (step.state, step.tone, step.fix) = ("unknown", Tone::Unknown, None);
         }

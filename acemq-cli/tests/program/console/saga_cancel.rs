@@ -33,7 +33,7 @@ async fn long_wait_is_healthy_and_cancel_is_offered_before_abandon() {
     let which = |id: &str| format!("table=acemq_saga&saga=trip&id={id}");
     for id in ["t-1", "t-2"] {
         _ = saga.start(id, &()).await.unwrap();
-        let page = console.until(&format!("/sagas/instance?{}", which(id)), "approved until").await;
+        let page = console.until(&format!("/sagas/instance?{}", which(id)), "Times out").await;
         let place = |text: &str| page.body.find(text).expect(text);
         assert!(place("Cancel instance…") < place("Abandon…"));
     }

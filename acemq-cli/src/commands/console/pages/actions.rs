@@ -171,7 +171,7 @@ fn confirmation(app: &App, action: &Action) -> Markup {
         }
         div.buttons {
             button #confirm class=(if is_final { "danger solid" } else { "primary" }) { (action.preview.title) }
-            a.button href=(action.preview.back) { "Cancel" }
+            a.button href=(action.preview.back) { "Go back" }
         }
     };
     post(app, &format!("/actions/{}/confirm", action.id), fields)

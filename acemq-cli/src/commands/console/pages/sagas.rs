@@ -6,7 +6,9 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    parts::{act, ago, amount, block, empty, field, no_database, post, table_failure, trace_link},
+    parts::{
+        act, ago, amount, block, empty, field, moment, no_database, post, table_failure, trace_link,
+    },
     request::{Page, State, conflict, form, link, propose, query},
     view::View,
 };
@@ -18,7 +20,7 @@ use crate::{
             decode::cut,
             stores::{Resolution, SagaChange},
         },
-        saga::view::{STRANDED_ADVICE, decisive, instance_status, name, reason, status, wait},
+        saga::view::{STRANDED_ADVICE, decisive, instance_status, name, reason, status},
     },
     failure::Failure,
     output::timestamp,
@@ -116,6 +118,8 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
     let Which { table, saga, id, .. } = query(&uri)?;
     let instance = app.stores()?.instance(&table, &saga, &id).await?;
     let state = instance_status(&instance);
+    // A waiting instance is due at its timeout, unless it has been notified.
+    let due = instance.due_at.filter(|due| instance.waits_until.is_none() || due.elapsed().is_ok());
     let content = html! {
         p.crumb { a href="/sagas" { "Sagas" } }
         div.title {
@@ -130,11 +134,12 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
             div { @for it in &instance.steps { (step(&app, &table, &instance, it)) } }
             div {
                 section.card { h2 { "Instance" } dl {
-                    (field("Waits for", wait(&instance)))
+                    (field("Waits for", instance.waits_until.and(instance.current_step()).map(|step| &step.name)))
+                    (field("Times out", instance.waits_until.map(moment)))
                     (field("Failure", instance.failure().map(|failure| failure.reason())))
                     (field("Begun", Some(ago(instance.created_at))))
                     (field("Changed", Some(ago(instance.updated_at))))
-                    (field(if instance.is_held { "Held until" } else { "Due" }, instance.due_at.map(timestamp)))
+                    (field(if instance.is_held { "Held until" } else { "Due" }, due.map(timestamp)))
                     (field("Deadline", instance.deadline_at.map(timestamp)))
                 } }
                 @if app.may_act() && instance.is_cancellable { (cancel(&app, &table, &instance)) }
@@ -165,7 +170,7 @@ fn cancel(app: &App, table: &str, instance: &SagaInstance) -> Markup {
             div.toolbar.resolve { (post(app, &link("/sagas/resolve", &which), html! {
                 input type="text" name="reason" placeholder="Why it is cancelled"
                     aria-label="Why it is cancelled" required;
-                button.primary { "Cancel instance…" }
+                button.danger { "Cancel instance…" }
             })) }
         }
     }

@@ -91,7 +91,10 @@ fn results(app: &App, story: &Story, filter: &Parameters) -> Markup {
         @if !story.gaps.is_empty() { (gaps(app, &story.gaps, filter)) }
         @for item in timelines(&story.entries) { (timeline::timeline(app, &item)) }
         @if story.looser > 0 {
-            p { a href={ (page) "&loose=true" } { "Show " (amount(story.looser, "looser result")) } }
+            p.muted {
+                (amount(story.looser, "looser result")) " not shown. "
+                a href={ (page) "&loose=true" } { "Include them" }
+            }
         }
         @if story.is_by_id {
             p.muted { "Found by id. Enter a period to search for it as text too." }
@@ -156,8 +159,9 @@ async fn trace(app: &App, question: &Question) -> Result<Story> {
 async fn search_snapshot(app: &App, queue: &str, letters: &mut Letters) -> Result<bool> {
     let Indexed { snapshot, failure, .. } = app.indexed(queue);
     let Some(snapshot) = snapshot else {
-        letters
-            .gap(Some(queue), failure.as_ref().map_or("Not read yet.", |failure| failure.text()));
+        let text = failure.as_ref().map_or("Not read yet.", |failure| failure.text());
+        // The gap names the queue already.
+        letters.gap(Some(queue), text.trim_start_matches(&format!("\"{queue}\" was ")));
         return Ok(false);
     };
     let summary = snapshot.summary();

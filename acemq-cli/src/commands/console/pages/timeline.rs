@@ -27,7 +27,7 @@ pub(super) fn timeline(app: &App, timeline: &Timeline<'_>) -> Markup {
         section.card {
             @if let Some(matched) = timeline.matched { (excerpt(matched)) }
             ol.timeline { @for (index, item) in timeline.rows.iter().enumerate() {
-                // A saga's last row names it again.
+                // A saga's last row names it again, and the keyboard skips it.
                 (row(app, item, index == 0 || item.depth > 0))
             } }
         }
@@ -58,7 +58,7 @@ fn row(app: &App, row: &Row<'_>, is_first_mention: bool) -> Markup {
                         (one_line(entry.name()))
                     }
                     " " span.muted {
-                        (place)
+                        @if let Some(database) = row.database() { "in " (database) }
                         @if let Some(cause) = entry.unshown_cause() {
                             " caused by " a.id href=(trace(cause)) { (one_line(cause)) }
                         }

@@ -31,7 +31,7 @@ async fn missing_key_is_doubted_unless_the_queue_has_keys_by_id() {
         ("typed", None),
         ("untyped", None),
         ("custom", Some("its consumer appears to use a custom idempotency key")),
-        ("bare", Some("no inbox in the given databases has keys of this queue")),
+        ("bare", Some("no given inbox has keys of this queue")),
     ] {
         // Without a broker, it may also be a dead letter.
         let story = database.trace(&[&format!("to-{queue}")]);
@@ -132,9 +132,9 @@ async fn keys_are_sampled_under_a_collation_that_ignores_punctuation() {
         )
         .await;
     database.published("o-2", "billing", 2, "{}", "none").await;
-    assert!(database.trace(&["o-2"]).says("no inbox"));
+    assert!(database.trace(&["o-2"]).says("no given inbox"));
     database.key("billing/o-1", "CONFIRMED", "type:placed").await;
-    assert!(!database.trace(&["o-2"]).says("no inbox"));
+    assert!(!database.trace(&["o-2"]).says("no given inbox"));
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ const STORIES: [(&str, &str, &str); 8] = [
         "order.placed: published, billing handled\n\
          > invoice.sent: published, ledger handled, mailer unknown\n\
          order.packed: published, shipping handled",
-        "no inbox in the given databases",
+        "no given inbox",
     ),
     (RETRYING, "order.placed: published, billing not handled yet", "1 waiting for a retry"),
     (DEAD, "order.placed: published, billing dead-lettered", "blocked"),
@@ -107,7 +107,7 @@ async fn assert_unread_sources_are_named(shop: &Shop) {
     let alone = [HANDLED, "--database", shop.shop.database.url()];
     let outline =
         "order.placed: published, billing unknown\norder.packed: published, shipping unknown";
-    let story = shop.until(&alone, outline, "no inbox in the given databases").await;
+    let story = shop.until(&alone, outline, "no given inbox").await;
 
     let id = story.ids()[0];
     let (_, by_text, _) = STORIES[0];

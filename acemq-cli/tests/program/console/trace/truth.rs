@@ -69,12 +69,12 @@ const TRUTHS: [Truth; 20] = [
             "1 message ready, no consumer",
         )
     },
-    truth(Fate::Mailed, "stay.confirmed: published, mailer unknown", "the queue appears empty"),
+    truth(Fate::Mailed, "stay.confirmed: published, mailer unknown", "appears to have left"),
     doubtful(
         Fate::Invoiced,
         "invoices: published, invoices.check handled, invoices.render handled\n\
          > invoices: published, invoices.archive unknown",
-        "invoices.archive is unknown: the queue appears empty",
+        "appears to have left",
     ),
     doubtful(Fate::Draft, UNRECORDED_RUN, "is unknown"),
     Truth {
@@ -112,7 +112,7 @@ const TRUTHS: [Truth; 20] = [
     Truth {
         history: "charge done, approved done, room waiting",
         waits_in: &["hotel"],
-        ..doubtful(
+        ..truth(
             Fate::HotelDown,
             "stay.requested: published, stays handled\n\
              saga: waiting\n\
@@ -239,9 +239,8 @@ impl Hotel {
         story
     }
 
-    /// Waits until the management API counts exactly the messages that wait, then makes the records
-    /// older than its lag. A trace then no longer gives an empty queue the benefit of the doubt.
-    async fn age(&self) {
+    /// Waits until the management API counts exactly the messages that wait.
+    async fn counted(&self) {
         let management = Management::at(self.host.management_url()).build().expect("a client");
         let waiting: usize = TRUTHS.iter().map(|truth| truth.waits_in.len()).sum();
         eventually("the counts are current", PATIENCE, async || {
@@ -252,6 +251,11 @@ impl Hotel {
             counts.sum::<Option<u64>>() == Some(waiting as u64)
         })
         .await;
+    }
+
+    /// Makes the records older than the lag of the counts, so that a trace trusts an empty queue.
+    async fn age(&self) {
+        self.counted().await;
         let earlier = "UPDATE acemq_outbox \
                        SET published_at = strftime('%Y-%m-%d %H:%M:%f000', published_at, '-1 minute')";
         for service in [&self.shop, &self.hotel] {
@@ -266,6 +270,7 @@ async fn assert_every_claim_is_true(seed: u64) {
     for &(id, truth) in &bookings {
         hotel.book(Booking { id, fate: truth.fate }).await.expect("booked");
     }
+    hotel.counted().await;
     for &(id, truth) in &bookings {
         hotel.settled(id, truth).await.assert_causes_come_first();
     }
@@ -303,7 +308,11 @@ async fn booking_among_25_similar_ids_takes_at_most_40_lines() {
     for &id in &others {
         hotel.book(Booking { id, fate: Fate::NoTaxi }).await.unwrap();
     }
-    hotel.settled(others[24], &NO_TAXI).await;
+    let finished = "SELECT count(*) FROM acemq_saga WHERE status = 'COMPENSATED'";
+    eventually("all have failed", PATIENCE, async || {
+        sqlx::query_scalar::<_, u32>(finished).fetch_one(&hotel.shop.pool).await.unwrap() == 26
+    })
+    .await;
 
     let print = |arguments| block_in_place(|| hotel.trace(arguments).ended());
     for term in [&["stay/5000"], &["5000"]] {
@@ -329,12 +338,14 @@ async fn booking_among_25_similar_ids_takes_at_most_40_lines() {
         assert!(answer.contains("looser results not shown; add --loose"), "{answer}");
         assert!(!answer.contains("15000") && !answer.contains("Searched"), "{answer}");
     }
-    let loose = print(&["5000", "--loose", "--verbose"]).text();
+    let loose = print(&["5000", "--loose", "--show-searched"]).text();
     assert!(
-        ["saga stay/5000 ", "stay/500008", "Searched"].iter().all(|text| loose.contains(text)),
+        ["saga stay/5000 ", "stay/50000", "Searched"].iter().all(|text| loose.contains(text)),
         "{loose}"
     );
-    assert!(print(&["500"]).text().starts_with("no exact match"));
+    assert!(loose.starts_with("saga stay/5000 is"), "{loose}");
+    let absent = print(&["500"]).text();
+    assert!(absent.starts_with("no exact match") && absent.lines().count() <= 40, "{absent}");
 }
 
 mod soak {
