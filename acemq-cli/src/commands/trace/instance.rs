@@ -17,6 +17,9 @@ use crate::{
     search::Match,
 };
 
+/// How the reason for a cancellation begins.
+const CANCELLED: &str = "cancelled: ";
+
 pub(super) struct Instance<'a> {
     pub(super) table: &'a Table<dyn SagaSearch>,
     /// `SAGA/ID`, which is the correlation id of its messages.
@@ -124,9 +127,14 @@ fn progress(instance: &SagaInstance) -> Option<String> {
             (format!("at the compensation of step {name}"), &compensation.failure)
         }
         SagaStatus::Running => (format!("at step {name}"), &attempts.failure),
+        _ if is_cancelled(attempts) => (format!("at step {name}"), &attempts.failure),
         _ => (format!("after step {name} failed"), &attempts.failure),
     };
     Some(failure.iter().fold(place, |place, failure| format!("{place}: {failure}")))
+}
+
+fn is_cancelled(attempts: &StepAttempts) -> bool {
+    attempts.failure.as_ref().is_some_and(|reason| reason.starts_with(CANCELLED))
 }
 
 fn overdue(instance: &SagaInstance) -> Option<Duration> {
@@ -154,6 +162,7 @@ fn action(step: &SagaStep, is_held: bool) -> Option<Step> {
         SagaStepStatus::Pending if attempts.begun == 0 => return None,
         SagaStepStatus::Pending if attempts.is_under_way && is_held => ("running", Tone::Pending),
         SagaStepStatus::Pending => ("retrying", Tone::Unknown),
+        _ if is_cancelled(attempts) => ("cancelled", Tone::Unknown),
         _ => ("failed", Tone::Bad),
     };
     let is_in_doubt = step.is_in_doubt && step.made.is_none();
@@ -183,10 +192,11 @@ fn with_attempts(
 ) -> Step {
     let StepAttempts { begun, crashed, failure, ended_at, .. } = attempts;
     let is_past = matches!(tone, Tone::Good) || matches!(state, "waiting" | "running");
+    let failure = failure.as_ref().map(|reason| reason.trim_start_matches(CANCELLED));
     let label = if is_past { "last error: " } else { "" };
     Step::new(state, tone, Place::Step { step: step.name.clone() })
         .at(ended_at.filter(|_| state != "waiting"))
         .details((*begun > 1).then(|| counted((*begun).into(), "attempt")))
         .details((*crashed > 0).then(|| format!("{crashed} crashed")))
-        .details(failure.as_ref().map(|failure| format!("{label}{failure}")))
+        .details(failure.map(|failure| format!("{label}{failure}")))
 }

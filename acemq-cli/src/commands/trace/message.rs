@@ -161,6 +161,12 @@ impl<'a> Message<'a> {
         self.record.as_ref().is_some_and(|it| it.state == RecordState::Published)
     }
 
+    /// Whether it may have reached a queue that its routes lack.
+    pub(super) fn may_be_anywhere(&self) -> bool {
+        let is_unknown = |routes: &Routes| routes.queues.is_empty() || !routes.doubts.is_empty();
+        self.routes.is_empty() || self.is_published() && self.routes.iter().any(is_unknown)
+    }
+
     /// When it was published, or else created.
     pub(super) fn sent_at(&self) -> Option<SystemTime> {
         self.record.as_ref().and_then(|it| it.published_at).or(self.at)

@@ -92,7 +92,7 @@ impl<'a> Tracer<'a> {
             .for_each(|step| self.doubt_replica(step));
         // Otherwise the story is closed: each message's queues are known, and nothing awaits another.
         let is_open = self.ranking.best == Fit::Part
-            || messages.iter().any(|message| message.record.is_none())
+            || messages.iter().any(Message::may_be_anywhere)
             || self.sagas.iter().any(|saga| saga.misses_reply(&entries));
         let searched = self.scope(&letters).await;
         let (matters, harmless): (Vec<_>, Vec<_>) = letters.gaps.into_iter().partition(|gap| {

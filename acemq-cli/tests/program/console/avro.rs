@@ -84,7 +84,8 @@ async fn trace_searches_avro_with_the_registry() {
     let mut command = acemq(["trace", "order\":4711", "--queue", &scene.queue, "--no-management"]);
     let text =
         command.args(["--database", &database.url]).env("ACEMQ_URL", &scene.url).ended().text();
-    assert_eq!(text.matches("matches body").count(), 2, "{text}");
+    assert!(text.contains(r#"matches body: {"order":4711"#), "{text}");
+    assert_eq!(text.matches("acemq dlq replay").count(), 2, "{text}");
     assert!(text.contains("cannot search the body of 1 message"), "{text}");
     scene.close().await;
 }

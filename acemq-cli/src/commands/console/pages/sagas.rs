@@ -185,7 +185,7 @@ fn abandon(app: &App, table: &str, instance: &SagaInstance) -> Markup {
             div.toolbar.resolve { (post(app, &link("/sagas/resolve", &which), html! {
                 input type="text" name="note" placeholder="How it was undone"
                     aria-label="How it was undone" required;
-                button { "Abandon…" }
+                button.danger { "Abandon…" }
             })) }
         }
     }

@@ -93,7 +93,7 @@ fn results(app: &App, story: &Story, filter: &Parameters) -> Markup {
         @if story.looser > 0 {
             p.muted {
                 (amount(story.looser, "looser result")) " not shown. "
-                a href={ (page) "&loose=true" } { "Include them" }
+                a href={ (page) "&loose=true" } { "Search loosely" }
             }
         }
         @if story.is_by_id {

@@ -130,7 +130,7 @@ const TRUTHS: [Truth; 20] = [
         )
     },
     Truth {
-        history: "charge done, approved failed (cancelled: the guest asked), charge compensated",
+        history: "charge done, approved cancelled, charge compensated",
         ..truth(
             Fate::Cancelled,
             "stay.requested: published, stays handled\nsaga: compensated",
