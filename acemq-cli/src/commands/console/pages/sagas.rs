@@ -118,6 +118,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
     let Which { table, saga, id, .. } = query(&uri)?;
     let instance = app.stores()?.instance(&table, &saga, &id).await?;
     let state = instance_status(&instance);
+    let awaited = instance.current_step().filter(|_| instance.waits_until.is_some());
     // A waiting instance is due at its timeout, unless it has been notified.
     let due = instance.due_at.filter(|due| instance.waits_until.is_none() || due.elapsed().is_ok());
     let content = html! {
@@ -134,7 +135,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
             div { @for it in &instance.steps { (step(&app, &table, &instance, it)) } }
             div {
                 section.card { h2 { "Instance" } dl {
-                    (field("Waits for", instance.waits_until.and(instance.current_step()).map(|step| &step.name)))
+                    (field("Waits for", awaited.map(|step| &step.name)))
                     (field("Times out", instance.waits_until.map(moment)))
                     (field("Failure", instance.failure().map(|failure| failure.reason())))
                     (field("Begun", Some(ago(instance.created_at))))
