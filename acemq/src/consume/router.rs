@@ -1,4 +1,8 @@
 //! One handler per message type.
+//!
+//! Add a handler for each [`Event`] with [`Router::on_event`], and pass the router to
+//! [`Client::subscribe`](crate::Client::subscribe). Use [`Router::on`] for a message type that is
+//! not an event, or whose queue you bind yourself.
 
 mod route;
 
