@@ -25,11 +25,13 @@ use crate::{
 
 /// The [`TransactionSource`] of a store after its `driver` method. Handlers receive a [`Tx`].
 #[derive(Clone)]
-pub struct Source<D>(DriverPool<D>);
+pub struct Source<D> {
+    pool: DriverPool<D>,
+}
 
 impl<D: Driver> Source<D> {
     pub(super) fn new(driver: D) -> Self {
-        Self(DriverPool::new(driver))
+        Self { pool: DriverPool::new(driver) }
     }
 }
 
@@ -43,16 +45,17 @@ impl<D: Driver> TransactionSource<Postgres> for Source<D> {
     const IS_DRIVER: bool = true;
 
     async fn acquire(&self, _: &PgPool, timeout: Option<Duration>) -> sqlx::Result<Owned<D>> {
-        let permit = self.0.state.handler_permit(Some(self.0.driver.pool_size()), MAX_PERMIT_WAIT);
-        Ok(Owned::new(self.0.clone(), timeout, Some(permit.await?)))
+        let permit =
+            self.pool.state.handler_permit(Some(self.pool.driver.pool_size()), MAX_PERMIT_WAIT);
+        Ok(Owned::new(self.pool.clone(), timeout, Some(permit.await?)))
     }
 
     fn wrap(loan: Loan<Owned<D>>, lender: Lender<Owned<D>>) -> (Tx<D>, TxHold<D>) {
-        (Tx(loan), TxHold(lender))
+        (Tx { loan }, TxHold(lender))
     }
 
     fn loan(transaction: &mut Tx<D>) -> &mut Loan<Owned<D>> {
-        &mut transaction.0
+        &mut transaction.loan
     }
 
     fn lender(hold: &TxHold<D>) -> &Lender<Owned<D>> {
@@ -68,11 +71,11 @@ impl<D: Driver> TransactionSource<Postgres> for Source<D> {
     }
 
     fn is_exhausted(&self, _: &PgPool, error: &(dyn StdError + 'static)) -> bool {
-        causes(error).any(|it| self.0.driver.is_exhausted(it))
+        causes(error).any(|it| self.pool.driver.is_exhausted(it))
     }
 
     fn pool_size(&self, _: &PgPool) -> Option<usize> {
-        Some(self.0.driver.pool_size())
+        Some(self.pool.driver.pool_size())
     }
 }
 

@@ -29,7 +29,9 @@ use crate::{
 /// As with a [`HandlerTransaction`](crate::HandlerTransaction), do not run `COMMIT` or `ROLLBACK`:
 /// the message is then dead-lettered. An SQL error aborts the transaction even if you ignore it,
 /// unless you roll back to a savepoint.
-pub struct Tx<D: Driver>(pub(super) Loan<Owned<D>>);
+pub struct Tx<D: Driver> {
+    pub(super) loan: Loan<Owned<D>>,
+}
 
 impl<D: Driver> Tx<D> {
     /// Begins a transaction for calling a handler in a unit test. Query it to see the handler's
@@ -43,7 +45,7 @@ impl<D: Driver> Tx<D> {
     pub async fn for_test(pool: &D) -> Result<Self> {
         let mut owned = Owned::new(DriverPool::new(pool.clone()), None, None);
         owned.begin().await.map_err(failed(|| "cannot begin a transaction".to_owned()))?;
-        Ok(Self(lend(owned, None).0))
+        Ok(Self { loan: lend(owned, None).0 })
     }
 }
 
@@ -51,27 +53,27 @@ impl<D: Driver> Deref for Tx<D> {
     type Target = <D::Transaction as Deref>::Target;
 
     fn deref(&self) -> &Self::Target {
-        self.0.get().transaction()
+        self.loan.get().transaction()
     }
 }
 
 impl<D: Driver<Transaction: DerefMut>> DerefMut for Tx<D> {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        self.0.get_mut().transaction_mut()
+        self.loan.get_mut().transaction_mut()
     }
 }
 
 impl<D: Driver> Execute for Tx<D> {
     async fn run_script(&mut self, sql: &str) -> Result<(), BoxError> {
-        self.0.get_mut().transaction_mut().run_script(sql).await
+        self.loan.get_mut().transaction_mut().run_script(sql).await
     }
 
     async fn run_query(&mut self, query: Query<'_>) -> Result<u64, BoxError> {
-        self.0.get_mut().transaction_mut().run_query(query).await
+        self.loan.get_mut().transaction_mut().run_query(query).await
     }
 
     async fn fetch_rows(&mut self, query: Query<'_>) -> Result<Vec<Row>, BoxError> {
-        self.0.get_mut().transaction_mut().fetch_rows(query).await
+        self.loan.get_mut().transaction_mut().fetch_rows(query).await
     }
 
     fn sqlstate(error: &(dyn StdError + 'static)) -> Option<String> {
@@ -79,13 +81,13 @@ impl<D: Driver> Execute for Tx<D> {
     }
 
     fn transaction_depth(&mut self) -> usize {
-        self.0.get_mut().depth()
+        self.loan.get_mut().depth()
     }
 }
 
 impl<D: Driver> Drop for Tx<D> {
     fn drop(&mut self) {
-        self.0.abandon();
+        self.loan.abandon();
     }
 }
 

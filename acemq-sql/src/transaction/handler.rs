@@ -63,7 +63,9 @@ use crate::{connection::link::Link, database::SqlDatabase};
 /// Do not run `COMMIT` or a statement that commits implicitly, such as DDL on MySQL and MariaDB. The
 /// consumer detects this when the handler returns and dead-letters the message with that reason. A
 /// stream consumer stops or skips the message.
-pub struct HandlerTransaction<DB: SqlDatabase>(pub(super) Loan<Guarded<DB>>);
+pub struct HandlerTransaction<DB: SqlDatabase> {
+    pub(super) loan: Loan<Guarded<DB>>,
+}
 
 impl<DB: SqlDatabase> HandlerTransaction<DB> {
     /// Begins a transaction for calling a handler in a unit test. Query it to see the handler's
@@ -77,7 +79,7 @@ impl<DB: SqlDatabase> HandlerTransaction<DB> {
     pub async fn for_test(pool: &sqlx::Pool<DB>) -> sqlx::Result<Self> {
         let mut connection = Guarded::acquire(pool, None, None).await?;
         connection.begin().await?;
-        Ok(Self(lend(connection, None).0))
+        Ok(Self { loan: lend(connection, None).0 })
     }
 }
 
@@ -93,19 +95,19 @@ impl<DB: SqlDatabase> Deref for HandlerTransaction<DB> {
     type Target = DB::Connection;
 
     fn deref(&self) -> &DB::Connection {
-        self.0.get()
+        self.loan.get()
     }
 }
 
 impl<DB: SqlDatabase> DerefMut for HandlerTransaction<DB> {
     fn deref_mut(&mut self) -> &mut DB::Connection {
-        self.0.get_mut()
+        self.loan.get_mut()
     }
 }
 
 impl<DB: SqlDatabase> Drop for HandlerTransaction<DB> {
     fn drop(&mut self) {
-        self.0.abandon();
+        self.loan.abandon();
     }
 }
 
@@ -117,12 +119,14 @@ impl<DB: SqlDatabase> fmt::Debug for HandlerTransaction<DB> {
 
 /// The consumer's handle to a transaction that a handler is using. Dropping it rolls back, at the
 /// latest when the handler drops the transaction.
-pub struct TransactionHold<DB: SqlDatabase>(pub(super) Lender<Guarded<DB>>);
+pub struct TransactionHold<DB: SqlDatabase> {
+    pub(super) lender: Lender<Guarded<DB>>,
+}
 
 impl<DB: SqlDatabase> Drop for TransactionHold<DB> {
     fn drop(&mut self) {
         // Closing the connection rolls its transaction back.
-        drop(self.0.close());
+        drop(self.lender.close());
     }
 }
 

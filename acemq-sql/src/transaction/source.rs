@@ -97,15 +97,15 @@ impl<DB: SqlDatabase> TransactionSource<DB> for Sqlx {
         loan: Loan<Guarded<DB>>,
         lender: Lender<Guarded<DB>>,
     ) -> (HandlerTransaction<DB>, TransactionHold<DB>) {
-        (HandlerTransaction(loan), TransactionHold(lender))
+        (HandlerTransaction { loan }, TransactionHold { lender })
     }
 
     fn loan(transaction: &mut HandlerTransaction<DB>) -> &mut Loan<Guarded<DB>> {
-        &mut transaction.0
+        &mut transaction.loan
     }
 
     fn lender(hold: &TransactionHold<DB>) -> &Lender<Guarded<DB>> {
-        &hold.0
+        &hold.lender
     }
 
     fn fault(error: &(dyn StdError + 'static)) -> Fault {
