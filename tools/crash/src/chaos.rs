@@ -96,7 +96,7 @@ pub(crate) async fn run(
     prepare_sandbox().await?;
     let (cluster, database) =
         tokio::join!(Cluster::start(settings.nodes, settings.rabbitmq4), Database::start());
-    let (Some(mut cluster), Some(mut database)) = (cluster?, database) else {
+    let (Some(mut cluster), Some(mut database)) = (cluster?, database?) else {
         return Ok(Outcome::Skipped);
     };
     let run_log = RunLog::open(folder)?;
