@@ -21,7 +21,7 @@ pub(super) enum Slip {
 
 /// A stop on a route.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Next<'a> {
+pub(super) struct NextStop<'a> {
     pub(super) exchange: &'a str,
     pub(super) routing_key: &'a str,
     pub(super) name: &'a str,
@@ -62,24 +62,24 @@ impl Slip {
     }
 
     /// Returns the destination after this step, or `None` at the end of the route.
-    pub(super) fn next<'a>(&'a self, plan: &'a Plan) -> Option<Next<'a>> {
+    pub(super) fn next<'a>(&'a self, plan: &'a Plan) -> Option<NextStop<'a>> {
         match self {
             Self::Declared(route) => {
                 let step = route.steps.get(route.position.checked_add(1)?)?;
-                Some(Next { exchange: &plan.name, routing_key: step, name: step })
+                Some(NextStop { exchange: &plan.name, routing_key: step, name: step })
             }
-            Self::Itinerary(itinerary) => itinerary.steps().get(1).map(Next::from),
+            Self::Itinerary(itinerary) => itinerary.steps().get(1).map(NextStop::from),
         }
     }
 
     /// Returns all stops, including the completed ones.
-    pub(super) fn stops<'a>(&'a self, plan: &'a Plan) -> Vec<Next<'a>> {
+    pub(super) fn stops<'a>(&'a self, plan: &'a Plan) -> Vec<NextStop<'a>> {
         match self {
             Self::Declared(route) => (route.steps.iter())
-                .map(|step| Next { exchange: &plan.name, routing_key: step, name: step })
+                .map(|step| NextStop { exchange: &plan.name, routing_key: step, name: step })
                 .collect(),
             Self::Itinerary(slip) => {
-                slip.done().iter().chain(slip.steps()).map(Next::from).collect()
+                slip.done().iter().chain(slip.steps()).map(NextStop::from).collect()
             }
         }
     }
@@ -96,7 +96,7 @@ impl Slip {
         step: &str,
         received: &Received,
     ) -> Result<Option<String>, HandlerError> {
-        let is_this_step = |stop: &Next<'_>| match stop.exchange {
+        let is_this_step = |stop: &NextStop<'_>| match stop.exchange {
             "" => stop.routing_key == &*received.queue,
             exchange => exchange == plan.name && stop.routing_key == step,
         };
@@ -125,8 +125,9 @@ impl Slip {
             // This step is not on the slip, and takes the place of the current stop.
             None => (1, 1),
         };
-        let still_exists =
-            |stop: &&Next<'_>| stop.exchange != plan.name || plan.declares_step(stop.routing_key);
+        let still_exists = |stop: &&NextStop<'_>| {
+            stop.exchange != plan.name || plan.declares_step(stop.routing_key)
+        };
         if let Some(stop) = remaining.iter().take(skipped).find(still_exists) {
             return Err(would_skip(stop, step));
         }
@@ -184,13 +185,13 @@ impl Slip {
     }
 }
 
-impl<'a> From<&'a Stop> for Next<'a> {
+impl<'a> From<&'a Stop> for NextStop<'a> {
     fn from(stop: &'a Stop) -> Self {
         Self { exchange: stop.exchange(), routing_key: stop.routing_key(), name: stop.name() }
     }
 }
 
-impl fmt::Display for Next<'_> {
+impl fmt::Display for NextStop<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.name, self.exchange) {
             ("", "") => write!(f, "the queue \"{}\"", self.routing_key),
@@ -211,7 +212,12 @@ pub(super) fn start_route(envelope: &mut Envelope, steps: Vec<String>) -> String
 
 /// Gives a message that leaves for another exchange its routing key as type, by which a
 /// subscription selects the handler. A type that the sender chose is kept.
-pub(super) fn retype(envelope: &mut Envelope, pipeline: &str, steps: &[String], next: Next<'_>) {
+pub(super) fn retype(
+    envelope: &mut Envelope,
+    pipeline: &str,
+    steps: &[String],
+    next: NextStop<'_>,
+) {
     let message_type = envelope.message_type();
     let is_default = message_type == pipeline || steps.iter().any(|step| step == message_type);
     if is_default && ![pipeline, ""].contains(&next.exchange) && !next.routing_key.is_empty() {
@@ -219,7 +225,7 @@ pub(super) fn retype(envelope: &mut Envelope, pipeline: &str, steps: &[String], 
     }
 }
 
-fn would_skip(stop: &Next<'_>, step: &str) -> HandlerError {
+fn would_skip(stop: &NextStop<'_>, step: &str) -> HandlerError {
     unreadable(&format!(
         "handling the message at \"{step}\" would skip {stop}; send it to the slip's current stop"
     ))
