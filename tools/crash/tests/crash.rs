@@ -155,27 +155,38 @@ fn killed_idempotent_batches_lose_no_message() {
 }
 
 /// The pause between kills lets a successor start working on a busy machine.
-const ORDERED: [&str; 6] = ["--seconds", "2", "--every", "700", "--transactional", "--batch"];
+const ORDERED: [&str; 5] = ["--seconds", "2", "--every", "700", "--transactional"];
+
+fn failovers_keep_commit_order(broker: &str, database: &str, more: &[&str]) -> Option<Numbers> {
+    // Before the first fault the relay keeps up, so its claims fall inside open transactions.
+    let more = [&ORDERED[..], &["--ordered", "--calm", "150", "--seed", "1"], more].concat();
+    let numbers = crash("failovers", broker, database, &more)?;
+    assert_eq!(numbers.of("events in sequence"), numbers.of("events committed"));
+    assert_eq!(numbers.of("effects"), numbers.of("orders"));
+    assert!(numbers.of("relays that claimed records") > 1);
+    for name in ["events committed", "records cancelled", "publishes rejected", "consumers killed"]
+    {
+        assert!(numbers.of(name) > 0, "{name}: {}", numbers.0);
+    }
+    Some(numbers)
+}
 
 // promise: OR-9
 #[test]
 fn entity_events_apply_once_in_commit_order() {
     on_postgres(|broker, database| {
-        // Before the first fault the relay keeps up, so its claims fall inside open transactions.
-        let more = [&ORDERED[..], &["--ordered", "--calm", "150", "--seed", "1"]].concat();
-        let Some(numbers) = crash("failovers", broker, database, &more) else { return };
-        assert_eq!(numbers.of("events in sequence"), numbers.of("events committed"));
-        assert_eq!(numbers.of("effects"), numbers.of("orders"));
-        assert!(numbers.of("relays that claimed records") > 1);
-        for name in [
-            "events committed",
-            "records cancelled",
-            "publishes rejected",
-            "consumers killed",
-            "orders handled in batches",
-        ] {
-            assert!(numbers.of(name) > 0, "{name}: {}", numbers.0);
-        }
+        failovers_keep_commit_order(broker, database, &[]);
+    });
+}
+
+// promise: OR-9
+#[test]
+fn batch_consumer_applies_entity_events_in_commit_order() {
+    on_postgres(|broker, database| {
+        let Some(numbers) = failovers_keep_commit_order(broker, database, &["--batch"]) else {
+            return;
+        };
+        assert!(numbers.of("orders handled in batches") > 0, "{}", numbers.0);
     });
 }
 
@@ -189,7 +200,7 @@ async fn relaxed_relay_breaks_commit_order_rule() {
     let output = Command::new(env!("CARGO_BIN_EXE_crash"))
         .args(["relays", "--broker", &broker, "--database", database])
         .args(ORDERED)
-        .args(["--ordered=relaxed", "--json", "--keep"])
+        .args(["--batch", "--ordered=relaxed", "--json", "--keep"])
         .arg(&folder)
         .stdin(Stdio::null())
         .output()
