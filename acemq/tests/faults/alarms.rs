@@ -136,8 +136,9 @@ on_both! {
                 left == 0 && counters.in_flight == 0 && counters.acknowledged >= 31
             })
             .await;
-            patient.close().await.unwrap();
+            // Such a duplicate may still be on its way, so its consumer stays until all queues are empty.
             load.end(&broker).await;
+            patient.close().await.unwrap();
         }
     }
 }

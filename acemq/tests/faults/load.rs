@@ -213,7 +213,9 @@ impl Load {
         })
         .await;
         eventually("no queue has a message", SOON, async || {
-            broker.remains(&queue).await.is_empty() && in_flight() == 0
+            let remains = broker.remains(&queue).await;
+            println!("queues with messages: {remains:?}");
+            remains.is_empty() && in_flight() == 0
         })
         .await;
         let mut duplicates = 0;

@@ -21,12 +21,21 @@ fn normalize(line: &str) -> String {
         }
     }
     // Two spellings of one type, and the private field of a struct that nobody can construct.
-    let normal = normal.replace("acemq::Result<R, ", "core::result::Result<R, ");
+    let normal = sort_auto_bounds(normal.replace("acemq::Result<R, ", "core::result::Result<R, "));
     normal
         .strip_suffix("(_)")
         .filter(|it| it.starts_with("pub struct "))
         .unwrap_or(&normal)
         .to_owned()
+}
+
+/// rustdoc lists the bounds of `Send` and `Sync` in the order of a type's private fields.
+fn sort_auto_bounds(line: String) -> String {
+    let is_auto = ["Send", "Sync"].iter().any(|name| line.contains(&format!("::{name} for ")));
+    let Some((item, bounds)) = line.split_once(" where ").filter(|_| is_auto) else { return line };
+    let mut bounds: Vec<_> = bounds.split(", ").collect();
+    bounds.sort_unstable();
+    format!("{item} where {}", bounds.join(", "))
 }
 
 /// Puts the default in place of the stores' parameter `D`, which programs before 0.1.2 leave out.
