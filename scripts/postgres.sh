@@ -47,9 +47,11 @@ start_own_postgres() {
     postgres_port=$(free_port)
     say postgres "starting on port $postgres_port"
     postgres_home=$(unprivileged mktemp -d /tmp/acemq-postgres.XXXXXX)
-    # The superuser can log in only through the socket in this private directory.
     quietly unprivileged "$programs/initdb" --no-sync --encoding=UTF8 --locale=C --username=postgres \
-        --auth-local=trust --auth-host=scram-sha-256 --pgdata="$postgres_home/data"
+        --pgdata="$postgres_home/data"
+    # The superuser logs in through the socket in this private directory. The tests need no password,
+    # because DROP DATABASE waits a minute for any login that a cancelled call has left unfinished.
+    printf '%s\n' 'local all postgres trust' 'host all acemq_test 127.0.0.1/32 trust' >"$postgres_home/data/pg_hba.conf"
     # The data need not survive the machine.
     quietly unprivileged "$programs/pg_ctl" start --pgdata="$postgres_home/data" --log="$postgres_home/log" \
         --options="-h 127.0.0.1 -p $postgres_port -k $postgres_home -c fsync=off"

@@ -135,8 +135,10 @@ start_own_servers() {
         share_lock
         ACEMQ_TEST_AMQP4_URL=amqp://guest:guest@127.0.0.1:$rabbitmq4_port
     fi
-    export ACEMQ_TEST_AMQP4_URL ACEMQ_TEST_POSTGRES_URL
-    export ACEMQ_TEST_REQUIRE=rabbitmq4,postgres ACEMQ_TEST_NO_SERVERS=1
+    # Most tests of RabbitMQ 3 run on any version. The tier leaves out the others by name.
+    : "${ACEMQ_TEST_AMQP_URL:=$ACEMQ_TEST_AMQP4_URL}"
+    export ACEMQ_TEST_AMQP_URL ACEMQ_TEST_AMQP4_URL ACEMQ_TEST_POSTGRES_URL
+    export ACEMQ_TEST_REQUIRE=rabbitmq,rabbitmq4,postgres ACEMQ_TEST_NO_SERVERS=1
 }
 
 stop_servers() {
