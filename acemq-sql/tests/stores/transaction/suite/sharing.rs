@@ -174,11 +174,14 @@ async fn swallowed_error_in_shared_transaction_loses_no_other_write() {
     for orders in ["a b swallow", "a swallow b"] {
         let Some(it) = Sharing::start().await else { return };
         it.batch(orders).await;
-        let others = "effects WHERE id IN ('a', 'b')";
-        eventually("the others apply", SOON, async || it.shop.database.count(others).await == 2)
-            .await;
+        // PostgreSQL aborts the transaction at the error.
+        let expected = if IS_POSTGRES { "a b" } else { "a b swallow" };
+        eventually("all have run, and their effects apply", SOON, async || {
+            it.calls().contains("swallow") && it.effects().await == expected
+        })
+        .await;
         it.consumer.close().await.unwrap();
-        assert_eq!(it.effects().await, if IS_POSTGRES { "a b" } else { "a b swallow" });
+        assert_eq!(it.effects().await, expected);
     }
 }
 
