@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use acemq::{HandlerError, Message};
 use bytes::Bytes;
-use indicatif::ProgressBar;
 use sqlx::Pool;
 
 use crate::{
@@ -16,10 +15,12 @@ use crate::{
 /// Attempts per order, including the first.
 pub const ATTEMPTS: u32 = 4;
 
+/// A long run reports its progress after this many orders.
+const PROGRESS_INTERVAL: u64 = 2_000;
+
 pub struct Payments<DB: Database> {
     pub pool: Pool<DB>,
     pub in_flight: InFlight,
-    pub progress: ProgressBar,
     pub charged: AtomicU64,
     pub crash_after: Option<u64>,
 }
@@ -53,7 +54,9 @@ impl<DB: Database> Payments<DB> {
             std::process::abort();
         }
         self.in_flight.handled(&order.id);
-        self.progress.inc(1);
+        if charged.is_multiple_of(PROGRESS_INTERVAL) {
+            eprintln!("charged {charged} orders");
+        }
         Ok(())
     }
 

@@ -11,14 +11,12 @@ pub(crate) fn example(name: &str) -> PathBuf {
     test.ancestors().nth(2).expect("target/PROFILE/deps/TEST").join("examples").join(name)
 }
 
-/// `cargo test --test NAME` does not build examples. Selecting the whole workspace keeps the
-/// feature set, so dependencies are not rebuilt.
+/// `cargo test --test NAME` does not build examples. With the tests' profile and the whole
+/// workspace's features, dependencies are not rebuilt.
 fn build(name: &str) {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
     cargo.args(["build", "--quiet", "--workspace", "--all-features", "--example", name]);
-    if !cfg!(debug_assertions) {
-        cargo.arg("--release");
-    }
+    cargo.args(["--profile", if cfg!(debug_assertions) { "test" } else { "release" }]);
     assert!(cargo.status().expect("run cargo").success(), "{name} does not build");
 }
