@@ -1,8 +1,8 @@
-//! Compares the API of the last two releases, which includes that of the older ones, with `docs/api`.
+//! Compares the API of the last three releases, which includes that of the older ones, with `docs/api`.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use crate::{FIFTH, FOURTH, released};
+use crate::{FIFTH, FOURTH, SIXTH, released};
 
 /// The prefix of items with `#[doc(hidden)]`.
 const HIDDEN: &str = "hidden ";
@@ -78,7 +78,7 @@ fn default_source_has_released_types<DB: acemq_sql::SqlDatabase>() {
     );
 }
 
-/// Puts the default in place of the sagas' parameter `State`, which released programs leave out.
+/// Puts the default in place of the sagas' parameter `State`, which programs before 0.1.3 leave out.
 fn with_default_state(line: &str) -> String {
     let generic = ["DurableSagaBuilder", "DurableStepBuilder", "StepContext", "TransactionalStep"];
     let mut line = line.to_owned();
@@ -175,9 +175,9 @@ fn released_api_has_no_breaking_changes() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
     for file in ["acemq.txt", "acemq-sql.txt"] {
         let listing = fs::read_to_string(current.join(file)).unwrap();
-        let listing = listing.lines().map(with_default_state).collect::<Vec<_>>().join("\n");
-        let with_defaults: Vec<_> = listing.lines().map(with_default_source).collect();
-        for (release, new) in [(FOURTH, with_defaults.join("\n")), (FIFTH, listing)] {
+        let with_state = listing.lines().map(with_default_state).collect::<Vec<_>>().join("\n");
+        let with_both = with_state.lines().map(with_default_source).collect::<Vec<_>>().join("\n");
+        for (release, new) in [(FOURTH, with_both), (FIFTH, with_state), (SIXTH, listing)] {
             let old = fs::read_to_string(released(release, "api").join(file)).unwrap();
             let changes = breaking_changes(&old, &new);
             assert!(changes.is_empty(), "{file} breaks {release}:\n{}", changes.join("\n"));

@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
 use crate::{
-    DEADLINE, FIFTH, FIRST, FOURTH, SECOND, THIRD, released,
+    DEADLINE, FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD, released,
     service::{self, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, receive},
     snapshot::Snapshot,
 };
@@ -27,7 +27,7 @@ async fn upgrade(version: BrokerVersion) -> Result<()> {
     // A private broker, because the scheduler's queues have fixed names.
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let Some(broker) = OwnBroker::start_with(options).await else { return Ok(()) };
-    let releases = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
+    let releases = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
     try_join_all(releases.map(|release| upgrade_from(release, &broker))).await.map(drop)
 }
 
@@ -59,17 +59,17 @@ async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
         receive(&mq, "rooms", Json, &vec!["crashed"; copies]).await?;
         import(&mq, &fs::read_to_string(released(release, "export.jsonl"))?, "dead").await?;
     }
-    if [THIRD, FOURTH, FIFTH].contains(&release) {
+    if [THIRD, FOURTH, FIFTH, SIXTH].contains(&release) {
         import(&mq, &fs::read_to_string(released(release, "discarded.jsonl"))?, "discarded")
             .await?;
         assert!(mq.partitions("ledger", 2 * PARTITIONS).await.is_err(), "the count is permanent");
         partitions(&mq, mq.partitions("ledger", PARTITIONS).await?).await?;
     }
-    if [FOURTH, FIFTH].contains(&release) {
+    if [FOURTH, FIFTH, SIXTH].contains(&release) {
         partitions(&mq, service::unlimited_partitions(&mq).await?).await?;
         subscriptions(&mq).await?;
     }
-    if release == FIFTH {
+    if [FIFTH, SIXTH].contains(&release) {
         subscription_in_partitions(&mq).await?;
     }
 

@@ -21,6 +21,7 @@ use crate::{
         order,
     },
     snapshot::Snapshot,
+    visits,
 };
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -163,6 +164,7 @@ async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Re
     SqlSagaStore::new(pool.clone()).create_table_if_absent().await?;
     fill_doubts(&pool).await?;
     service::strand(&pool).await?;
+    visits::leave(&pool, &mq, "").await?;
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;
     let output = dump.output()?;

@@ -11,6 +11,7 @@ mod saga_worker;
 mod service;
 mod snapshot;
 mod stores;
+mod visits;
 
 use std::{
     path::{Path, PathBuf},
@@ -26,6 +27,7 @@ const SECOND: &str = "f69e564";
 const THIRD: &str = "11e4b77";
 const FOURTH: &str = "c7b16ed";
 const FIFTH: &str = "4076cc45";
+const SIXTH: &str = "b6ffca6a";
 
 fn released(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(name)

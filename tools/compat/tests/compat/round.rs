@@ -1,5 +1,5 @@
 //! One run of a service, between two deploys. `scripts/check-rollback` also builds this file and
-//! `service.rs` against the previous release, so they can use only its API.
+//! those that it imports against the previous release, so they can use only its API.
 
 use std::{env, future::ready, time::Duration};
 
@@ -17,6 +17,7 @@ use testkit::eventually;
 use crate::{
     DEADLINE,
     service::{self, DECADES, KEYS, Order, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TYPES, order},
+    visits,
 };
 
 #[tokio::test]
@@ -99,7 +100,11 @@ async fn tables<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Re
     ensure!(timers.waiting_timers(None, 10).await?.len() == 2, "each replaces its earlier record");
 
     outbox(round, mq, pool).await?;
-    sagas(round, mq, pool).await
+    sagas(round, mq, pool).await?;
+    if let Some(before) = round.checked_sub(1) {
+        visits::finish(pool, mq, &format!("{before}-")).await?;
+    }
+    visits::leave(pool, mq, &format!("{round}-")).await
 }
 
 /// The messages of the earlier rounds are duplicates.

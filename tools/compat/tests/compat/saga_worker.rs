@@ -1,14 +1,14 @@
-//! A saga worker. `scripts/check-rollback` also builds this file against the previous release, so it can
-//! use only that API.
+//! A saga worker, and a replica that cancels. `scripts/check-rollback` also builds this file against the
+//! previous release, so it can use only that API.
 
 use std::{env, time::Duration};
 
 use acemq::{
-    Saga,
-    saga::{DurableSaga, StepContext},
+    ErrorKind, Saga,
+    saga::{CancelOutcome, DurableSaga, SagaResolution, StepContext},
 };
 use acemq_sql::{PostgresSagaStore, PostgresTx};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use sqlx::{PgPool, query};
 
 pub(crate) const POLL: Duration = Duration::from_millis(20);
@@ -17,7 +17,7 @@ const WORK: Duration = Duration::from_millis(50);
 
 pub(crate) type Order = DurableSaga<(), (), PostgresSagaStore>;
 
-async fn apply((): (), step: StepContext, tx: &mut PostgresTx) -> Result<()> {
+pub(crate) async fn apply((): (), step: StepContext, tx: &mut PostgresTx) -> Result<()> {
     query("INSERT INTO effects VALUES ($1, 1)").bind(step.key()).execute(&mut **tx).await?;
     tokio::time::sleep(WORK).await;
     Ok(())
@@ -59,4 +59,24 @@ async fn works_until_it_is_killed() -> Result<()> {
     let approval: Order = approval.transactional_step("approved", apply).build()?;
     let _workers = [order(&pool)?, approval].map(|saga| saga.worker().poll(POLL).start());
     std::future::pending().await
+}
+
+/// The current release has given the saga `order` a hook for some instances, and a pivot for another.
+#[tokio::test]
+#[ignore = "the rollback test runs it in the previous release"]
+async fn cancels_hooks_but_no_pivot() -> Result<()> {
+    let pool = PgPool::connect(&env::var("ACEMQ_SAGA_DATABASE")?).await?;
+    let order = order(&pool)?;
+    let mut tx = pool.begin().await?;
+    ensure!(order.cancel(&mut tx, "hook-replica", "asked").await? == CancelOutcome::Accepted);
+    tx.commit().await?;
+    ensure!(order.instances().cancel("hook-operator", "asked").await? == SagaResolution::Done);
+
+    let mut tx = pool.begin().await?;
+    let by_replica = order.cancel(&mut tx, "pivot", "asked").await;
+    tx.commit().await?;
+    ensure!(by_replica.is_err_and(|error| error.kind() == ErrorKind::Decode));
+    let by_operator = order.instances().cancel("pivot", "asked").await;
+    ensure!(by_operator.is_err_and(|error| error.kind() == ErrorKind::Decode));
+    Ok(())
 }

@@ -13,12 +13,13 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqli
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, FIFTH, FIRST, FOURTH, THIRD, released,
+    DEADLINE, FIFTH, FIRST, FOURTH, SIXTH, THIRD, released,
     service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, TYPES, receive},
+    visits,
 };
 
 /// The releases that have database dumps.
-const RELEASES: [&str; 4] = [FIRST, THIRD, FOURTH, FIFTH];
+const RELEASES: [&str; 5] = [FIRST, THIRD, FOURTH, FIFTH, SIXTH];
 
 #[tokio::test]
 async fn stored_work_finishes_on_sqlite() -> Result<()> {
@@ -70,13 +71,16 @@ where
         ordered_outbox(&pool, &mq).await?;
         timers(&pool, &mq).await?;
     }
-    if [FOURTH, FIFTH].contains(&release) {
+    if [FOURTH, FIFTH, SIXTH].contains(&release) {
         named_timers(&pool, &mq).await?;
         step_in_doubt(&pool).await?;
     }
-    if release == FIFTH {
+    if [FIFTH, SIXTH].contains(&release) {
         stranded_saga(&pool).await?;
         typed_inbox(&pool, &mq).await?;
+    }
+    if release == SIXTH {
+        visits::finish(&pool, &mq, "").await?;
     }
     sagas(&pool, &mq).await?;
     idempotency(&pool, &mq).await?;
