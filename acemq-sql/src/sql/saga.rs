@@ -97,6 +97,8 @@ pub(crate) struct SagaSql {
     pub(crate) find: Arc<str>,
     /// `$1` saga, `$2` status, `$3` minimum time since the last update, `$4` limit.
     pub(crate) list: Arc<str>,
+    /// Like `list`, for states that start with `$5`.
+    pub(crate) list_with_prefix: Arc<str>,
     /// `$1` saga, `$2` status. Returns the most recently updated instance.
     pub(crate) latest: Arc<str>,
     /// `$1` saga, `$2` status, `$3` the most rows to read.
@@ -105,8 +107,10 @@ pub(crate) struct SagaSql {
     pub(crate) count_unfinished: Arc<str>,
     /// `$1` status. Returns the names of the sagas that have such instances.
     pub(crate) names: Arc<str>,
-    /// `$1` saga, `$2` steps, `$3` limit.
-    pub(crate) with_other_steps: Arc<str>,
+    /// `$1` saga, `$2` steps, `$3` limit. Returns unfinished instances with greater fingerprints.
+    pub(crate) steps_above: Arc<str>,
+    /// Like `steps_above`, for fingerprints less than `$4`.
+    pub(crate) steps_between: Arc<str>,
     /// `$2` minimum age.
     pub(crate) purge: Batch,
 }
@@ -147,10 +151,11 @@ impl SagaSql {
             syntax.before("$2")
         );
         // The order keeps the planner on the index, however many rows it expects to match.
-        let steps_beyond = |comparison: &str| {
+        let steps_in = |range: &str| {
             format!(
-                "(SELECT * FROM {t} WHERE saga = $1 AND steps {comparison} $2 \
-                 AND due_at IS NOT NULL ORDER BY steps, due_at LIMIT $3)"
+                "{}{select} saga = $1 AND {range} AND due_at IS NOT NULL \
+                 ORDER BY s.steps, s.due_at LIMIT $3",
+                S::SCAN
             )
         };
         Self {
@@ -175,6 +180,14 @@ impl SagaSql {
                 syntax.before("$3")
             )
             .into(),
+            // `substr` reads only the start of a large state, which `LIKE` does not.
+            list_with_prefix: format!(
+                "{}{select} saga = $1 AND status = $2 AND updated_at <= {} \
+                 AND substr(state, 1, length($5)) = $5 ORDER BY s.updated_at LIMIT $4",
+                S::SCAN,
+                syntax.before("$3")
+            )
+            .into(),
             latest: format!(
                 "{select} saga = $1 AND status = $2 ORDER BY s.updated_at DESC LIMIT 1"
             )
@@ -194,15 +207,8 @@ impl SagaSql {
             .into(),
             names: format!("SELECT DISTINCT {} FROM {t} WHERE status = $1", syntax.text("saga"))
                 .into(),
-            // Two ranges can use the index, which `<>` cannot.
-            with_other_steps: format!(
-                "{}SELECT {columns} FROM (SELECT * FROM {} AS below \
-                 UNION ALL SELECT * FROM {} AS above) AS s LIMIT $3",
-                S::SCAN,
-                steps_beyond("<"),
-                steps_beyond(">")
-            )
-            .into(),
+            steps_above: steps_in("steps > $2").into(),
+            steps_between: steps_in("steps > $2 AND steps < $4").into(),
             purge: syntax.delete_batch("instance", &finished, ""),
         }
     }

@@ -1,7 +1,7 @@
 //! The saga table, with one row per instance.
 //!
 //! Any worker may claim an instance from `due_at` on. That column is the lease expiry of a claimed
-//! instance, the due time of a waiting one, and null for a finished one.
+//! instance, the due time of a waiting one, and null for a finished or halted one.
 
 mod joining;
 mod store;

@@ -38,7 +38,8 @@ pub enum ErrorKind {
     /// A setting, name or URL is invalid. Not transient.
     Config,
     /// A queue or exchange exists with different arguments (see [`Error::conflict`]), or an outbox
-    /// has the id for another message. Not transient.
+    /// has the id for another message. Not transient. It is also the kind for a saga instance whose
+    /// steps only another release has, and then it is transient.
     Conflict,
     /// A connection could not be established. Transient.
     Connect,
@@ -83,6 +84,12 @@ pub enum ErrorKind {
     Unroutable,
     /// The transport or store does not support the operation. Not transient.
     Unsupported,
+    /// A saga instance has halted at or after its [pivot](crate::saga::DurableStepBuilder::pivot).
+    /// Not transient: an operator must resume it.
+    Halted,
+    /// It is not known yet whether a saga's [pivot](crate::saga::DurableStepBuilder::pivot) has
+    /// happened, so the instance cannot be cancelled. Transient.
+    InDoubt,
 }
 
 /// A mismatch between a declaration and the existing queue or exchange.
@@ -135,6 +142,8 @@ struct Details {
     queue: Option<String>,
     queue_is_down: bool,
     is_mismatch: bool,
+    /// Overrides a kind that is usually permanent.
+    is_transient: bool,
     conflict: Option<Conflict>,
     cause: Option<Arc<dyn std::error::Error + Send + Sync>>,
     /// Whether the message quotes the cause.
@@ -159,6 +168,7 @@ impl Error {
             queue: None,
             queue_is_down: false,
             is_mismatch: false,
+            is_transient: false,
             conflict: None,
             cause: None,
             quotes_cause: false,
@@ -250,6 +260,12 @@ impl Error {
         self.0.is_mismatch
     }
 
+    /// Marks an error that another replica would not get, without changing its kind.
+    pub(crate) fn transient(mut self) -> Self {
+        self.0.is_transient = true;
+        self
+    }
+
     pub(crate) fn with_conflict(mut self, conflict: Conflict) -> Self {
         self.0.conflict = Some(conflict);
         self
@@ -281,6 +297,7 @@ impl Error {
             ErrorKind::Blocked
             | ErrorKind::Connect
             | ErrorKind::Incomplete
+            | ErrorKind::InDoubt
             | ErrorKind::LimitReached
             | ErrorKind::Lost
             | ErrorKind::Rejected
@@ -292,6 +309,7 @@ impl Error {
             | ErrorKind::Conflict
             | ErrorKind::Decode
             | ErrorKind::Encode
+            | ErrorKind::Halted
             | ErrorKind::Interceptor
             | ErrorKind::Interrupted
             | ErrorKind::NotFound
@@ -300,7 +318,7 @@ impl Error {
             | ErrorKind::Tls
             | ErrorKind::TooLarge
             | ErrorKind::Unroutable
-            | ErrorKind::Unsupported => false,
+            | ErrorKind::Unsupported => self.0.is_transient,
         }
     }
 

@@ -45,6 +45,10 @@
 //! | sends a command to another service, and waits for its reply | [`message_step`](DurableStepBuilder::message_step) |
 //! | waits for a webhook or a person | [`wait_until`](DurableStepBuilder::wait_until) |
 //!
+//! Mark the first step that cannot be undone as the [`pivot`](DurableStepBuilder::pivot). To learn that
+//! an instance has failed, set [`on_failure`](DurableSagaBuilder::on_failure). To change the steps while
+//! instances are unfinished, use [`with_earlier`](DurableSagaBuilder::with_earlier).
+//!
 //! A saga has no isolation: a payment is visible until a separate refund reverses it.
 //!
 //! # When to use `Saga::named`
@@ -76,11 +80,11 @@ pub use self::store::{
 pub use self::{
     builder::{SagaBuilder, SagaStepBuilder},
     durable::{
-        CancelOutcome, DurableSaga, DurableSagaBuilder, DurableStepBuilder, MemorySagaStore,
-        MessageStep, NotifyOutcome, ReplyOutcome, SagaBegun, SagaFilter, SagaInstance,
-        SagaInstances, SagaResolution, SagaStatus, SagaStep, SagaStepStatus, SagaWorker,
-        SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState, StepAttempts, StepContext,
-        TransactionalStep,
+        CancelOutcome, DurableSaga, DurableSagaBuilder, DurableStepBuilder, FailureCause,
+        MemorySagaStore, MessageStep, NotifyOutcome, ReplyOutcome, SagaBegun, SagaFailure,
+        SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus, SagaStep,
+        SagaStepStatus, SagaWorker, SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState,
+        StepAttempts, StepContext, TransactionalStep,
     },
     failure::StepFailure,
     in_process::Saga,

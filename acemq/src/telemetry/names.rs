@@ -32,6 +32,8 @@ pub(super) const OUTBOX_STUCK: &str = "acemq.outbox.stuck";
 pub(super) const OUTBOX_SCHEDULED: &str = "acemq.outbox.scheduled";
 pub(super) const OUTBOX_STORE_UP: &str = "acemq.outbox.store.up";
 pub(super) const SAGA_INSTANCES: &str = "acemq.saga.instances";
+pub(super) const SAGA_HALTED: &str = "acemq.saga.halted";
+pub(super) const SAGA_RETRYING: &str = "acemq.saga.retrying";
 pub(super) const SAGA_STORE_UP: &str = "acemq.saga.store.up";
 pub(super) const SCHEDULE_TOTAL: &str = "acemq.schedule.total";
 pub(super) const SCHEDULE_LAG: &str = "acemq.schedule.lag";
@@ -95,6 +97,8 @@ pub fn describe_metrics() {
         (OUTBOX_SCHEDULED, "delayed outbox records that are not due yet"),
         (OUTBOX_STORE_UP, "1 if the last sample of the outbox succeeded, otherwise 0"),
         (SAGA_INSTANCES, "unfinished and unresolved saga instances, by status"),
+        (SAGA_HALTED, "saga instances that have halted at or after their pivot"),
+        (SAGA_RETRYING, "saga instances whose step or compensation keeps failing"),
         (SAGA_STORE_UP, "1 if the last sample of the saga store succeeded, otherwise 0"),
     ];
     with_recorder(|recorder| {

@@ -45,16 +45,21 @@ impl SampledGauges<4> {
     }
 }
 
-impl<const N: usize> SampledGauges<N> {
-    /// The number of instances with each status.
-    pub(crate) fn of_saga(name: &str, statuses: [String; N]) -> Self {
+impl SampledGauges<6> {
+    /// The number of instances with each status, and then the halted and the retrying ones.
+    pub(crate) fn of_saga(name: &str, statuses: [String; 4]) -> Self {
         let saga = label("saga", name);
-        let values = statuses.map(|status| {
+        let key = |metric: &'static str| Key::from_parts(metric, vec![saga.clone()]);
+        let [first, second, third, fourth] = statuses.map(|status| {
             Key::from_parts(names::SAGA_INSTANCES, vec![saga.clone(), Label::new("status", status)])
         });
-        Self { up: Key::from_parts(names::SAGA_STORE_UP, vec![saga]), values, is_supported: true }
+        let values =
+            [first, second, third, fourth, key(names::SAGA_HALTED), key(names::SAGA_RETRYING)];
+        Self { up: key(names::SAGA_STORE_UP), values, is_supported: true }
     }
+}
 
+impl<const N: usize> SampledGauges<N> {
     /// Samples until the future is dropped. It never completes, and calls `read` only while a
     /// recorder is installed.
     pub(crate) async fn sample<F: Future<Output = Result<[f64; N]>>>(

@@ -135,10 +135,13 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
     }
 
     async fn list(&self, query: &SagaQuery) -> Result<Vec<StoredSaga>> {
+        let list = |prepared: &Prepared| list_statement(&prepared.sql.list, query);
+        self.table.fetch("list sagas", list).await?.iter().map(read).collect()
+    }
+
+    async fn list_with_prefix(&self, query: &SagaQuery, prefix: &str) -> Result<Vec<StoredSaga>> {
         let list = |prepared: &Prepared| {
-            let list =
-                Statement::new(&prepared.sql.list).text(&*query.saga).text(query.status.as_str());
-            list.integer(micros(query.unchanged_for)).limit(query.limit)
+            list_statement(&prepared.sql.list_with_prefix, query).text(prefix)
         };
         self.table.fetch("list sagas", list).await?.iter().map(read).collect()
     }
@@ -149,11 +152,35 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
         steps: &str,
         limit: usize,
     ) -> Result<Vec<StoredSaga>> {
-        let others = |prepared: &Prepared| {
-            Statement::new(&prepared.sql.with_other_steps).text(saga).text(steps).limit(limit)
-        };
-        let rows = self.table.fetch("list instances with different steps", others).await?;
-        Ok(rows.iter().filter_map(|row| read(row).ok()).collect())
+        self.with_unknown_steps(saga, &[steps], limit).await
+    }
+
+    /// Reads the ranges between the known fingerprints. They can use the index, which `NOT IN` cannot.
+    async fn with_unknown_steps(
+        &self,
+        saga: &str,
+        known: &[&str],
+        limit: usize,
+    ) -> Result<Vec<StoredSaga>> {
+        let mut bounds = [&[""], known].concat();
+        bounds.sort_unstable();
+        bounds.dedup();
+        let mut found = Vec::new();
+        for (index, &lower) in bounds.iter().enumerate() {
+            let range = |prepared: &Prepared| {
+                let from = |sql| Statement::new(sql).text(saga).text(lower).limit(limit);
+                match bounds.get(index + 1) {
+                    Some(&upper) => from(&prepared.sql.steps_between).text(upper),
+                    None => from(&prepared.sql.steps_above),
+                }
+            };
+            let rows = self.table.fetch("list instances with different steps", range).await?;
+            found.extend(rows.iter().filter_map(|row| read(row).ok()));
+        }
+        // The column's collation may order the fingerprints differently.
+        found.retain(|stored| !known.contains(&&*stored.steps));
+        found.truncate(limit);
+        Ok(found)
     }
 
     async fn count(&self, saga: &str, status: SagaStatus, limit: u64) -> Result<u64> {
@@ -238,6 +265,11 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
             }
         }
     }
+}
+
+fn list_statement(sql: &Arc<str>, query: &SagaQuery) -> Statement {
+    let list = Statement::new(sql).text(&*query.saga).text(query.status.as_str());
+    list.integer(micros(query.unchanged_for)).limit(query.limit)
 }
 
 /// A fenced write.

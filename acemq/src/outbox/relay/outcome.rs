@@ -108,6 +108,7 @@ fn counts_as_attempt(error: &Error) -> bool {
         | ErrorKind::Conflict
         | ErrorKind::Decode
         | ErrorKind::Encode
+        | ErrorKind::Halted
         | ErrorKind::Interceptor
         | ErrorKind::Interrupted
         | ErrorKind::NotFound
@@ -120,6 +121,7 @@ fn counts_as_attempt(error: &Error) -> bool {
         | ErrorKind::Blocked
         | ErrorKind::Closed
         | ErrorKind::Connect
+        | ErrorKind::InDoubt
         | ErrorKind::Incomplete
         | ErrorKind::LimitReached
         | ErrorKind::Lost

@@ -1,6 +1,7 @@
 //! One attempt at a step or compensation, and the transition that follows from its outcome.
 
 use std::{
+    borrow::Cow,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -8,12 +9,17 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    cause::FailureCause,
     context::StepContext,
-    engine::Step,
-    journal::{AttemptLog, Failure, Journal, NextAction, from_micros, micros},
+    definition::Step,
+    entry::{AttemptLog, from_micros, micros},
+    hook, input,
+    journal::{Journal, NextAction},
     lease::{Fencing, LeasedInstance},
+    progress::Failure,
     step_fn::{CallOutcome, JsonFn, StepFn},
-    store::{SagaNext, SagaStore, SagaWrite},
+    store::{SagaNext, SagaStore},
+    transition::{Transition, after_failure},
 };
 use crate::{
     envelope,
@@ -32,19 +38,16 @@ pub(super) struct Attempt<'a, S> {
     stop: &'a CancellationToken,
 }
 
-/// An instance's next journal, and the write that stores it.
-pub(super) struct Transition {
-    pub(super) journal: Journal,
-    pub(super) write: SagaWrite,
-}
-
 pub(super) enum AttemptOutcome {
     /// The attempt succeeded, failed or was deferred. The runner must save the transition.
     Unsaved(Transition),
     /// The transition was committed in the step's transaction, which renewed the lease.
     Committed(Transition),
-    /// The function was not called, for this reason.
-    UnreadableInput(String),
+    /// Only another release can make the attempt. It is in doubt if its function was called.
+    Stranded {
+        reason: String,
+        in_doubt: bool,
+    },
     LeaseLost,
     StoreFailed(Error),
 }
@@ -60,33 +63,34 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
 
     /// The failure that replaces the call: a reply timeout, too many crashes or the deadline.
     pub(super) fn precondition_failure(&self) -> Option<Failure> {
-        let engine = self.instance.engine;
         let is_overdue = self.is_overdue(self.instance.now());
-        let crashed = self.log().crashed;
-        let in_doubt = crashed > 0 && engine.leaves_doubt(self.action);
         // A waiting instance is due only when its reply has timed out.
         if let NextAction::AwaitReply(_) = self.action {
-            let limit = match is_overdue {
-                true => "before the saga's deadline".to_owned(),
-                false => format!("within {}", render_delay(engine.limits(self.action).timeout)),
+            let (cause, limit) = if is_overdue {
+                (FailureCause::Deadline, "before the saga's deadline".to_owned())
+            } else {
+                let timeout = render_delay(self.step().reply_timeout());
+                (FailureCause::TimedOut, format!("within {timeout}"))
             };
             let reason = format!("no reply arrived {limit}");
-            return Some(Failure { reason, in_doubt: true, fatal: false });
+            return Some(Failure { cause, reason, in_doubt: true, fatal: false });
         }
-        if crashed > engine.settings.max_crashes {
+        let crashed = self.log().crashed;
+        let max_crashes = self.instance.definition.settings.max_crashes;
+        if crashed > max_crashes {
             let reason = format!(
-                "{crashed} attempts ended in a crash or an expired lease; `max_crashes` is {}",
-                engine.settings.max_crashes
+                "{crashed} attempts ended in a crash or an expired lease; `max_crashes` is \
+                 {max_crashes}"
             );
-            return Some(Failure { reason, in_doubt, fatal: true });
+            return Some(Failure::fatal(FailureCause::Failed, reason, false));
         }
-        (is_overdue && !self.is_check()).then(|| self.deadline_failure(in_doubt))
+        (is_overdue && !self.is_check()).then(|| self.deadline_failure(false))
     }
 
     fn deadline_failure(&self, in_doubt: bool) -> Failure {
-        let deadline = self.instance.engine.settings.deadline.unwrap_or_default();
+        let deadline = self.instance.definition.settings.deadline.unwrap_or_default();
         let reason = format!("the saga exceeded its deadline of {}", render_delay(deadline));
-        Failure { reason, in_doubt, fatal: true }
+        Failure::fatal(FailureCause::Deadline, reason, in_doubt)
     }
 
     /// Whether this checks the condition of a waiting step. It also runs at the deadline, because
@@ -115,31 +119,34 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         let until = *wait.until.get_or_insert_with(|| micros(began_at + limit));
         let write = if micros(began_at) < until {
             let left = from_micros(until).and_then(|until| until.duration_since(now).ok());
-            let delay = self.cap_at_deadline(left.unwrap_or_default(), now);
+            let delay = self.instance.cap_at_deadline(&journal, left.unwrap_or_default(), now);
             journal.to_write(Some(self.action), SagaNext::After(delay))
         } else if self.step().on_timeout.is_some() {
             wait.timed_out = true;
-            self.instance.engine.next_write(&mut journal, now, self.is_stopping())
+            self.instance.definition.next_write(&mut journal, now, self.is_stopping())
         } else {
             let reason = "the wait timed out".to_owned();
-            return self.fail(Failure { reason, in_doubt: false, fatal: true });
+            return self.fail(Failure::fatal(FailureCause::TimedOut, reason, false));
         };
         AttemptOutcome::Unsaved(Transition { journal, write })
     }
 
     /// The function to call and its JSON input. `None` if the journal is inconsistent.
-    pub(super) fn function_and_input(&self) -> Option<(&'a StepFn<S>, &'a str)> {
+    pub(super) fn function_and_input(&self) -> Option<(&'a StepFn<S>, Cow<'a, str>)> {
         let (journal, index) = (&self.instance.journal, self.action.step());
         if !self.action.is_compensation() {
             let Step { action, on_timeout, .. } = self.step();
             let on_timeout = on_timeout.as_ref().filter(|_| self.has_timed_out());
-            return Some((on_timeout.unwrap_or(action), journal.input_of(index)?));
+            return Some((on_timeout.unwrap_or(action), journal.input_of(index)?.into()));
+        }
+        if self.step().is_hook {
+            return Some((self.step().compensation.as_ref()?, hook::input(journal)?.into()));
         }
         // A compensation receives the step's output. An in-doubt handler or `undo` gets its input.
         let entry = &journal.steps[index];
         let output = entry.made.as_deref().filter(|_| self.step().compensation.is_some());
         let input = output.or_else(|| journal.input_of(index))?;
-        Some((self.step().compensation_at(entry.stage)?, input))
+        Some((self.step().compensation_at(entry.stage)?, input.into()))
     }
 
     pub(super) async fn call_local(
@@ -166,6 +173,9 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
             Ok(records) => records,
             Err(outcome) => return outcome,
         };
+        if records.is_empty() && !self.action.is_compensation() {
+            self.step().no_records_warning.call_once(|| self.warn_without_records());
+        }
         let mut journal = self.instance.journal.clone();
         journal.record_sent(self.action, self.instance.now());
         let add_headers = |record: OutboxRecord| {
@@ -177,6 +187,14 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         let mut transition = self.after_success(journal);
         transition.write.records = records;
         AttemptOutcome::Unsaved(transition)
+    }
+
+    fn warn_without_records(&self) {
+        tracing::warn!(
+            saga = %self.instance.engine.saga, id = %self.instance.id, step = self.step().name(),
+            "the message step returned no record, but waits for a reply; to send a command only \
+             sometimes, add it to the outbox in a `transactional_step`, and then use `wait_until`"
+        );
     }
 
     /// Calls `function` while renewing the lease. Returns its output, or the attempt's outcome if
@@ -198,105 +216,71 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
             }
             return Err(AttemptOutcome::LeaseLost);
         };
-        let leaves_doubt = instance.engine.leaves_doubt(self.action);
+        let leaves_doubt = instance.definition.leaves_doubt(self.action);
         Err(match result {
             Ok(CallOutcome::Output(_)) if self.injects_rerun() => self.rerun(),
             Ok(CallOutcome::Output(output)) => return Ok(output),
             Ok(CallOutcome::UnreadableInput(error)) => self.on_unreadable_input(&error),
-            Ok(CallOutcome::UnwritableOutput(error)) => self.fail(Failure {
-                reason: format!("the step succeeded but its output cannot be stored: {error}"),
-                in_doubt: leaves_doubt,
-                fatal: true,
-            }),
+            Ok(CallOutcome::UnwritableOutput(error)) => {
+                let reason = format!("the step succeeded but its output cannot be stored: {error}");
+                self.fail(Failure::fatal(FailureCause::Failed, reason, leaves_doubt))
+            }
             Err(AttemptError { error, in_doubt }) => {
-                let in_doubt = (in_doubt || self.log().crashed > 0) && leaves_doubt;
-                self.fail_with(&error, in_doubt)
+                self.fail_with(&error, in_doubt && leaves_doubt)
             }
         })
     }
 
     /// Suspends the instance if it now awaits a reply, and otherwise continues.
     fn after_success(&self, mut journal: Journal) -> Transition {
-        let engine = self.instance.engine;
-        let write = match engine.next_action(&journal) {
+        let definition = self.instance.definition;
+        let write = match definition.next_action(&journal) {
             action @ Some(NextAction::AwaitReply(_)) => {
-                journal.to_write(action, SagaNext::After(self.timeout()))
+                let timeout = self.cap_timeout(self.step().reply_timeout());
+                journal.to_write(action, SagaNext::After(timeout))
             }
-            _ => engine.next_write(&mut journal, self.instance.now(), self.is_stopping()),
+            _ => definition.next_write(&mut journal, self.instance.now(), self.is_stopping()),
         };
         Transition { journal, write }
     }
 
-    /// Strands the instance instead of failing it, because another release may read the input.
     pub(super) fn on_unreadable_input(&self, error: &Error) -> AttemptOutcome {
         let whose = if self.action.is_compensation() { "the compensation of step" } else { "step" };
-        AttemptOutcome::UnreadableInput(format!(
+        let reason = format!(
             "the stored value does not match the input type of {whose} \"{}\": {error}",
             self.step().name()
-        ))
+        );
+        self.strand(reason, false)
+    }
+
+    /// Strands the instance instead of failing it, because another release may read the input. Its
+    /// deadline still applies.
+    fn strand(&self, reason: String, in_doubt: bool) -> AttemptOutcome {
+        if self.is_overdue(self.instance.now()) {
+            return self.fail(self.deadline_failure(in_doubt));
+        }
+        AttemptOutcome::Stranded { reason, in_doubt }
     }
 
     /// Fails the attempt with an error, which can add doubt of its own.
     pub(super) fn fail_with(&self, error: &HandlerError, in_doubt: bool) -> AttemptOutcome {
-        let in_doubt = in_doubt || self.instance.engine.limits(self.action).doubts(error);
-        self.fail(Failure::new(error, in_doubt && !self.action.is_compensation()))
+        let in_doubt = in_doubt || self.instance.definition.limits(self.action).doubts(error);
+        let in_doubt = in_doubt && !self.action.is_compensation();
+        if let Some(mismatch) = input::saga_input_mismatch(error) {
+            let step = self.step().name();
+            let reason = format!("step \"{step}\" cannot read the saga's input: {mismatch}");
+            return self.strand(reason, in_doubt);
+        }
+        self.fail(Failure::new(error, in_doubt))
     }
 
     pub(super) fn fail(&self, failure: Failure) -> AttemptOutcome {
-        AttemptOutcome::Unsaved(self.after_failure(failure, self.is_stopping()))
-    }
-
-    /// Records a failure, and schedules a retry or gives up. `release` is as in
-    /// [`Engine::next_write`](super::engine::Engine::next_write).
-    pub(super) fn after_failure(&self, failure: Failure, release: bool) -> Transition {
-        let (engine, action, now) = (self.instance.engine, self.action, self.instance.now());
-        let (saga, id, step) = (&*engine.saga, &*self.instance.id, self.step().name());
-        let (reason, fatal) = (failure.reason.clone(), failure.fatal);
-        let mut journal = self.instance.journal.clone();
-        journal.record_failure(action, failure, now);
-        let log = journal.attempts(action);
-        let (attempt, retry) = (log.begun, &engine.limits(action).retry);
-        if !fatal && !self.is_overdue(now) && retry.retries(log.failed, log.age(now)) {
-            let pause = retry.jittered_wait_after(log.failed);
-            tracing::info!(
-                saga,
-                id,
-                step,
-                attempt,
-                reason,
-                ?pause,
-                "{} of a saga failed; retrying",
-                action.noun()
-            );
-            let mut write = engine.next_write(&mut journal, now, release || !pause.is_zero());
-            if !pause.is_zero() {
-                write.next = SagaNext::After(self.cap_at_deadline(pause, now));
-            }
-            return Transition { journal, write };
-        }
-        engine.give_up(&mut journal, action);
-        if action.is_compensation() {
-            tracing::error!(
-                saga,
-                id,
-                step,
-                attempts = attempt,
-                reason,
-                "a compensation failed; the step needs manual resolution"
-            );
-        } else {
-            tracing::warn!(
-                saga,
-                id,
-                step,
-                attempts = attempt,
-                reason,
-                in_doubt = journal.attempts(action).in_doubt,
-                "saga failed; compensating"
-            );
-        }
-        let write = engine.next_write(&mut journal, now, release);
-        Transition { journal, write }
+        AttemptOutcome::Unsaved(after_failure(
+            self.instance,
+            self.action,
+            failure,
+            self.is_stopping(),
+        ))
     }
 
     pub(super) fn context(&self) -> StepContext {
@@ -305,13 +289,21 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
             id: Arc::clone(&self.instance.id),
             step: Arc::clone(&self.step().options.name),
             attempt: self.log().begun,
+            input: self.instance.journal.input.as_str().into(),
             state: Arc::default(),
         }
     }
 
     pub(super) fn timeout(&self) -> Duration {
-        let limit = self.instance.engine.limits(self.action).timeout;
-        if self.is_check() { limit } else { self.cap_at_deadline(limit, self.instance.now()) }
+        self.cap_timeout(self.instance.definition.limits(self.action).timeout)
+    }
+
+    /// Ends an attempt at the deadline, except for the pivot's: that would only leave it in doubt.
+    fn cap_timeout(&self, limit: Duration) -> Duration {
+        if self.is_check() || self.step().is_pivot {
+            return limit;
+        }
+        self.instance.cap_at_deadline(&self.instance.journal, limit, self.instance.now())
     }
 
     pub(super) fn injects_rerun(&self) -> bool {
@@ -324,10 +316,10 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
 
     /// Discards the outcome and starts another attempt, as the next holder does after a crash.
     pub(super) fn rerun(&self) -> AttemptOutcome {
-        let engine = self.instance.engine;
+        let definition = self.instance.definition;
         let mut journal = self.instance.journal.clone();
-        journal.record_unsaved(self.action, engine.leaves_doubt(self.action));
-        let write = engine.next_write(&mut journal, self.instance.now(), self.is_stopping());
+        journal.record_unsaved(self.action, definition.leaves_doubt(self.action));
+        let write = definition.next_write(&mut journal, self.instance.now(), self.is_stopping());
         AttemptOutcome::Unsaved(Transition { journal, write })
     }
 
@@ -335,21 +327,12 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         self.stop.is_cancelled()
     }
 
-    /// The time until the saga's deadline, which does not apply to compensations.
-    fn time_left(&self, now: SystemTime) -> Option<Duration> {
-        if self.action.is_compensation() { None } else { self.instance.time_left(now) }
-    }
-
-    fn cap_at_deadline(&self, duration: Duration, now: SystemTime) -> Duration {
-        self.time_left(now).map_or(duration, |left| duration.min(left))
-    }
-
     fn is_overdue(&self, now: SystemTime) -> bool {
-        self.time_left(now).is_some_and(|left| left.is_zero())
+        self.instance.is_overdue(&self.instance.journal, now)
     }
 
     fn step(&self) -> &'a Step<S> {
-        &self.instance.engine.steps[self.action.step()]
+        &self.instance.definition.steps[self.action.step()]
     }
 
     fn log(&self) -> &'a AttemptLog {

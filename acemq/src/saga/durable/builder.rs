@@ -1,24 +1,21 @@
 //! The builders of a durable saga.
 
-use std::{collections::HashSet, fmt, marker::PhantomData, sync::Arc, time::Duration};
+use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use serde::de::DeserializeOwned;
 
 use super::{
-    engine::{Engine, Settings, Step},
-    key,
+    definition::{Definition, Settings, Step},
+    engine::Engine,
+    pivot,
     saga::DurableSaga,
     step_fn::StepFn,
     store::SagaStore,
+    validation,
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
-use crate::{
-    codec::from_json,
-    error::Result,
-    retry::RetryPolicy,
-    saga::step::{StepOptions, build_error},
-};
+use crate::{codec::from_json, error::Result, retry::RetryPolicy, saga::step::build_error};
 
 const DEFAULT_LEASE: Duration = Duration::from_secs(60);
 /// A shorter lease would need constant renewal.
@@ -38,7 +35,14 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
     pub(crate) fn new(saga: String, store: S) -> Self {
         let settings =
             Settings { lease: DEFAULT_LEASE, deadline: None, max_crashes: DEFAULT_MAX_CRASHES };
-        let draft = Draft { saga, store, settings, steps: Vec::new(), state: Arc::new(()) };
+        let draft = Draft {
+            saga,
+            store,
+            settings,
+            steps: Vec::new(),
+            earlier: Vec::new(),
+            state: Arc::new(()),
+        };
         Self { draft, input: PhantomData }
     }
 
@@ -71,13 +75,49 @@ impl<In, S: SagaStore> DurableSagaBuilder<In, S> {
         self,
         state: State,
     ) -> DurableSagaBuilder<In, S, State> {
-        let Draft { saga, store, settings, steps, .. } = self.draft;
-        let draft = Draft { saga, store, settings, steps, state: Arc::new(state) };
+        let Draft { saga, store, settings, steps, earlier, .. } = self.draft;
+        let draft = Draft { saga, store, settings, steps, earlier, state: Arc::new(state) };
         DurableSagaBuilder { draft, input: PhantomData }
     }
 }
 
 impl<In, S: SagaStore, State> DurableSagaBuilder<In, S, State> {
+    /// Also serves the instances that began with the steps of `earlier`, which is this saga as an
+    /// earlier release built it. Call it once for each list of steps that still has unfinished or
+    /// unresolved instances; `acemq saga steps` counts them.
+    ///
+    /// New instances get the new steps. Each older one keeps its steps, hook and settings, and all
+    /// share this saga's store and worker. An id stays unique across all lists, so a repeated request
+    /// does not start a second instance.
+    ///
+    /// You need it when you add, remove, rename or reorder a step, make one wait, or add a
+    /// [hook](Self::on_failure) or a [pivot](DurableStepBuilder::pivot). [`build`](DurableStepBuilder::build)
+    /// refuses a saga with another name, and the same list twice.
+    ///
+    /// ```
+    /// use acemq::{Saga, saga::{MemorySagaStore, StepContext}};
+    /// # async fn charge(cents: u32, _: StepContext) -> anyhow::Result<u32> { Ok(cents) }
+    /// # async fn refund(_: u32, _: StepContext) -> anyhow::Result<()> { Ok(()) }
+    /// # use {charge as insure, refund as uninsure};
+    ///
+    /// let store = MemorySagaStore::new();
+    /// let without_insurance =
+    ///     Saga::durable("order", store.clone()).external_step("charge", charge, refund).build()?;
+    /// let order = Saga::durable("order", store)
+    ///     .with_earlier(without_insurance)
+    ///     .external_step("charge", charge, refund)
+    ///     .external_step("insure", insure, uninsure)
+    ///     .build()?;
+    /// # Ok::<_, acemq::Error>(())
+    /// ```
+    pub fn with_earlier<EarlierIn, EarlierOut>(
+        mut self,
+        earlier: DurableSaga<EarlierIn, EarlierOut, S>,
+    ) -> Self {
+        self.draft.earlier.push(earlier.engine);
+        self
+    }
+
     /// Sets the lease duration, which is how long a crash delays an instance before another process
     /// takes over. The lease is renewed while a step runs. Default 60 seconds, clamped to between
     /// 50 milliseconds and one day.
@@ -88,7 +128,8 @@ impl<In, S: SagaStore, State> DurableSagaBuilder<In, S, State> {
 
     /// Limits the total time for an instance's steps, from its creation on the store's clock. At
     /// the deadline, the current step fails and compensation starts. Compensation has no deadline.
-    /// The deadline is stored and survives a crash. Default: none.
+    /// The deadline is stored and survives a crash. It ceases once the
+    /// [pivot](DurableStepBuilder::pivot) may have happened. Default: none.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.draft.settings.deadline = Some(deadline);
         self
@@ -135,21 +176,28 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
         self
     }
 
-    /// Sets the step's retry policy. Default: 10 attempts in about 4 minutes, or one for a
-    /// [message step](Self::message_step).
+    /// Sets the step's retry policy. Default: 10 attempts in about 4 minutes, and no limit from the
+    /// [pivot](Self::pivot) on.
     ///
     /// Delays are stored as due times, so they survive a crash and hold no lease.
     /// [`give_up_after`](RetryPolicy::give_up_after) counts from the first attempt. A
     /// [fatal](crate::fatal) error or a failure reply is not retried.
+    ///
+    /// Avoid it on a [message step](Self::message_step), where it logs a warning. Each attempt sends
+    /// the command under a new id, so the receiver can handle it twice.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.latest.options.limits.set_retry(policy);
+        self.latest.is_retry_chosen = true;
         self
     }
 
-    /// Sets the timeout after which an attempt fails. For a message step, this is the reply
-    /// timeout. For a [waiting step](Self::wait_until), it limits each check. Default 30 seconds.
+    /// Sets the timeout after which an attempt fails. For a [waiting step](Self::wait_until), it
+    /// limits each check. Default 30 seconds.
+    ///
+    /// For a [message step](Self::message_step), this is the reply timeout. Default 30 minutes.
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.latest.options.limits.timeout = limit;
+        self.latest.default_reply_timeout = None;
         self
     }
 
@@ -172,13 +220,26 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
     /// [`ErrorKind::Config`] for an empty saga or step name, a saga name with a slash or over 100
     /// bytes, duplicate step names, a zero timeout or deadline, an invalid retry policy, a message
     /// step on a store without an outbox, or [`on_timeout`](Self::on_timeout) on a step that does not
-    /// wait.
+    /// wait. Also as described for [`pivot`](Self::pivot) and
+    /// [`with_earlier`](DurableSagaBuilder::with_earlier).
     pub fn build(self) -> Result<DurableSaga<In, N, S>> {
-        let draft = self.finish_step();
-        draft.validate()?;
-        draft.steps.iter().for_each(|step| warn_without_retries(&draft.saga, step));
-        let Draft { saga, store, settings, steps, .. } = draft;
-        Ok(DurableSaga::new(Engine::new(saga, store, settings, steps)))
+        let Draft { saga, store, settings, mut steps, earlier, .. } = self.finish_step();
+        if let Some(other) = earlier.iter().find(|earlier| *earlier.saga != saga) {
+            let reason = format!(
+                "`with_earlier` got the saga \"{}\"; one with another name needs its own worker",
+                other.saga
+            );
+            return Err(build_error(&saga, &reason));
+        }
+        pivot::lift_default_retries(&mut steps);
+        let earlier = earlier.iter().flat_map(|earlier| earlier.definitions()).cloned().collect();
+        let engine = Engine::new(saga, store, Definition::new(steps, settings), earlier);
+        validation::validate(&engine)?;
+        for step in &engine.newest.steps {
+            validation::warn_without_retries(&engine.saga, step);
+            validation::warn_about_resends(&engine.saga, step);
+        }
+        Ok(DurableSaga::new(engine))
     }
 
     pub(super) fn finish_step(self) -> Draft<S, State> {
@@ -202,7 +263,8 @@ pub(super) struct Draft<S, State> {
     saga: String,
     store: S,
     settings: Settings,
-    steps: Vec<Step<S>>,
+    pub(super) steps: Vec<Step<S>>,
+    earlier: Vec<Arc<Engine<S>>>,
     pub(super) state: Arc<State>,
 }
 
@@ -212,17 +274,7 @@ impl<S: SagaStore, State> Draft<S, State> {
         name: String,
         action: StepFn<S>,
     ) -> DurableStepBuilder<In, Cur, N, S, State> {
-        let latest = Step {
-            options: StepOptions::new(name),
-            action,
-            compensation: None,
-            in_doubt: None,
-            undo: None,
-            check_reply: None,
-            wait_limit: None,
-            on_timeout: None,
-        };
-        DurableStepBuilder { draft: self, latest, types: PhantomData }
+        DurableStepBuilder { draft: self, latest: Step::new(name, action), types: PhantomData }
     }
 
     pub(super) fn add_message_step<In, Cur, N: DeserializeOwned>(
@@ -233,75 +285,5 @@ impl<S: SagaStore, State> Draft<S, State> {
         let mut builder = self.add_step(name, action);
         builder.latest.check_reply = Some(|reply| from_json::<N>(reply).map(drop));
         builder
-    }
-
-    fn validate(&self) -> Result<()> {
-        let saga = &self.saga;
-        if saga.is_empty() {
-            return Err(build_error(saga, "the saga name is empty"));
-        }
-        if let Some(reason) = key::name_error(saga) {
-            return Err(build_error(saga, &reason));
-        }
-        if self.settings.deadline.is_some_and(|deadline| deadline.is_zero()) {
-            return Err(build_error(saga, "the deadline must be greater than zero"));
-        }
-        let mut seen = HashSet::new();
-        for step in &self.steps {
-            let options = &step.options;
-            options.validate(saga)?;
-            if !seen.insert(&*options.name) {
-                let reason = format!("duplicate step name \"{}\"", options.name);
-                return Err(build_error(saga, &reason));
-            }
-            if options.limits.errors_in_doubt && step.action.is_fenced() {
-                let reason = format!(
-                    "step \"{}\" commits with the saga's progress, so `errors_in_doubt` does not \
-                     apply; call other systems from an `external_step`",
-                    options.name
-                );
-                return Err(build_error(saga, &reason));
-            }
-            if step.wait_limit.is_some_and(|limit| limit.is_zero()) {
-                let reason =
-                    format!("the wait of step \"{}\" must be longer than zero", options.name);
-                return Err(build_error(saga, &reason));
-            }
-            if step.on_timeout.is_some() && step.wait_limit.is_none() {
-                let reason = format!(
-                    "step \"{}\" does not wait; call `on_timeout` directly after `wait_until`",
-                    options.name
-                );
-                return Err(build_error(saga, &reason));
-            }
-            if step.sends_messages() && !self.store.sends() {
-                let reason = format!(
-                    "step \"{}\" sends messages but the store has no outbox; set one with `outbox`",
-                    options.name
-                );
-                return Err(build_error(saga, &reason));
-            }
-        }
-        Ok(())
-    }
-}
-
-/// A function outside a transaction usually calls another system, which fails now and then.
-fn warn_without_retries<S>(saga: &str, step: &Step<S>) {
-    let Step { options, action, compensation, in_doubt, .. } = step;
-    if !action.is_fenced() && !options.limits.is_retry_set {
-        tracing::warn!(
-            %saga, step = %options.name,
-            "the step has no retry policy, so one transient error fails the saga; use \
-             `external_step`, or set `retry`, with `RetryPolicy::none()` if that is intended"
-        );
-    }
-    let calls_out = compensation.iter().chain(in_doubt).any(|undo| !undo.is_fenced());
-    if calls_out && !options.compensation_limits.is_retry_set {
-        tracing::warn!(
-            %saga, step = %options.name,
-            "the compensation has no retry policy, so one transient error leaves the saga \
-             unresolved; set `compensation_retry`, with `RetryPolicy::none()` if that is intended"
-        );
     }
 }

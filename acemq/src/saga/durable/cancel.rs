@@ -1,9 +1,8 @@
 //! Cancels an instance in the caller's transaction.
 
 use super::{
-    cancellation::{fail, has_unsaved_attempt},
+    cancellation::{call_end, fail, has_unsaved_attempt},
     engine::Engine,
-    journal::{Journal, NextAction},
     key,
     locked::{self, Decision},
     saga::DurableSaga,
@@ -21,7 +20,8 @@ pub enum CancelOutcome {
     /// Once you commit, the instance can no longer complete. It ends
     /// [compensated](SagaStatus::Compensated) or [unresolved](SagaStatus::Unresolved).
     Accepted,
-    /// All steps have succeeded, and nothing will be undone.
+    /// It is too late, and nothing will be undone. All steps have succeeded, or the
+    /// [pivot](super::DurableStepBuilder::pivot) has.
     AlreadyCompleted,
     /// The instance had failed or been cancelled before. It is compensating, compensated or unresolved.
     AlreadyFailed(SagaStatus),
@@ -35,15 +35,18 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// [failure](super::SagaInstance::failure), up to about 1,000 characters.
     ///
     /// A running transactional step rolls back. An external step that has started, and a message step
-    /// that has sent its message, are undone too. So that the undo cannot overlap a running external
-    /// step, it starts up to one [`lease`](super::DurableSagaBuilder::lease) later.
+    /// that has sent its message, are undone too. So that the undo cannot overtake a running external
+    /// step, compensation starts only when that step's [`lease`](super::DurableSagaBuilder::lease) and
+    /// [`timeout`](super::DurableStepBuilder::timeout) have passed.
     ///
     /// It locks the instance's row until the transaction ends. Call it after your own writes, so that
     /// it cannot deadlock with a transactional step.
     ///
     /// # Errors
-    /// - [`ErrorKind::Conflict`] if the instance has a different list of steps and is in the middle of
-    ///   one. Try again, or use the saga that has its steps.
+    /// - [`ErrorKind::InDoubt`] while the [pivot](super::DurableStepBuilder::pivot) may have happened.
+    ///   Nothing is changed. Try again later.
+    /// - A transient [`ErrorKind::Conflict`] if acemq 0.1.3 is running one of the instance's steps, and
+    ///   this process lacks that list of steps.
     /// - [`ErrorKind::Decode`] if the stored state is unreadable, and the errors of an invalid id.
     /// - A store error, as in [`notify`](Self::notify).
     ///
@@ -73,8 +76,10 @@ fn decide<S>(
     stored: &StoredSaga,
     reason: &str,
 ) -> Result<Decision<CancelOutcome>> {
-    let has_steps = stored.steps == engine.fingerprint;
-    let journal = if has_steps { engine.read_journal(stored)? } else { Journal::of(stored)? };
+    let mut journal = engine.read_journal(stored)?;
+    if journal.is_past_pivot() {
+        return Ok((CancelOutcome::AlreadyCompleted, None));
+    }
     let Some(step) = journal.current_step() else {
         let outcome = match journal.failed {
             Some(_) => CancelOutcome::AlreadyFailed(stored.status),
@@ -82,15 +87,30 @@ fn decide<S>(
         };
         return Ok((outcome, None));
     };
-    let is_interrupted = has_unsaved_attempt(stored, &journal, step);
-    if is_interrupted && !has_steps {
-        let text = format!(
-            "cannot cancel saga {}: it is in the middle of a step, and this process has a different \
-             list of steps; try again, or cancel it with the saga that has its steps",
-            stored.key
-        );
-        return Err(Error::new(ErrorKind::Conflict, text));
+    let mut interrupted_call = None;
+    if has_unsaved_attempt(stored, &journal, step) {
+        // The journal knows best, because the holder's release may have another kind of step.
+        let own = engine.definition_of(stored).map(|definition| definition.effect(step));
+        let effect = journal.steps[step].effect.or(own).ok_or_else(|| unknown_step(stored))?;
+        journal.steps[step].effect = Some(effect);
+        interrupted_call = effect.overrun().map(|overrun| call_end(stored, overrun));
     }
-    let may_have_effect = is_interrupted && engine.leaves_doubt(NextAction::Run(step));
-    Ok((CancelOutcome::Accepted, Some(fail(stored, journal, step, may_have_effect, reason))))
+    if journal.may_be_past_pivot() || (interrupted_call.is_some() && journal.pivot == Some(step)) {
+        let text = format!(
+            "cannot cancel saga {}: it is not known yet whether its pivot \"{}\" has happened; try \
+             again later",
+            stored.key, journal.steps[step].name
+        );
+        return Err(Error::new(ErrorKind::InDoubt, text));
+    }
+    Ok((CancelOutcome::Accepted, Some(fail(stored, journal, step, interrupted_call, reason))))
+}
+
+fn unknown_step(stored: &StoredSaga) -> Error {
+    let text = format!(
+        "cannot cancel saga {}: it is in the middle of a step, and this process has a different list \
+         of steps; try again, or register its steps with `with_earlier`",
+        stored.key
+    );
+    Error::new(ErrorKind::Conflict, text).transient()
 }

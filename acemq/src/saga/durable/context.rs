@@ -2,6 +2,11 @@
 
 use std::{fmt, sync::Arc};
 
+use serde::de::DeserializeOwned;
+
+use super::input;
+use crate::error::Result;
+
 /// Identifies the instance and attempt for a durable step or compensation, and gives it the saga's
 /// [state](super::DurableSagaBuilder::with_state).
 ///
@@ -12,19 +17,32 @@ pub struct StepContext<State = ()> {
     pub(super) id: Arc<str>,
     pub(super) step: Arc<str>,
     pub(super) attempt: u32,
+    /// The saga's input, as JSON.
+    pub(super) input: Arc<str>,
     pub(super) state: Arc<State>,
 }
 
 impl<State> StepContext<State> {
     pub(super) fn with_state<Other>(self, state: &Arc<Other>) -> StepContext<Other> {
-        let Self { saga, id, step, attempt, .. } = self;
-        StepContext { saga, id, step, attempt, state: Arc::clone(state) }
+        let Self { saga, id, step, attempt, input, .. } = self;
+        StepContext { saga, id, step, attempt, input, state: Arc::clone(state) }
     }
 
     /// The value passed to [`with_state`](super::DurableSagaBuilder::with_state).
     #[must_use]
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    /// Decodes the input that the instance began with. Use it in a step whose own input is a reply, or
+    /// another value that lacks what the step needs.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Decode`](crate::ErrorKind::Decode) if the stored input is not a `T`. Return that
+    /// error from the step: the instance is then [stranded](super::SagaInstance::stranded) until a
+    /// release can read it, and uses no attempt.
+    pub fn input<T: DeserializeOwned>(&self) -> Result<T> {
+        input::decode_saga_input(&self.input)
     }
 
     /// The saga's name.
@@ -68,12 +86,13 @@ impl<State> Clone for StepContext<State> {
             id: Arc::clone(&self.id),
             step: Arc::clone(&self.step),
             attempt: self.attempt,
+            input: Arc::clone(&self.input),
             state: Arc::clone(&self.state),
         }
     }
 }
 
-// Leaves out the state, which may hold credentials.
+// Leaves out the input and the state, which may hold credentials.
 impl<State> fmt::Debug for StepContext<State> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StepContext")

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use super::journal::Journal;
+use super::{cause::FailureCause, journal::Journal};
 
 /// Checks that any journal that parses can be finished, whether its steps succeed or fail, and
 /// round-trips after every action.
@@ -17,13 +17,13 @@ fn finish(mut journal: Journal, steps_succeed: bool) {
     let has_finished = (0..journal.steps.len() + 2).any(|_| {
         assert_eq!(Journal::parse(&journal.to_json()).as_ref(), Ok(&journal));
         let Some(action) = journal.next_action(|_, _| true) else { return true };
-        journal.count_crashes(action, u32::MAX);
+        journal.count_crashes(action, u32::MAX, true);
         journal.start_attempt(action, UNIX_EPOCH);
         journal.attempts(action).age(UNIX_EPOCH);
         if steps_succeed || action.is_compensation() {
             journal.record_success(action, "null".into(), UNIX_EPOCH);
         } else {
-            journal.give_up(action, true);
+            journal.give_up(action, FailureCause::Failed, true);
         }
         false
     });

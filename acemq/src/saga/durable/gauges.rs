@@ -2,8 +2,15 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{status::SagaStatus, store::SagaStore};
-use crate::telemetry::{SAMPLE_LIMIT, SampledGauges};
+use super::{
+    journal_json::Mark,
+    status::SagaStatus,
+    store::{SagaQuery, SagaStore},
+};
+use crate::{
+    error::Result,
+    telemetry::{SAMPLE_LIMIT, SampledGauges},
+};
 
 /// Completed and compensated instances are left out: their number depends only on purging.
 const STATUSES: [SagaStatus; 4] =
@@ -12,6 +19,9 @@ const STATUSES: [SagaStatus; 4] =
 /// The waiting instances that a sample reads on average. Any number of them is healthy, so counting
 /// them all each time would keep the database of an idle worker busy.
 const WAITING_PER_SAMPLE: u64 = 1_000;
+
+/// The most halted or retrying instances that a sample reads.
+const MAX_MARKED: usize = 1_000;
 
 /// Samples the store until the future is dropped. It never completes.
 pub(super) async fn sample(store: &impl SagaStore, saga: &str) {
@@ -31,7 +41,19 @@ pub(super) async fn sample(store: &impl SagaStore, saga: &str) {
                 _ => store.count(saga, status, SAMPLE_LIMIT).await?,
             } as f64;
         }
-        Ok(counts)
+        let [running, waiting, compensating, unresolved] = counts;
+        let halted = count_marked(store, saga, Mark::Halted).await?;
+        let retrying = count_marked(store, saga, Mark::Retrying).await?;
+        Ok([running, waiting, compensating, unresolved, halted, retrying])
     };
     SampledGauges::of_saga(saga, STATUSES.map(|status| status.to_string())).sample(read).await;
+}
+
+async fn count_marked(store: &impl SagaStore, saga: &str, mark: Mark) -> Result<f64> {
+    let mut count = 0;
+    for &status in mark.statuses() {
+        let query = SagaQuery { limit: MAX_MARKED - count, ..SagaQuery::new(saga, status) };
+        count += store.list_with_prefix(&query, mark.prefix()).await?.len();
+    }
+    Ok(count as f64)
 }

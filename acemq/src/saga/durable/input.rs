@@ -1,12 +1,12 @@
 //! Decodes the stored input of a step, and names the field that does not match.
 
-use std::ops::Range;
+use std::{fmt, iter::successors, ops::Range};
 
 use serde::de::DeserializeOwned;
 
 use crate::{
     codec::from_json,
-    error::{Error, Result},
+    error::{Error, HandlerError, Result},
 };
 
 pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Result<T> {
@@ -14,6 +14,32 @@ pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Result<T> {
         Some(field) => Error::new(error.kind(), format!("field `{field}`: {error}")),
         None => error,
     })
+}
+
+/// The source of an error of [`decode_saga_input`], by which it is recognized inside a step's error.
+#[derive(Debug)]
+struct SagaInputMismatch(Error);
+
+impl fmt::Display for SagaInputMismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl std::error::Error for SagaInputMismatch {}
+
+pub(super) fn decode_saga_input<T: DeserializeOwned>(json: &str) -> Result<T> {
+    decode(json).map_err(|error| {
+        let text = format!("cannot read the saga's input: {error}");
+        Error::new(error.kind(), text).with_source(SagaInputMismatch(error))
+    })
+}
+
+/// Why a step could not read the saga's input, if that is its error. A fatal error stays a refusal.
+pub(super) fn saga_input_mismatch(error: &HandlerError) -> Option<&Error> {
+    let mut causes = successors(Some(error.cause()), |&cause| cause.source());
+    let mismatch = causes.find_map(|cause| cause.downcast_ref::<SagaInputMismatch>())?;
+    (!error.is_fatal()).then_some(&mismatch.0)
 }
 
 /// The innermost struct field around the error. serde names a missing field, but gives only the

@@ -4,11 +4,13 @@ use std::time::SystemTime;
 
 use super::{
     cancellation,
-    journal::{AttemptLog, Journal, Stage, StepEntry, from_micros},
+    cause::FailureCause,
+    entry::{AttemptLog, Stage, StepEntry, from_micros},
+    journal::Journal,
+    journal_json::stranded_reason,
     key,
     status::SagaStatus,
     store::StoredSaga,
-    stranded,
 };
 use crate::{
     error::HandlerError,
@@ -29,11 +31,22 @@ pub struct SagaInstance {
     pub input: String,
     /// The steps, in order.
     pub steps: Vec<SagaStep>,
+    /// The [failure hook](super::DurableSagaBuilder::on_failure), under the name `on_failure`. It is
+    /// [`Pending`](SagaStepStatus::Pending) until it has run, and its attempts are in
+    /// [`compensation`](SagaStep::compensation).
+    pub on_failure: Option<SagaStep>,
+    /// Why the instance has [failed](Self::failure) or [halted](Self::is_halted).
+    pub cause: Option<FailureCause>,
+    /// Whether its [current step](Self::current_step) has given up, at or after the
+    /// [pivot](super::DurableStepBuilder::pivot). Its status stays [`Running`](SagaStatus::Running),
+    /// but nothing runs until it is [resumed](super::SagaInstances::resume).
+    pub is_halted: bool,
     /// Whether a process holds the lease.
     pub is_held: bool,
-    /// When the instance can next be claimed: the end of its delay or lease. `None` once finished.
+    /// When the instance can next be claimed: the end of its delay or lease. `None` once finished,
+    /// and while it is halted.
     pub due_at: Option<SystemTime>,
-    /// The deadline for its steps.
+    /// The deadline for its steps. `None` once its pivot may have happened.
     pub deadline_at: Option<SystemTime>,
     /// When it was created.
     pub created_at: SystemTime,
@@ -42,7 +55,7 @@ pub struct SagaInstance {
     /// The error, if the stored state is unreadable. `steps` is then empty.
     pub fault: Option<String>,
     /// The reason, if the last worker that tried could not decode the input of the next step or
-    /// compensation. Workers try again at least once a minute.
+    /// compensation, or lacked the undo of a cancelled call. Workers try again at least once a minute.
     pub stranded: Option<String>,
     /// When the [current step](Self::current_step) stops waiting for its condition or reply. `None`
     /// unless the instance is [waiting](SagaStatus::Waiting).
@@ -52,8 +65,10 @@ pub struct SagaInstance {
     pub is_abandoned: bool,
     /// Whether [`SagaInstances::cancel`](super::SagaInstances::cancel) would accept it now.
     pub is_cancellable: bool,
-    /// The index of the failed step, and whether its error was fatal.
-    failed: Option<(usize, bool)>,
+    /// The name of the failed step, and whether its error was fatal.
+    failed: Option<(String, bool)>,
+    /// The name of the step that is being retried.
+    retrying: Option<String>,
 }
 
 /// A step of an instance.
@@ -72,6 +87,8 @@ pub struct SagaStep {
     pub compensation: StepAttempts,
     /// Whether the step may have taken effect despite failing.
     pub is_in_doubt: bool,
+    /// Whether it is the saga's [pivot](super::DurableStepBuilder::pivot).
+    pub is_pivot: bool,
     /// The note recorded on manual resolution.
     pub note: Option<String>,
     /// Whether its wait has timed out, so that its output is that of `on_timeout`.
@@ -89,7 +106,7 @@ pub enum SagaStepStatus {
     Done,
     /// The step failed.
     Failed,
-    /// The step has not started, is running or is waiting for a retry.
+    /// The step has not started, is running, is waiting for a retry or has halted.
     Pending,
     /// The step was resolved manually.
     Resolved,
@@ -127,17 +144,21 @@ impl SagaInstance {
             status: stored.status,
             input: String::new(),
             steps: Vec::new(),
+            on_failure: None,
+            cause: None,
+            is_halted: false,
             is_held: stored.is_held,
             due_at: stored.due_at,
             deadline_at: stored.deadline_at,
             created_at: stored.created_at,
             updated_at: stored.updated_at,
             fault: None,
-            stranded: stranded::reason(&stored.state),
+            stranded: stranded_reason(&stored.state),
             waits_until: None,
             is_abandoned: false,
             is_cancellable: false,
             failed: None,
+            retrying: None,
         };
         match Journal::of(&stored) {
             Ok(journal) => instance.add_progress(&stored, journal),
@@ -151,41 +172,70 @@ impl SagaInstance {
         self.waits_until = waits_until(stored, &journal);
         self.is_abandoned = journal.is_abandoned();
         self.is_cancellable = cancellation::step_at_rest(stored, &journal).is_some();
-        self.failed = journal.failed.map(|step| (step, journal.steps[step].action.fatal));
-        let step = |entry| SagaStep::from_entry(entry, stored.status);
-        self.steps = journal.steps.into_iter().map(step).collect();
+        self.cause = journal.cause();
+        self.is_halted = journal.halted;
+        let failed = journal.failed.map(|step| &journal.steps[step]);
+        self.failed = failed.map(|entry| (entry.name.clone(), entry.action.fatal));
+        let retrying = journal.retrying().filter(|_| !stored.status.is_over());
+        self.retrying = retrying.map(|action| journal.steps[action.step()].label().to_owned());
+        for (index, entry) in journal.steps.into_iter().enumerate() {
+            let is_hook = entry.is_hook();
+            let step = SagaStep::from_entry(entry, stored.status, journal.pivot == Some(index));
+            if is_hook {
+                self.on_failure = Some(step);
+            } else {
+                self.steps.push(step);
+            }
+        }
         self.input = journal.input;
     }
 
-    /// The step that is running, waiting or next to run. `None` once the instance has completed or
+    /// The step that is running, waiting, halted or next to run. `None` once the instance has completed or
     /// [failed](Self::failure).
     #[must_use]
     pub fn current_step(&self) -> Option<&SagaStep> {
         self.steps.iter().find(|step| step.made.is_none()).filter(|_| self.failed.is_none())
     }
 
-    /// The failure that started the compensation. After a [`cancel`](super::DurableSaga::cancel), its
-    /// reason is `cancelled: ` and yours. `None` while a step is still being retried.
+    /// The failure that started the compensation. `None` while a step is still being retried, or has
+    /// halted. After a [`cancel`](super::DurableSaga::cancel), its reason is `cancelled: ` and yours.
+    /// Branch on [`cause`](Self::cause), and not on that text.
     #[must_use]
     pub fn failure(&self) -> Option<StepFailure> {
-        let (index, is_fatal) = self.failed?;
-        let SagaStep { name, attempts, is_in_doubt, .. } = self.steps.get(index)?;
+        let (failed, is_fatal) = self.failed.as_ref()?;
+        let SagaStep { name, attempts, is_in_doubt, .. } = self.step(failed)?;
         let reason = attempts.failure.clone().unwrap_or_else(|| "no reason given".to_owned());
         let error =
-            if is_fatal { HandlerError::fatal(reason) } else { HandlerError::transient(reason) };
+            if *is_fatal { HandlerError::fatal(reason) } else { HandlerError::transient(reason) };
         let step = name.as_str().into();
         Some(StepFailure::new(step, StepPhase::Action, attempts.begun, *is_in_doubt, error))
     }
 
-    /// Finds a step by name.
+    /// Whether its [pivot](super::DurableStepBuilder::pivot) has succeeded, so that it can no longer
+    /// be cancelled.
     #[must_use]
-    pub fn step(&self, name: &str) -> Option<&SagaStep> {
-        self.steps.iter().find(|step| step.name == name)
+    pub fn is_past_pivot(&self) -> bool {
+        self.steps.iter().any(|step| step.is_pivot && step.made.is_some())
     }
 
-    /// The steps that need manual resolution.
+    /// The step that keeps failing and will be tried again, with the attempts at it or at its
+    /// compensation. It has failed at least twice, over at least 30 seconds.
+    #[must_use]
+    pub fn retrying(&self) -> Option<(&SagaStep, &StepAttempts)> {
+        let step = self.step(self.retrying.as_ref()?)?;
+        Some((step, if self.failed.is_some() { &step.compensation } else { &step.attempts }))
+    }
+
+    /// Finds a step, or the failure hook, by name.
+    #[must_use]
+    pub fn step(&self, name: &str) -> Option<&SagaStep> {
+        self.steps.iter().chain(&self.on_failure).find(|step| step.name == name)
+    }
+
+    /// The steps that need manual resolution, and the failure hook if it does.
     pub fn unresolved(&self) -> impl Iterator<Item = &SagaStep> {
-        self.steps.iter().filter(|step| step.status == SagaStepStatus::Unresolved)
+        let steps = self.steps.iter().chain(&self.on_failure);
+        steps.filter(|step| step.status == SagaStepStatus::Unresolved)
     }
 }
 
@@ -199,8 +249,11 @@ fn waits_until(stored: &StoredSaga, journal: &Journal) -> Option<SystemTime> {
 }
 
 impl SagaStep {
-    fn from_entry(entry: StepEntry, instance: SagaStatus) -> Self {
+    fn from_entry(entry: StepEntry, instance: SagaStatus, is_pivot: bool) -> Self {
         let status = match entry.stage {
+            // The hook is stored as the compensation of a step that is done.
+            Stage::Done if entry.is_hook() => SagaStepStatus::Pending,
+            Stage::Undone if entry.is_hook() => SagaStepStatus::Done,
             Stage::Pending if entry.awaits_condition() => SagaStepStatus::Waiting,
             // The worker found no in-doubt handler for it.
             Stage::Failed if entry.action.in_doubt && instance == SagaStatus::Unresolved => {
@@ -215,12 +268,13 @@ impl SagaStep {
             Stage::Resolved => SagaStepStatus::Resolved,
         };
         Self {
-            name: entry.name,
+            name: entry.label().to_owned(),
             status,
             made: entry.made,
             is_in_doubt: entry.action.in_doubt,
             attempts: StepAttempts::from_log(entry.action),
             compensation: StepAttempts::from_log(entry.undo),
+            is_pivot,
             note: entry.note,
             has_timed_out: entry.wait.is_some_and(|wait| wait.timed_out),
         }

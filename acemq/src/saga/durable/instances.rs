@@ -4,20 +4,21 @@ use std::{fmt, time::Duration};
 
 use super::{
     cancellation,
+    entry::{AttemptLog, Stage},
+    filter::SagaFilter,
     instance::SagaInstance,
-    journal::{AttemptLog, Journal, Stage},
+    journal::Journal,
     key,
     signal::Signal,
     status::SagaStatus,
-    store::{SagaNext, SagaQuery, SagaStore, SagaWrite, StoredSaga},
+    store::{SagaNext, SagaStore, SagaWrite, StoredSaga},
 };
 use crate::{error::Result, runtime::store_call::bounded_as};
 
-const DEFAULT_LIMIT: usize = 100;
 /// The number of tries at an update that loses to concurrent changes.
 const MAX_UPDATE_TRIES: usize = 5;
 
-/// Lists, cancels and resolves a saga's stored instances. It needs only the saga's name, so admin
+/// Lists, resumes, cancels and resolves a saga's stored instances. It needs only the saga's name, so admin
 /// tools can use it without the step definitions. Also returned by
 /// [`DurableSaga::instances`](super::DurableSaga::instances).
 ///
@@ -54,58 +55,10 @@ pub enum SagaResolution {
     /// The instance or step does not exist.
     NotFound,
     /// The step is not unresolved, or it has no failed compensation to retry because it is in doubt
-    /// without an in-doubt handler. Also returned for abandoning a finished instance, and for
-    /// cancelling one that has completed or failed.
+    /// without an in-doubt handler. Also returned for abandoning a finished instance, for
+    /// cancelling one that has completed, failed or passed its pivot, and for resuming one that neither
+    /// has halted nor waits for a condition.
     NotUnresolved,
-}
-
-/// A filter for [`SagaInstances::list`].
-#[derive(Clone, Debug)]
-#[must_use = "a filter does nothing until it is given to `list`"]
-pub struct SagaFilter {
-    statuses: Vec<SagaStatus>,
-    unchanged_for: Duration,
-    limit: usize,
-}
-
-impl SagaFilter {
-    /// Matches all instances, with a limit of 100.
-    pub fn new() -> Self {
-        Self { statuses: Vec::new(), unchanged_for: Duration::ZERO, limit: DEFAULT_LIMIT }
-    }
-
-    /// Matches this status. Call it again to match additional statuses.
-    pub fn status(mut self, status: SagaStatus) -> Self {
-        if !self.statuses.contains(&status) {
-            self.statuses.push(status);
-        }
-        self
-    }
-
-    /// Matches unfinished instances.
-    pub fn going_on(self) -> Self {
-        self.status(SagaStatus::Running)
-            .status(SagaStatus::Waiting)
-            .status(SagaStatus::Compensating)
-    }
-
-    /// Matches instances unchanged for at least `age`.
-    pub fn unchanged_for(mut self, age: Duration) -> Self {
-        self.unchanged_for = age;
-        self
-    }
-
-    /// Limits the number of results. Default 100.
-    pub fn limit(mut self, limit: usize) -> Self {
-        self.limit = limit;
-        self
-    }
-}
-
-impl Default for SagaFilter {
-    fn default() -> Self {
-        Self::new()
-    }
 }
 
 impl<'s, S: SagaStore> SagaInstances<'s, S> {
@@ -135,17 +88,15 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     /// # Errors
     /// A store error. Unreadable state is reported in [`SagaInstance::fault`] instead.
     pub async fn list(&self, filter: &SagaFilter) -> Result<Vec<SagaInstance>> {
-        let all = SagaStatus::ALL;
-        let statuses = if filter.statuses.is_empty() { &all[..] } else { &filter.statuses };
         let mut found = Vec::new();
-        for &status in statuses {
-            let query = SagaQuery {
-                saga: self.saga.clone(),
-                status,
-                unchanged_for: filter.unchanged_for,
-                limit: filter.limit,
+        for (query, mark) in filter.queries(&self.saga) {
+            let list = || async {
+                match mark {
+                    Some(mark) => self.store.list_with_prefix(&query, mark.prefix()).await,
+                    None => self.store.list(&query).await,
+                }
             };
-            found.extend(bounded_as("list sagas", || self.store.list(&query)).await?);
+            found.extend(bounded_as("list sagas", list).await?);
         }
         found.sort_by(|a, b| (a.updated_at, &a.key).cmp(&(b.updated_at, &b.key)));
         found.truncate(filter.limit);
@@ -187,47 +138,96 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
             let now = SagaNext::After(Duration::ZERO);
             Some(SagaWrite::new(SagaStatus::Compensating, journal.to_json(), now))
         };
-        let resolution = self.update_unresolved(id, step, reschedule).await?;
-        if let Some(signal) = self.signal {
-            signal.wake();
-        }
-        Ok(resolution)
+        self.update_unresolved(id, step, reschedule).await
+    }
+
+    /// Resumes a [halted](SagaInstance::is_halted) instance, or makes a
+    /// [waiting step](super::DurableStepBuilder::wait_until) check its condition again, as after a
+    /// forgotten [`notify`](super::DurableSaga::notify).
+    ///
+    /// A halted step runs again, with a fresh retry budget. A message step sends its command again,
+    /// under a new id, so first make sure that the earlier one cannot take effect. A wait that has
+    /// timed out checks once, and halts again if it finds nothing.
+    ///
+    /// Returns [`GoesOn`](SagaResolution::GoesOn) while a process holds the instance, and
+    /// [`NotUnresolved`](SagaResolution::NotUnresolved) if there is nothing to resume.
+    ///
+    /// # Errors
+    /// The errors of [`find`](Self::find), or unreadable state.
+    pub async fn resume(&self, id: &str) -> Result<SagaResolution> {
+        self.update(id, None, |stored, mut journal| {
+            let step = journal.current_step().ok_or(SagaResolution::NotUnresolved)?;
+            if stored.is_held {
+                return Err(SagaResolution::GoesOn);
+            }
+            if journal.halted {
+                journal.resume(step, stored.read_at);
+            } else if journal.steps[step].awaits_condition() {
+                journal.check_again(step, stored.read_at);
+            } else {
+                return Err(SagaResolution::NotUnresolved);
+            }
+            Ok(journal.hand_over(Duration::ZERO))
+        })
+        .await
+    }
+
+    /// Declares that the [pivot](super::DurableStepBuilder::pivot) at which an instance has halted did
+    /// not happen, and cannot happen any more. The instance then fails as if it was cancelled with the
+    /// reason `note`, and a worker compensates it. Ask the other system first: this cannot be reverted.
+    ///
+    /// Returns [`NotUnresolved`](SagaResolution::NotUnresolved) unless the instance has halted at its
+    /// pivot.
+    ///
+    /// # Errors
+    /// The errors of [`find`](Self::find), or unreadable state.
+    pub async fn rule_out_pivot(&self, id: &str, note: &str) -> Result<SagaResolution> {
+        self.update(id, None, |stored, mut journal| {
+            let halted_at = journal.current_step().filter(|_| journal.halted);
+            let pivot = halted_at.filter(|&step| journal.pivot == Some(step));
+            let pivot = pivot.ok_or(SagaResolution::NotUnresolved)?;
+            let entry = &mut journal.steps[pivot];
+            entry.action.in_doubt = false;
+            entry.note = Some(note.to_owned());
+            Ok(cancellation::fail(stored, journal, pivot, None, note))
+        })
+        .await
     }
 
     /// Cancels an instance between two attempts: one that waits, is due or is in a retry delay. A
     /// worker then compensates it. In your own service, use
     /// [`DurableSaga::cancel`](super::DurableSaga::cancel), which also interrupts a running step.
     ///
-    /// Returns [`GoesOn`](SagaResolution::GoesOn) while an attempt is running or was interrupted,
-    /// because only the step's definition tells whether it may have an effect. Returns
-    /// [`NotUnresolved`](SagaResolution::NotUnresolved) if the instance has completed or failed.
+    /// Returns [`GoesOn`](SagaResolution::GoesOn) while an attempt is running or was interrupted, and
+    /// while the [pivot](super::DurableStepBuilder::pivot) is in doubt. Returns
+    /// [`NotUnresolved`](SagaResolution::NotUnresolved) if the instance has completed, failed or passed
+    /// its pivot.
     ///
     /// # Errors
     /// The errors of [`find`](Self::find), or unreadable state.
     pub async fn cancel(&self, id: &str, reason: &str) -> Result<SagaResolution> {
         let cancel = |stored: &StoredSaga, journal: Journal| {
-            if stored.status.is_over() || journal.current_step().is_none() {
+            if stored.status.is_over()
+                || journal.current_step().is_none()
+                || journal.is_past_pivot()
+            {
                 return Err(SagaResolution::NotUnresolved);
             }
             let step =
                 cancellation::step_at_rest(stored, &journal).ok_or(SagaResolution::GoesOn)?;
-            Ok(cancellation::fail(stored, journal, step, false, reason))
+            Ok(cancellation::fail(stored, journal, step, None, reason))
         };
-        let resolution = self.update(id, None, cancel).await?;
-        if let Some(signal) = self.signal {
-            signal.wake();
-        }
-        Ok(resolution)
+        self.update(id, None, cancel).await
     }
 
     /// Ends an unfinished instance without running anything, for example because no worker has its
     /// list of steps any more. Undo its steps yourself first, including the current one. They are
     /// marked as resolved with `note`, and the instance becomes
-    /// [`Compensated`](SagaStatus::Compensated) and [abandoned](SagaInstance::is_abandoned). To have
-    /// the steps undone, [`cancel`](Self::cancel) it instead.
+    /// [`Compensated`](SagaStatus::Compensated) and [abandoned](SagaInstance::is_abandoned). Its
+    /// failure hook is skipped too. To have the steps undone, [`cancel`](Self::cancel) it instead.
     ///
-    /// Returns [`GoesOn`](SagaResolution::GoesOn) while a process holds the instance, and
-    /// [`NotUnresolved`](SagaResolution::NotUnresolved) if it has finished.
+    /// Returns [`GoesOn`](SagaResolution::GoesOn) while a process holds the instance or a cancelled
+    /// call may still be running, and [`NotUnresolved`](SagaResolution::NotUnresolved) if it has finished.
     ///
     /// # Errors
     /// The errors of [`find`](Self::find), or unreadable state.
@@ -236,7 +236,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
             if stored.status.is_over() {
                 return Err(SagaResolution::NotUnresolved);
             }
-            if stored.is_held {
+            if stored.is_held || cancellation::awaits_call(stored, &journal) {
                 return Err(SagaResolution::GoesOn);
             }
             journal.abandon(note);
@@ -284,6 +284,9 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
             };
             if bounded_as("resolve a saga", || self.store.change(&stored, &write)).await? {
                 tracing::info!(saga = %self.saga, id, step, "saga updated manually");
+                if let Some(signal) = self.signal {
+                    signal.wake();
+                }
                 return Ok(SagaResolution::Done);
             }
         }

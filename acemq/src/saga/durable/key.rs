@@ -64,15 +64,18 @@ pub(super) struct Outline<'n> {
     pub(super) name: &'n str,
     /// Whether the step waits for a condition.
     pub(super) waits: bool,
+    pub(super) is_pivot: bool,
 }
 
 /// The SHA-256 of the steps, in hexadecimal. It is stored with every instance.
 pub(super) fn fingerprint<'n>(steps: impl IntoIterator<Item = Outline<'n>>) -> String {
     let mut hash = Sha256::new();
-    for Outline { name, waits } in steps {
-        // The length prefix keeps `["a", "b"]` distinct from `["ab"]`. Its top bit keeps a wait from
-        // a worker that has another kind of step by this name, and would misread a notification.
-        hash.update((name.len() as u64 | u64::from(waits) << 63).to_be_bytes());
+    for Outline { name, waits, is_pivot } in steps {
+        // These bits keep an instance from a worker that would misread a notification, or undo what
+        // precedes the pivot.
+        let kind = u64::from(waits) << 63 | u64::from(is_pivot) << 62;
+        // The length prefix keeps `["a", "b"]` distinct from `["ab"]`.
+        hash.update((name.len() as u64 | kind).to_be_bytes());
         hash.update(name);
     }
     hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
@@ -98,11 +101,13 @@ mod tests {
     #[test]
     fn step_lists_have_distinct_fingerprints() {
         let lists: [&[&str]; 5] = [&["a", "b"], &["b", "a"], &["ab"], &["a"], &["a", "b", ""]];
-        let print =
-            |list: &[&str], waits| fingerprint(list.iter().map(|name| Outline { name, waits }));
+        let print = |list: &[&str], (waits, is_pivot)| {
+            fingerprint(list.iter().map(|name| Outline { name, waits, is_pivot }))
+        };
+        let kinds = [(false, false), (true, false), (false, true)];
         let prints: std::collections::BTreeSet<_> =
-            lists.iter().flat_map(|list| [print(list, false), print(list, true)]).collect();
-        assert_eq!(prints.len(), 2 * lists.len());
+            lists.iter().flat_map(|list| kinds.map(|kind| print(list, kind))).collect();
+        assert_eq!(prints.len(), kinds.len() * lists.len());
         assert!(prints.iter().all(|print| print.len() == 64));
     }
 }

@@ -13,9 +13,11 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{
     claims::{Acquired, HeldClaim},
+    definition::Definition,
     engine::Engine,
     journal::{Journal, NextAction},
     key,
+    retry_budget::{MAX_BACKOFF, MIN_BACKOFF, RetryBudget},
     store::{SagaNext, SagaStore, SagaWrite},
     stranded,
 };
@@ -24,8 +26,6 @@ use crate::{
     runtime::{Backoff, store_call::bounded_as},
 };
 
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// The number of times in a row that a write may fail while the store answers other calls.
 const MAX_REJECTIONS: u32 = 20;
 /// Bounds the renewals before an attempt, for a store whose every response is late.
@@ -35,6 +35,8 @@ const POSTPONE_DELAY: Duration = Duration::from_secs(60);
 
 pub(super) struct LeasedInstance<'e, S> {
     pub(super) engine: &'e Engine<S>,
+    /// The steps that the instance began with.
+    pub(super) definition: &'e Definition<S>,
     pub(super) claim: HeldClaim,
     pub(super) id: Arc<str>,
     pub(super) journal: Journal,
@@ -52,6 +54,7 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
     /// Unreadable state. The instance is then postponed, with its state unchanged.
     pub(super) async fn open(engine: &'e Engine<S>, acquired: Acquired) -> Result<Self> {
         let Acquired { claim, stored, received_at } = acquired;
+        let definition = engine.require_definition(&stored)?;
         let mut journal = match engine.read_journal(&stored) {
             Ok(journal) => journal,
             Err(error) => {
@@ -62,11 +65,12 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
             }
         };
         journal.set_start_time(stored.created_at);
-        if let Some(action) = engine.next_action(&journal) {
-            journal.count_crashes(action, stored.claims);
+        if let Some(action) = definition.next_action(&journal) {
+            journal.count_crashes(action, stored.claims, definition.leaves_doubt(action));
         }
         Ok(Self {
             engine,
+            definition,
             claim,
             id: key::id_or_key(&engine.saga, &stored.key).into(),
             deadline_at: journal.deadline_of(&stored),
@@ -82,24 +86,41 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         store_time + local_time.elapsed()
     }
 
-    /// The time until the saga's deadline, if it has one.
-    pub(super) fn time_left(&self, now: SystemTime) -> Option<Duration> {
-        self.deadline_at.map(|deadline| deadline.duration_since(now).unwrap_or_default())
+    /// The time until the saga's deadline, if one applies to `journal`. None does to a compensation,
+    /// or once the pivot may have happened.
+    fn time_left(&self, journal: &Journal, now: SystemTime) -> Option<Duration> {
+        let applies = journal.failed.is_none() && !journal.may_be_past_pivot();
+        let deadline = self.deadline_at.filter(|_| applies)?;
+        Some(deadline.duration_since(now).unwrap_or_default())
+    }
+
+    pub(super) fn is_overdue(&self, journal: &Journal, now: SystemTime) -> bool {
+        self.time_left(journal, now).is_some_and(|left| left.is_zero())
+    }
+
+    pub(super) fn cap_at_deadline(
+        &self,
+        journal: &Journal,
+        duration: Duration,
+        now: SystemTime,
+    ) -> Duration {
+        self.time_left(journal, now).map_or(duration, |left| duration.min(left))
     }
 
     pub(super) fn next_action(&self) -> Option<NextAction> {
-        self.engine.next_action(&self.journal)
+        self.definition.next_action(&self.journal)
     }
 
     pub(super) fn start_attempt(&mut self, action: NextAction) {
-        self.journal.start_attempt(action, self.now());
+        let now = self.now();
+        self.definition.start_attempt(&mut self.journal, action, now);
     }
 
     /// Renews the lease if that is overdue, as after a call that waited out an outage. Returns
     /// `false` if the claim was lost.
     pub(super) async fn refresh(&self, budget: RetryBudget) -> Result<bool> {
         for _ in 0..MAX_REFRESHES {
-            if self.claim.leased_at().elapsed() < self.renewal_interval() {
+            if self.claim.leased_at().elapsed() < self.definition.settings.renewal_interval() {
                 break;
             }
             if !budget.retry("renew a claim", || self.renew()).await? {
@@ -110,13 +131,10 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         Ok(true)
     }
 
-    pub(super) fn renewal_interval(&self) -> Duration {
-        self.engine.settings.lease / 3
-    }
-
     async fn renew(&self) -> Result<bool> {
-        let Engine { store, settings, .. } = self.engine;
-        self.claim.call(|claim| async move { store.renew(&claim, settings.lease).await }).await
+        let store = &self.engine.store;
+        let lease = self.definition.settings.lease;
+        self.claim.call(|claim| async move { store.renew(&claim, lease).await }).await
     }
 
     /// Runs `work` while renewing the lease. If the lease is lost, drops `work` and returns `None`.
@@ -134,9 +152,9 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
     }
 
     async fn renew_until_lost(&self, fencing: Fencing) {
-        let (claim, lease) = (&self.claim, self.engine.settings.lease);
+        let (claim, lease) = (&self.claim, self.definition.settings.lease);
         let is_fenced = fencing == Fencing::Fenced;
-        let interval = self.renewal_interval();
+        let interval = self.definition.settings.renewal_interval();
         let mut next_renewal = claim.leased_at() + interval;
         loop {
             // Unfenced work must end with the lease, even if the store hangs.
@@ -257,14 +275,15 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         release_after_error(self.engine, &self.claim, &write, error).await
     }
 
-    /// Like [`postpone`](Self::postpone), for an input that this process cannot read. It stores
+    /// Like [`postpone`](Self::postpone), for an instance that needs another release. It stores
     /// the `reason`, and reports the instance in the worker's health.
     pub(super) async fn strand(&self, reason: &str) -> Error {
         let key = self.claim.key();
         let error = Error::new(ErrorKind::Decode, format!("cannot resume saga {key}: {reason}"));
-        let delay = stranded::delay(self.now().duration_since(self.updated_at).unwrap_or_default());
-        let mut write = self.journal.to_write(self.next_action(), SagaNext::After(delay));
-        write.state = stranded::mark(&self.journal, reason);
+        let now = self.now();
+        let delay = stranded::delay(now.duration_since(self.updated_at).unwrap_or_default());
+        let mut write = self.journal.hand_over(self.cap_at_deadline(&self.journal, delay, now));
+        write.state = self.journal.to_stranded_json(reason);
         let error = release_after_error(self.engine, &self.claim, &write, error).await;
         // After the write, so that a concurrent recheck finds the mark.
         self.engine.unreadable.insert(key, &error);
@@ -274,7 +293,7 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
     /// Whether a lost claim was ended by a cancellation, a notification or a reply. Nothing else ends
     /// a lease early.
     pub(super) fn was_revoked(&self) -> bool {
-        self.claim.leased_at().elapsed() < self.engine.settings.lease
+        self.claim.leased_at().elapsed() < self.definition.settings.lease
     }
 
     fn warn_taken_over(&self) {
@@ -323,41 +342,6 @@ pub(super) enum Fencing {
     Unfenced,
 }
 
-/// The time for which transient store errors are retried.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum RetryBudget {
-    For(Duration),
-    /// Until the future is dropped.
-    Unbounded,
-}
-
-impl RetryBudget {
-    /// Calls the store, and retries transient errors with exponential backoff.
-    pub(super) async fn retry<T, F>(self, operation: &str, call: impl Fn() -> F) -> Result<T>
-    where
-        F: Future<Output = Result<T>>,
-    {
-        let started = Instant::now();
-        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
-        loop {
-            match bounded_as(operation, &call).await {
-                Err(error) if error.is_transient() && !self.is_spent(started) => {
-                    tracing::debug!(%error, "{operation}: retrying");
-                    backoff.pause().await;
-                }
-                result => return result,
-            }
-        }
-    }
-
-    fn is_spent(self, started: Instant) -> bool {
-        match self {
-            Self::For(limit) => started.elapsed() >= limit,
-            Self::Unbounded => false,
-        }
-    }
-}
-
 pub(super) enum SaveError {
     /// The outage outlasted the retry budget.
     Unavailable(Error),
@@ -366,7 +350,7 @@ pub(super) enum SaveError {
 }
 
 impl SaveError {
-    fn into_error(self) -> Error {
+    pub(super) fn into_error(self) -> Error {
         match self {
             Self::Unavailable(error) | Self::Rejected(error) => error,
         }

@@ -1,6 +1,6 @@
 //! Adds a step that another service performs.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use serde::de::DeserializeOwned;
 
@@ -11,6 +11,9 @@ use super::{
     store::SagaStore,
 };
 use crate::{error::HandlerError, outbox::OutboxRecord};
+
+/// Outlasts a relay's lease in each direction, plus all default attempts of the receiver.
+pub(crate) const DEFAULT_REPLY_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// An `async fn(In, StepContext) -> Result<[OutboxRecord; N], E>`, or an async closure. It may return
 /// any collection of records. It is implemented automatically. See
@@ -54,7 +57,7 @@ impl<In: DeserializeOwned, S: SagaStore, State: Send + Sync + 'static>
         action: impl MessageStep<In, State>,
         undo: impl MessageStep<In, State>,
     ) -> DurableStepBuilder<In, In, Reply, S, State> {
-        add_message_step(self.draft, name.into(), action, undo)
+        add_message_action(self.draft, name.into(), action).with_message_undo(undo)
     }
 }
 
@@ -70,12 +73,13 @@ impl<In, Cur, N: DeserializeOwned, S: SagaStore, State: Send + Sync + 'static>
     /// input. The other service must accept a cancellation of something that it has not done yet.
     ///
     /// Each message gets the correlation id `<saga>/<id>`, which the reply must keep, and the step's
-    /// name in the `acemq-saga-step` header.
+    /// name in the `acemq-saga-step` header. The command is sent once, and the outbox delivers it. The
+    /// first reply decides, so expect only one. An `action` that returns no record logs a warning, and
+    /// still waits.
     ///
     /// | preset | value | change it with |
     /// |---|---|---|
-    /// | the wait for the reply | 30 seconds | [`timeout`](Self::timeout) |
-    /// | `action` | one attempt; a retry would send the command again | [`retry`](Self::retry) |
+    /// | the wait for the reply | 30 minutes, which outlasts a subscriber's default retries | [`timeout`](Self::timeout) |
     /// | `undo` | 20 attempts in about 2 hours | [`compensation_retry`](Self::compensation_retry) |
     pub fn message_step<Reply: DeserializeOwned>(
         self,
@@ -83,7 +87,7 @@ impl<In, Cur, N: DeserializeOwned, S: SagaStore, State: Send + Sync + 'static>
         action: impl MessageStep<N, State>,
         undo: impl MessageStep<N, State>,
     ) -> DurableStepBuilder<In, N, Reply, S, State> {
-        add_message_step(self.finish_step(), name.into(), action, undo)
+        add_message_action(self.finish_step(), name.into(), action).with_message_undo(undo)
     }
 
     /// Sets a compensation that receives this step's output, and returns messages to send. They are
@@ -95,11 +99,11 @@ impl<In, Cur, N: DeserializeOwned, S: SagaStore, State: Send + Sync + 'static>
     }
 }
 
-fn add_message_step<In, Cur, Reply, S, State>(
+/// Adds a message step, so far without an undo.
+pub(super) fn add_message_action<In, Cur, Reply, S, State>(
     draft: Draft<S, State>,
     name: String,
     action: impl MessageStep<Cur, State>,
-    undo: impl MessageStep<Cur, State>,
 ) -> DurableStepBuilder<In, Cur, Reply, S, State>
 where
     Cur: DeserializeOwned,
@@ -108,10 +112,18 @@ where
     State: Send + Sync + 'static,
 {
     let action = message(&draft.state, action);
-    let undo = message(&draft.state, undo);
     let mut builder = draft.add_message_step(name, action);
-    builder.latest.undo = Some(undo);
-    builder.with_compensation_retries()
+    builder.latest.default_reply_timeout = Some(DEFAULT_REPLY_TIMEOUT);
+    builder
+}
+
+impl<In, Cur: DeserializeOwned, N, S: SagaStore, State: Send + Sync + 'static>
+    DurableStepBuilder<In, Cur, N, S, State>
+{
+    fn with_message_undo(mut self, undo: impl MessageStep<Cur, State>) -> Self {
+        self.latest.undo = Some(message(&self.draft.state, undo));
+        self.with_compensation_retries()
+    }
 }
 
 fn message<S, State: Send + Sync + 'static, In: DeserializeOwned>(

@@ -1,14 +1,14 @@
 //! Wakes the step that waits for a condition.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use super::{
     engine::Engine,
-    journal::{Journal, NextAction},
+    journal::Journal,
     key,
     locked::{self, Decision},
     saga::DurableSaga,
-    store::SagaStore,
+    store::{SagaStore, StoredSaga},
     transaction::JoinsTransaction,
 };
 use crate::error::{Error, ErrorKind, Result};
@@ -26,21 +26,23 @@ pub enum NotifyOutcome {
     /// The wait has timed out, or the instance has failed or was cancelled. Nothing will act on the
     /// event: roll back, or undo its effect yourself.
     TooLate,
-    /// No instance with this id has the step. If it may be about to begin, or belongs to a release
-    /// that this process does not know, roll back and have the event sent again.
+    /// No instance with this id has the step. If it may be about to begin, roll back and have the
+    /// event sent again.
     NotFound,
 }
 
 impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// Makes a [waiting step](super::DurableStepBuilder::wait_until) check its condition. Call it in
     /// the transaction that writes what the condition reads. It may come before the wait begins, or
-    /// more than once. It does not extend the wait.
+    /// more than once. It does not extend the wait or shorten a retry delay. It resumes an instance
+    /// that has halted at this step.
     ///
     /// It locks the instance's row until the transaction ends. Call it after your own writes, so that
     /// it cannot deadlock with a transactional step.
     ///
     /// # Errors
-    /// - [`ErrorKind::Config`] if `step` is not a waiting step, and the errors of an invalid id.
+    /// - [`ErrorKind::Config`] if `step` is a waiting step of neither this saga nor the instance, and
+    ///   the errors of an invalid id.
     /// - [`ErrorKind::Decode`] if the stored state is unreadable.
     /// - A store error, after which you must roll back. On PostgreSQL above `READ COMMITTED`, that
     ///   includes a serialization failure if a worker changed the instance during your transaction.
@@ -57,47 +59,58 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         S: JoinsTransaction<T>,
     {
         let engine = &*self.engine;
-        check_waits(engine, step)?;
         let key = key::of(&engine.saga, id)?;
         let notified = locked::update(engine, transaction, &key, |stored| {
-            Ok(decide(Journal::of(stored)?, step))
+            let journal = Journal::of(stored)?;
+            // A newer release's instance can have a wait that this process does not know.
+            if journal.index_of(step).is_none_or(|index| journal.steps[index].wait.is_none()) {
+                check_waits(engine, step)?;
+            }
+            Ok(decide(stored, journal, step))
         });
-        let outcome = notified.await?.unwrap_or(NotifyOutcome::NotFound);
+        let outcome = match notified.await? {
+            Some(outcome) => outcome,
+            None => check_waits(engine, step).map(|()| NotifyOutcome::NotFound)?,
+        };
         tracing::debug!(saga = %engine.saga, id, step, ?outcome, "saga notified");
         Ok(outcome)
     }
 }
 
 fn check_waits<S>(engine: &Engine<S>, name: &str) -> Result<()> {
-    let waiting = engine.steps.iter().filter(|step| step.wait_limit.is_some());
-    let names: Vec<&str> = waiting.map(|step| step.name()).collect();
-    if names.contains(&name) {
+    let steps = engine.definitions().flat_map(|definition| &definition.steps);
+    let waiting = steps.filter(|step| step.wait_limit.is_some());
+    let names: BTreeSet<&str> = waiting.map(|step| step.name()).collect();
+    if names.contains(name) {
         return Ok(());
     }
     let text = format!(
         "cannot notify the step \"{name}\" of saga \"{}\": no step with this name waits for a \
          condition; use one of [{}]",
         engine.saga,
-        names.join(", ")
+        Vec::from_iter(names).join(", ")
     );
     Err(Error::new(ErrorKind::Config, text))
 }
 
-/// Needs only the journal, so it also serves an instance that began with other steps.
-fn decide(mut journal: Journal, step: &str) -> Decision<NotifyOutcome> {
+/// Needs only the row, so it also serves an instance that began with other steps.
+fn decide(stored: &StoredSaga, mut journal: Journal, step: &str) -> Decision<NotifyOutcome> {
     let Some(index) = journal.index_of(step) else { return (NotifyOutcome::NotFound, None) };
     let current = journal.current_step();
-    let entry = &mut journal.steps[index];
-    let outcome = match &mut entry.wait {
+    let entry = &journal.steps[index];
+    let is_checking = stored.is_held || stored.claims > 0 || entry.action.under_way;
+    let is_in_retry_delay = entry.action.failed > 0 && !is_checking && !journal.halted;
+    let outcome = match &entry.wait {
         Some(wait) if wait.timed_out => NotifyOutcome::TooLate,
         _ if entry.made.is_some() => NotifyOutcome::AlreadyPassed,
         _ if current.is_none() => NotifyOutcome::TooLate,
         None => NotifyOutcome::NotFound,
         // The write that reaches this step waits for the lock, so its first check sees the event.
         Some(_) if current != Some(index) => NotifyOutcome::InTime,
-        Some(wait) => {
-            wait.notified = wait.notified.wrapping_add(1);
-            journal.cancel_attempt(NextAction::Run(index));
+        // So does the retry's claim. An earlier check would let events use up the attempts.
+        Some(_) if is_in_retry_delay => NotifyOutcome::InTime,
+        Some(_) => {
+            journal.check_again(index, stored.read_at);
             return (NotifyOutcome::InTime, Some(journal.hand_over(Duration::ZERO)));
         }
     };

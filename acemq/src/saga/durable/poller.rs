@@ -15,11 +15,13 @@ use tracing::Instrument as _;
 
 use super::{
     claims::Acquired,
+    definition::Definition,
     engine::Engine,
     gauges,
     journal::NextAction,
     key,
-    lease::{Fencing, LeasedInstance, RetryBudget},
+    lease::{Fencing, LeasedInstance},
+    retry_budget::RetryBudget,
     runner::{RunResult, Runner},
     status::SagaStatus,
     store::{SagaNext, SagaStore},
@@ -45,6 +47,9 @@ pub(super) struct Poller<S> {
     running: JoinSet<()>,
     /// One permit for each instance that may run concurrently.
     slots: Arc<Semaphore>,
+    /// The definitions in the order of the next poll. It rotates, so that the backlog of one does not
+    /// starve the others.
+    definitions: Vec<Arc<Definition<S>>>,
     next_store_check: Instant,
     next_stranded_check: Instant,
     /// The keys of the stranded instances that are already logged.
@@ -73,6 +78,7 @@ impl<S: SagaStore> Poller<S> {
         let now = Instant::now();
         Self {
             slots: Arc::new(Semaphore::new(shared.settings.concurrency)),
+            definitions: engine.definitions().cloned().collect(),
             shared,
             engine,
             running: JoinSet::new(),
@@ -130,13 +136,27 @@ impl<S: SagaStore> Poller<S> {
             self.report_stranded().await;
         }
         while self.running.try_join_next().is_some() {}
+        if self.slots.available_permits() > 0 {
+            self.definitions.rotate_left(1);
+        }
+        for definition in self.definitions.clone() {
+            if self.claim_due(&definition).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Like [`poll`](Self::poll), for the instances of one definition.
+    async fn claim_due(&mut self, definition: &Definition<S>) -> Result<bool> {
         let free = self.slots.available_permits();
         let permits = u32::try_from(free).unwrap_or(MAX_CONCURRENCY);
         let mut reserved = match Arc::clone(&self.slots).try_acquire_many_owned(permits) {
             Ok(reserved) if free > 0 => reserved,
             _ => return Ok(true),
         };
-        let Engine { store, saga, fingerprint, settings, claims, .. } = &*self.engine;
+        let Engine { store, saga, claims, .. } = &*self.engine;
+        let Definition { fingerprint, settings, .. } = definition;
         let claim = || store.claim_due(saga, fingerprint, free, settings.lease);
         let claimed = claims.acquire(bounded_as("claim due sagas", claim)).await?;
         let is_full = claimed.len() == free;
@@ -160,8 +180,8 @@ impl<S: SagaStore> Poller<S> {
         }
     }
 
-    /// Rechecks the unreadable instances. Counts those that were started with a different list of
-    /// steps, and logs new ones.
+    /// Rechecks the unreadable instances. Counts those that were started with an unregistered list
+    /// of steps, and logs new ones.
     async fn report_stranded(&mut self) {
         let engine = &*self.engine;
         let saga = &*engine.saga;
@@ -170,7 +190,8 @@ impl<S: SagaStore> Poller<S> {
         if let Err(error) = recheck.await {
             tracing::warn!(saga, %error, "failed to recheck unreadable instances");
         }
-        let list = || engine.store.with_other_steps(saga, &engine.fingerprint, MAX_STRANDED);
+        let known: Vec<&str> = engine.definitions().map(|known| &*known.fingerprint).collect();
+        let list = || engine.store.with_unknown_steps(saga, &known, MAX_STRANDED);
         let stranded = match bounded_as("list instances with different steps", list).await {
             Ok(stranded) => stranded,
             // The report is only diagnostic, so its failure does not fail the poll.
@@ -224,7 +245,7 @@ impl<S: SagaStore> InstanceTask<S> {
         let key = claimed.stored.key.clone();
         let span = tracing::info_span!("saga", saga = %saga, id = key::id_or_key(saga, &key));
         let counter = match self.run_claimed(claimed, slot).instrument(span).await {
-            Ok(RunResult::Suspended) => return,
+            Ok(RunResult::Suspended | RunResult::Halted(_)) => return,
             Ok(RunResult::LeaseLost) => &counters.lost,
             Ok(RunResult::Finished(SagaStatus::Completed, _)) => &counters.completed,
             Ok(RunResult::Finished(SagaStatus::Unresolved, _)) => &counters.unresolved,
@@ -249,7 +270,7 @@ impl<S: SagaStore> InstanceTask<S> {
             saga_trace::link_to(traceparent);
         }
         if let Some(action) = suspect_action(&instance) {
-            let keep = SagaNext::Keep(self.engine.settings.lease);
+            let keep = SagaNext::Keep(instance.definition.settings.lease);
             // Saved with no attempt in progress, so that a crash during the wait is not counted.
             if !instance.checkpoint(keep).await? {
                 return Ok(RunResult::LeaseLost);
@@ -286,7 +307,7 @@ impl<S: SagaStore> InstanceTask<S> {
 fn suspect_action<S: SagaStore>(instance: &LeasedInstance<'_, S>) -> Option<NextAction> {
     let action = instance.next_action()?;
     let crashed = instance.journal.attempts(action).crashed;
-    let max_crashes = instance.engine.settings.max_crashes;
+    let max_crashes = instance.definition.settings.max_crashes;
     let is_suspect =
         crashed >= SUSPECT_CRASHES.min(max_crashes) && (1..=max_crashes).contains(&crashed);
     (is_suspect && !matches!(action, NextAction::AwaitReply(_))).then_some(action)

@@ -13,14 +13,22 @@ use super::{
 };
 use crate::{error::HandlerError, retry::RetryPolicy};
 
+const MIN_STEP_DELAY: Duration = Duration::from_secs(1);
+const MAX_STEP_DELAY: Duration = Duration::from_secs(60);
+
 /// Outlasts a restart or failover of a dependency.
 fn step_retry() -> RetryPolicy {
-    RetryPolicy::exponential(10, Duration::from_secs(1), Duration::from_secs(60))
+    RetryPolicy::exponential(10, MIN_STEP_DELAY, MAX_STEP_DELAY)
+}
+
+/// For steps that must not give up, because nothing can be undone.
+pub(super) fn unlimited_step_retry() -> RetryPolicy {
+    RetryPolicy::exponential(u32::MAX, MIN_STEP_DELAY, MAX_STEP_DELAY)
 }
 
 /// Much longer, because it often starts during the outage that failed the step, and its failure
 /// needs an operator.
-fn compensation_retry() -> RetryPolicy {
+pub(super) fn compensation_retry() -> RetryPolicy {
     RetryPolicy::exponential(20, Duration::from_secs(1), Duration::from_secs(600))
 }
 
@@ -105,8 +113,8 @@ impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore, State: Send + 
     /// | each attempt | 30 seconds | [`timeout`](Self::timeout), [`compensation_timeout`](Self::compensation_timeout) |
     ///
     /// To undo a completed step from its output, add
-    /// [`external_compensation`](Self::external_compensation). `undo` then runs only in doubt. It
-    /// cannot be left out:
+    /// [`external_compensation`](Self::external_compensation). `undo` then runs only in doubt. For
+    /// a step that cannot be undone, see [`pivot`](Self::pivot). Here, `undo` cannot be left out:
     ///
     /// ```compile_fail,E0061
     /// # use acemq::{Saga, saga::{MemorySagaStore, StepContext}};
@@ -190,8 +198,9 @@ impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore, State: Send + 
 }
 
 impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
-    pub(super) fn with_retries(self) -> Self {
-        self.retry(step_retry()).with_compensation_retries()
+    pub(super) fn with_retries(mut self) -> Self {
+        self.latest.options.limits.set_retry(step_retry());
+        self.with_compensation_retries()
     }
 
     pub(super) fn with_compensation_retries(self) -> Self {
@@ -213,7 +222,7 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
 }
 
 /// Each call consumes a clone, so an async closure can use what it captures without cloning it.
-fn external<S, State: Send + Sync + 'static, In, Out, E, Fut>(
+pub(super) fn external<S, State: Send + Sync + 'static, In, Out, E, Fut>(
     state: &Arc<State>,
     function: impl FnOnce(In, StepContext<State>) -> Fut + Clone + Send + Sync + 'static,
 ) -> StepFn<S>

@@ -3,9 +3,14 @@
 use std::time::{Duration, SystemTime};
 
 use super::{
-    engine::{Engine, Step},
-    journal::{Failure, Journal, NextAction, Stage},
+    cause::FailureCause,
+    definition::{Definition, Step},
+    engine::Engine,
+    entry::Stage,
+    halt::Halt,
+    journal::{Journal, NextAction},
     key,
+    progress::Failure,
     store::SagaStore,
 };
 use crate::{
@@ -57,9 +62,9 @@ impl Reply {
             Self::Output(output) => journal.record_success(action, output.clone(), now),
             Self::Failed(reason) => {
                 // A failure reply adds no doubt, but the doubt from an earlier timeout remains.
-                let failure = Failure { reason: reason.clone(), in_doubt: false, fatal: true };
-                journal.record_failure(action, failure, now);
-                journal.give_up(action, has_in_doubt_handler);
+                let cause = FailureCause::Refused;
+                journal.record_failure(action, Failure::fatal(cause, reason.clone(), false), now);
+                journal.give_up(action, cause, has_in_doubt_handler);
             }
         }
     }
@@ -74,7 +79,10 @@ pub(super) async fn apply<S: SagaStore>(
 ) -> Result<ReplyOutcome> {
     let saga = &*engine.saga;
     let key = key::of(saga, id)?;
-    let index = check(engine, &key, step, &reply)?;
+    let check = |definition| check(saga, definition, &key, step, &reply);
+    if !engine.definitions().any(|definition| check(definition).is_ok()) {
+        check(&engine.newest)?;
+    }
     let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
     for _ in 0..MAX_UPDATE_TRIES {
         let Some(stored) = bounded_as("load a saga", || engine.store.find(&key)).await? else {
@@ -82,11 +90,12 @@ pub(super) async fn apply<S: SagaStore>(
             return Ok(ReplyOutcome::Unknown);
         };
         // No version of the saga has a use for this reply, so it must not fail its consumer.
-        if stored.status.is_over() && stored.steps != engine.fingerprint {
+        if stored.status.is_over() && engine.definition_of(&stored).is_none() {
             log_ignored(saga, id, step, ReplyOutcome::Late);
             return Ok(ReplyOutcome::Late);
         }
-        engine.check_fingerprint(&stored)?;
+        let definition = engine.require_definition(&stored)?;
+        let index = check(definition)?;
         let mut journal = engine.read_journal(&stored)?;
         let outcome = classify(&journal, index);
         if outcome != ReplyOutcome::Continued {
@@ -95,11 +104,14 @@ pub(super) async fn apply<S: SagaStore>(
         }
         // A lease holder is recording the reply timeout or resending the message, so wait for it.
         if !stored.is_held {
-            let has_handler = engine.steps[index].compensation_at(Stage::Failed).is_some();
+            let has_handler = definition.steps[index].compensation_at(Stage::Failed).is_some();
             reply.record(&mut journal, index, has_handler, stored.read_at);
-            let write = engine.next_write(&mut journal, stored.read_at, true);
+            let write = definition.next_write(&mut journal, stored.read_at, true);
             if bounded_as("resume a saga", || engine.store.change(&stored, &write)).await? {
                 tracing::debug!(%saga, id, step, "saga reply accepted");
+                if let Some(halt) = Halt::of(&journal) {
+                    halt.log(&key);
+                }
                 engine.signal.instance_changed(&key);
                 return Ok(outcome);
             }
@@ -114,9 +126,15 @@ pub(super) async fn apply<S: SagaStore>(
 }
 
 /// Checks that `step` is a message step whose output has the reply's type, and returns its index.
-pub(super) fn check<S>(engine: &Engine<S>, key: &str, step: &str, reply: &Reply) -> Result<usize> {
-    let index = message_step_index(engine, step)?;
-    if let (Reply::Output(output), Some(check)) = (reply, engine.steps[index].check_reply) {
+pub(super) fn check<S>(
+    saga: &str,
+    definition: &Definition<S>,
+    key: &str,
+    step: &str,
+    reply: &Reply,
+) -> Result<usize> {
+    let index = message_step_index(saga, &definition.steps, step)?;
+    if let (Reply::Output(output), Some(check)) = (reply, definition.steps[index].check_reply) {
         check(output).map_err(|error| {
             let text = format!(
                 "cannot reply to the step \"{step}\" of saga {key}: wrong reply type: {error}"
@@ -127,15 +145,14 @@ pub(super) fn check<S>(engine: &Engine<S>, key: &str, step: &str, reply: &Reply)
     Ok(index)
 }
 
-fn message_step_index<S>(engine: &Engine<S>, name: &str) -> Result<usize> {
+fn message_step_index<S>(saga: &str, steps: &[Step<S>], name: &str) -> Result<usize> {
     let expects_reply = |step: &Step<S>| step.check_reply.is_some();
-    let index = engine.steps.iter().position(|step| step.name() == name && expects_reply(step));
+    let index = steps.iter().position(|step| step.name() == name && expects_reply(step));
     index.ok_or_else(|| {
-        let message_steps = engine.steps.iter().filter(|step| expects_reply(step));
+        let message_steps = steps.iter().filter(|step| expects_reply(step));
         let text = format!(
-            "cannot reply to the step \"{name}\" of saga \"{}\": no step with this name expects a \
-             reply; use one of [{}]",
-            engine.saga,
+            "cannot reply to the step \"{name}\" of saga \"{saga}\": no step with this name \
+             expects a reply; use one of [{}]",
             message_steps.map(Step::name).collect::<Vec<_>>().join(", ")
         );
         Error::new(ErrorKind::Config, text)
@@ -167,10 +184,13 @@ pub(super) fn classify(journal: &Journal, index: usize) -> ReplyOutcome {
     let Some(entry) = journal.steps.get(index) else { return ReplyOutcome::NotAwaited };
     match entry.stage {
         Stage::Waiting => ReplyOutcome::Continued,
-        // The reply timed out and a retry is pending. A reply to any attempt is accepted.
+        // The reply timed out, and the step awaits a retry or has halted. A reply to any attempt is
+        // accepted.
         Stage::Pending if entry.action.in_doubt && journal.failed.is_none() => {
             ReplyOutcome::Continued
         }
+        // It has halted at a refusal.
+        Stage::Pending if journal.halted && entry.action.fatal => ReplyOutcome::Late,
         Stage::Pending => ReplyOutcome::NotAwaited,
         Stage::Done => ReplyOutcome::Duplicate,
         Stage::Undone | Stage::Unresolved | Stage::Resolved if entry.made.is_some() => {

@@ -4,7 +4,11 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::journal::{Journal, Stage, StepEntry};
+use super::{
+    entry::{Stage, StepEntry},
+    halt::Halt,
+    journal::Journal,
+};
 use crate::{
     codec::from_json,
     error::{Error, HandlerError, Result},
@@ -19,11 +23,14 @@ pub(super) fn from_journal<Out: DeserializeOwned>(
     key: &str,
     journal: &Journal,
 ) -> Result<SagaResult<Out>> {
+    if let Some(halt) = Halt::of(journal) {
+        return Err(halt.to_error(key));
+    }
     let output = match journal.failed {
         Some(index) => Err(failure(&journal.steps[index], StepPhase::Action)),
         None => Ok(decode_output(key, journal)?),
     };
-    let completed = journal.step_names().take(journal.failed.unwrap_or(journal.steps.len()));
+    let completed = journal.steps.iter().filter(|entry| entry.made.is_some());
     let reversed = || journal.steps.iter().rev();
     let compensated =
         reversed().filter(|entry| matches!(entry.stage, Stage::Undone | Stage::Resolved));
@@ -31,10 +38,14 @@ pub(super) fn from_journal<Out: DeserializeOwned>(
     Ok(SagaResult {
         saga: Arc::clone(saga),
         output,
-        completed: completed.map(str::to_owned).collect(),
-        compensated: compensated.map(|entry| entry.name.clone()).collect(),
+        completed: step_names(completed),
+        compensated: step_names(compensated),
         unresolved: unresolved.map(|entry| failure(entry, StepPhase::Compensation)).collect(),
     })
+}
+
+fn step_names<'j>(entries: impl Iterator<Item = &'j StepEntry>) -> Vec<String> {
+    entries.filter(|entry| !entry.is_hook()).map(|entry| entry.name.clone()).collect()
 }
 
 fn decode_output<Out: DeserializeOwned>(key: &str, journal: &Journal) -> Result<Out> {
@@ -51,8 +62,8 @@ fn decode_output<Out: DeserializeOwned>(key: &str, journal: &Journal) -> Result<
 fn failure(entry: &StepEntry, phase: StepPhase) -> StepFailure {
     let is_action = phase == StepPhase::Action;
     let log = if is_action { &entry.action } else { &entry.undo };
-    let reason = log.reason.clone().unwrap_or_else(|| "no reason given".to_owned());
+    let reason = log.reason().to_owned();
     let error =
         if log.fatal { HandlerError::fatal(reason) } else { HandlerError::transient(reason) };
-    StepFailure::new(entry.name.as_str().into(), phase, log.begun, log.in_doubt && is_action, error)
+    StepFailure::new(entry.label().into(), phase, log.begun, log.in_doubt && is_action, error)
 }

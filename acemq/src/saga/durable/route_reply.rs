@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::{
     engine::Engine,
+    halt::Halt,
     journal::Journal,
     locked::{self, Decision},
     reply::{self, Reply, ReplyOutcome},
@@ -25,17 +26,18 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// fails the step without a retry.
     ///
     /// The envelope's correlation id names the instance. It may belong to any saga in this store, so
-    /// replies also reach the instances of an older or newer release, under whichever saga name.
+    /// replies also reach the instances of an older or newer release.
     ///
     /// The first reply counts. A duplicate is ignored, and so is a late reply to a step that is being
-    /// undone.
+    /// undone. An instance that has halted at the reply's timeout still accepts it.
     ///
     /// # Errors
     /// Return the error from the handler. These are [fatal](crate::fatal), so the reply is kept as a
     /// dead letter:
     /// - [`ErrorKind::NotFound`] if the store has no such instance.
     /// - [`ErrorKind::Conflict`] if the instance does not expect the reply. It has no such step, has
-    ///   not sent its message, or has recorded a refusal and so would not undo this success.
+    ///   not sent its message, or has recorded a refusal and so would not undo this success. Or it
+    ///   has recorded a success and continued, so it would not act on this refusal.
     ///
     /// These are not:
     /// - [`ErrorKind::Config`] or [`ErrorKind::Decode`] if the instance has this saga's steps, and
@@ -83,8 +85,8 @@ fn decide<S>(
     reply: &Reply,
 ) -> Result<Decision<()>> {
     let key = &*stored.key;
-    if stored.saga == *engine.saga && stored.steps == engine.fingerprint {
-        reply::check(engine, key, step, reply)?;
+    if let Some(definition) = engine.definition_of(stored) {
+        reply::check(&engine.saga, definition, key, step, reply)?;
     }
     let unexpected = |cause| Err(refusal(ErrorKind::Conflict, key, step, cause));
     let mut journal = Journal::of(stored)?;
@@ -92,15 +94,24 @@ fn decide<S>(
         return unexpected("the instance has no such step");
     };
     let needs_undo = matches!(reply, Reply::Output(_)) && !journal.steps[index].action.in_doubt;
+    // The compensation of a failed instance also covers what the refusal leaves undone.
+    let contradicts_success = matches!(reply, Reply::Failed(_)) && journal.failed.is_none();
     match reply::classify(&journal, index) {
         ReplyOutcome::Continued => {
             reply.record(&mut journal, index, true, stored.read_at);
+            if let Some(halt) = Halt::of(&journal) {
+                halt.log(key);
+            }
             Ok(((), Some(journal.hand_over(Duration::ZERO))))
         }
         ReplyOutcome::NotAwaited => unexpected("the step has not sent a message"),
         ReplyOutcome::Late if needs_undo => {
             unexpected("the step has failed and will not be undone; undo its effect manually")
         }
+        ReplyOutcome::Duplicate if contradicts_success => unexpected(
+            "it refuses a step that an earlier reply has completed, so the saga has continued; cancel \
+             the instance or correct it manually, and have the other service answer each step once",
+        ),
         outcome => {
             tracing::info!(key, step, ?outcome, "ignoring a duplicate or late saga reply");
             Ok(((), None))

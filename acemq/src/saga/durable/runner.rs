@@ -7,13 +7,18 @@
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    attempt::{Attempt, AttemptOutcome, Transition},
-    journal::{Failure, Journal, NextAction},
-    lease::{LeasedInstance, RetryBudget, SaveError},
+    attempt::{Attempt, AttemptOutcome},
+    cause::FailureCause,
+    halt::Halt,
+    journal::{Journal, NextAction},
+    lease::{LeasedInstance, SaveError},
+    progress::Failure,
+    retry_budget::RetryBudget,
     status::SagaStatus,
     step_fn::StepFn,
     store::{SagaNext, SagaStore},
     transactional_attempt::TransactionalAttempt,
+    transition::{Transition, after_failure},
 };
 use crate::error::{ErrorKind, Result};
 
@@ -27,6 +32,7 @@ pub(super) struct Runner<'a, S> {
 #[derive(Debug)]
 pub(super) enum RunResult {
     Finished(SagaStatus, Box<Journal>),
+    Halted(Box<Journal>),
     /// Released or revoked. A worker claims it when it is due again.
     Suspended,
     /// Another process may hold the instance.
@@ -34,12 +40,21 @@ pub(super) enum RunResult {
 }
 
 impl<S: SagaStore> Runner<'_, S> {
-    /// Runs steps and compensations until the instance finishes, is suspended or loses its lease.
+    /// Runs steps and compensations until the instance finishes, halts, is suspended or loses its
+    /// lease.
     ///
     /// # Errors
     /// A store outage that outlasts the retry budget. Also an unreadable step input or a rejected
     /// write, after which the instance is postponed.
     pub(super) async fn run(mut self) -> Result<RunResult> {
+        if let Some(step) = self.instance.definition.step_without_undo(&self.instance.journal) {
+            let reason = format!(
+                "step \"{}\" was cancelled during a call to another system, but in this release it \
+                 makes no call and has no undo",
+                step.name()
+            );
+            return Err(self.instance.strand(&reason).await);
+        }
         loop {
             let action = self.instance.next_action();
             let outcome = match action {
@@ -74,11 +89,15 @@ impl<S: SagaStore> Runner<'_, S> {
         if let Some(failure) = attempt.precondition_failure() {
             return attempt.fail(failure);
         }
-        self.instance.start_attempt(action);
+        if let Err(outcome) = self.start_attempt(action).await {
+            return outcome;
+        }
         let attempt = Attempt::new(&self.instance, action, self.stop);
         let Some((function, input)) = attempt.function_and_input() else {
-            return AttemptOutcome::UnreadableInput("inconsistent state".to_owned());
+            let reason = "inconsistent state".to_owned();
+            return AttemptOutcome::Stranded { reason, in_doubt: false };
         };
+        let input = &*input;
         match function {
             StepFn::Local(function) => attempt.call_local(function, input).await,
             StepFn::Message(function) => attempt.call_message(function, input).await,
@@ -86,6 +105,25 @@ impl<S: SagaStore> Runner<'_, S> {
                 TransactionalAttempt::new(attempt, &**function, input, self.budget).run().await
             }
         }
+    }
+
+    /// Records the attempt as started. It is saved first only if a cancellation would otherwise
+    /// misjudge its effect.
+    async fn start_attempt(&mut self, action: NextAction) -> Result<(), AttemptOutcome> {
+        let definition = self.instance.definition;
+        let needs_save = definition.changes_effect(&self.instance.journal, action);
+        self.instance.start_attempt(action);
+        if !needs_save {
+            return Ok(());
+        }
+        let keep = SagaNext::Keep(definition.settings.lease);
+        let write = self.instance.journal.to_write(Some(action), keep);
+        let is_saved = self.instance.save(&write, self.budget).await;
+        let is_saved = is_saved.map_err(|error| AttemptOutcome::StoreFailed(error.into_error()))?;
+        // The write may have waited out an outage.
+        let is_held = is_saved
+            && self.instance.refresh(self.budget).await.map_err(AttemptOutcome::StoreFailed)?;
+        if is_held { Ok(()) } else { Err(AttemptOutcome::LeaseLost) }
     }
 
     /// Makes an attempt's outcome durable. Returns `None` if the lease was lost.
@@ -101,7 +139,7 @@ impl<S: SagaStore> Runner<'_, S> {
                     Err(SaveError::Unavailable(error)) => Err(error),
                     Err(SaveError::Rejected(error)) => {
                         if let Some(action) = action {
-                            let in_doubt = self.instance.engine.leaves_doubt(action);
+                            let in_doubt = self.instance.definition.leaves_doubt(action);
                             self.instance.journal.record_unsaved(action, in_doubt);
                         }
                         Err(self.instance.postpone(error).await)
@@ -112,9 +150,10 @@ impl<S: SagaStore> Runner<'_, S> {
                 self.instance.claim.record_saved(&transition.write);
                 Ok(Some(transition))
             }
-            AttemptOutcome::UnreadableInput(reason) => {
+            AttemptOutcome::Stranded { reason, in_doubt } => {
                 if let Some(action) = action {
                     self.instance.journal.cancel_attempt(action);
+                    self.instance.journal.record_unsaved(action, in_doubt);
                 }
                 Err(self.instance.strand(&reason).await)
             }
@@ -141,13 +180,10 @@ impl<S: SagaStore> Runner<'_, S> {
                 }
                 (Err(error), _) => return Err(error),
             };
-        let failure = Failure {
-            reason: format!("what it made cannot be kept: {error}"),
-            in_doubt: self.instance.engine.leaves_doubt(action),
-            fatal: true,
-        };
-        let attempt = Attempt::new(&self.instance, action, self.stop);
-        let transition = attempt.after_failure(failure, false);
+        let reason = format!("what it made cannot be kept: {error}");
+        let in_doubt = self.instance.definition.leaves_doubt(action);
+        let failure = Failure::fatal(FailureCause::Failed, reason, in_doubt);
+        let transition = after_failure(&self.instance, action, failure, false);
         let is_saved = self.instance.save(&transition.write, self.budget).await?;
         Ok(is_saved.then_some(transition))
     }
@@ -160,6 +196,11 @@ impl<S: SagaStore> Runner<'_, S> {
 
     fn finish(self, status: SagaStatus) -> RunResult {
         let LeasedInstance { engine, claim, id, journal, .. } = self.instance;
+        engine.signal.instance_changed(claim.key());
+        if let Some(halt) = Halt::of(&journal) {
+            halt.log(claim.key());
+            return RunResult::Halted(Box::new(journal));
+        }
         let (saga, id) = (&*engine.saga, &*id);
         match status {
             SagaStatus::Completed => tracing::debug!(saga, id, "saga completed"),
@@ -170,7 +211,6 @@ impl<S: SagaStore> Runner<'_, S> {
             ),
             _ => tracing::info!(saga, id, "saga compensated"),
         }
-        engine.signal.instance_changed(claim.key());
         RunResult::Finished(status, Box::new(journal))
     }
 }

@@ -8,13 +8,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     claims::Acquired,
-    engine::{Engine, Step},
+    engine::Engine,
     instances::SagaInstances,
     journal::Journal,
     key,
-    lease::{LeasedInstance, RetryBudget},
+    lease::LeasedInstance,
     reply::{self, Reply, ReplyOutcome},
     result,
+    retry_budget::RetryBudget,
     runner::{RunResult, Runner},
     store::{NewSaga, SagaStore},
     transaction::JoinsTransaction,
@@ -52,7 +53,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///   the instance.
 /// - **A step can [wait](super::DurableStepBuilder::wait_until)** for a webhook or a person, until
 ///   you [`notify`](Self::notify) it.
-/// - **You can [`cancel`](Self::cancel) an instance** until it has completed.
+/// - **You can [`cancel`](Self::cancel) an instance** until it has completed or reached its
+///   [pivot](super::DurableStepBuilder::pivot), the step that cannot be undone.
+/// - **A [hook](super::DurableSagaBuilder::on_failure) tells you** that an instance has failed.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -88,9 +91,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// [`StepContext`]: super::StepContext
 ///
-/// **An instance is tied to its list of steps.** If you add, remove, rename or reorder steps,
-/// workers skip the old instances and report degraded health. Keep a worker with the old steps
-/// running until its instances finish, or [abandon](SagaInstances::abandon) them. If a changed type
+/// **An instance is tied to its list of steps.** If you add, remove, rename or reorder steps, keep the
+/// saga's name, and register the old list with [`with_earlier`](super::DurableSagaBuilder::with_earlier).
+/// Without it, workers skip the old instances and report degraded health. If a changed type
 /// cannot decode a stored input or output, the instance is
 /// [stranded](super::SagaInstance::stranded) until a release can, and health is degraded too.
 ///
@@ -122,9 +125,9 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         &self.engine.saga
     }
 
-    /// The step names, in order.
+    /// The step names of new instances, in order.
     pub fn steps(&self) -> impl Iterator<Item = &str> {
-        self.engine.step_names()
+        self.engine.newest.step_names()
     }
 
     /// Creates an instance and runs it to completion. Workers may take over after a wait or a lost
@@ -134,7 +137,10 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// # Errors
     /// - A store error, such as [`ErrorKind::Store`] during an outage. Retrying with the same id is
     ///   always safe. A step whose outcome was not saved runs again, as after a crash.
-    /// - [`ErrorKind::Conflict`] if the instance has a different list of steps.
+    /// - [`ErrorKind::Halted`] if the instance has halted, at or after its
+    ///   [pivot](super::DurableStepBuilder::pivot). Nothing was undone.
+    /// - A transient [`ErrorKind::Conflict`] if the instance is unfinished, and this process lacks its
+    ///   list of steps, as in a rolling deploy.
     /// - [`ErrorKind::Decode`] if its stored state is unreadable, or if it is
     ///   [stranded](super::SagaInstance::stranded).
     /// - [`ErrorKind::Encode`] if `input` cannot be encoded as JSON.
@@ -152,7 +158,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         let new = self.new_saga(id, input, Journal::with_first_attempt)?;
         let claimed_at = Instant::now();
         let inserted =
-            bounded_as("begin a saga", || engine.store.insert(&new, engine.settings.lease));
+            bounded_as("begin a saga", || engine.store.insert(&new, engine.newest.settings.lease));
         let inserted = inserted.await.map_err(|error| {
             let text = format!(
                 "cannot begin saga {}: the instance may or may not have been created; run the same \
@@ -169,10 +175,10 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         result::from_journal(&engine.saga, &new.key, &journal)
     }
 
-    /// Waits until the instance has finished, and runs it whenever it can be claimed.
+    /// Waits until the instance has finished or halted, and runs it whenever it can be claimed.
     async fn join(&self, key: &str, mut claimed: Option<Acquired>) -> Result<Box<Journal>> {
         let engine = &*self.engine;
-        let budget = RetryBudget::For(engine.settings.lease);
+        let budget = RetryBudget::For(engine.newest.settings.lease);
         let never_cancelled = CancellationToken::new();
         let mut changes = engine.signal.watch(key);
         let mut interval = MIN_POLL_INTERVAL;
@@ -183,7 +189,9 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
                     Runner { instance, budget, stop: &never_cancelled }.run().await
                 };
                 match run.await {
-                    Ok(RunResult::Finished(_, journal)) => return Ok(journal),
+                    Ok(RunResult::Finished(_, journal) | RunResult::Halted(journal)) => {
+                        return Ok(journal);
+                    }
                     Ok(RunResult::LeaseLost | RunResult::Suspended) => interval = MIN_POLL_INTERVAL,
                     Err(error) => return Err(with_recovery_hint(key, error)),
                 }
@@ -196,15 +204,17 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
                     format!("cannot run saga {key}: the instance was removed from the store");
                 return Err(Error::new(ErrorKind::NotFound, text));
             };
-            engine.check_fingerprint(&stored)?;
-            let journal = engine.read_journal(&stored)?;
             if stored.status.is_over() {
+                return engine.read_journal(&stored).map(Box::new);
+            }
+            let definition = engine.require_definition(&stored)?;
+            let journal = engine.read_journal(&stored)?;
+            if journal.halted {
                 return Ok(Box::new(journal));
             }
             if !stored.is_held && stored.due_at.is_some_and(|due| due <= stored.read_at) {
-                let lease = engine.settings.lease;
-                let claim =
-                    || engine.claims.acquire(engine.store.claim(key, &engine.fingerprint, lease));
+                let lease = definition.settings.lease;
+                let claim = || engine.claims.acquire(engine.store.claim(key, &stored.steps, lease));
                 let acquired = budget.retry("claim a saga", claim).await;
                 claimed = acquired.map_err(|error| with_recovery_hint(key, error))?.pop();
             }
@@ -318,15 +328,15 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
         In: Serialize,
     {
         let key = key::of(&self.engine.saga, id)?;
-        let mut journal =
-            Journal::new(to_json(input)?, self.engine.steps.iter().map(Step::outline));
+        let definition = &self.engine.newest;
+        let mut journal = definition.new_journal(to_json(input)?);
         journal.traceparent = saga_trace::current();
         Ok(NewSaga {
             key,
             saga: self.engine.saga.to_string(),
-            steps: self.engine.fingerprint.clone(),
+            steps: definition.fingerprint.clone(),
             state: prepare(journal).to_json(),
-            deadline: self.engine.settings.deadline,
+            deadline: definition.settings.deadline,
         })
     }
 }
@@ -339,11 +349,11 @@ impl<In, Out, S> Clone for DurableSaga<In, Out, S> {
 
 impl<In, Out, S> fmt::Debug for DurableSaga<In, Out, S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let steps: Vec<&str> = self.engine.step_names().collect();
+        let steps: Vec<&str> = self.engine.newest.step_names().collect();
         f.debug_struct("DurableSaga")
             .field("name", &self.engine.saga)
             .field("steps", &steps)
-            .field("settings", &self.engine.settings)
+            .field("settings", &self.engine.newest.settings)
             .finish_non_exhaustive()
     }
 }

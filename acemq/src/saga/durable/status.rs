@@ -12,7 +12,7 @@ pub enum SagaStatus {
     Compensated,
     /// All steps succeeded.
     Completed,
-    /// A step is running, ready to run or waiting for a retry.
+    /// A step is running, ready to run, waiting for a retry or [halted](super::SagaInstance::is_halted).
     Running,
     /// The saga needs manual resolution: a compensation failed, or a step is in doubt and has no
     /// in-doubt handler.

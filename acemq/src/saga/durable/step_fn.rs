@@ -38,6 +38,16 @@ pub(super) enum StepFn<S> {
     Transactional(Arc<dyn TransactionalFn<S>>),
 }
 
+impl<S> Clone for StepFn<S> {
+    fn clone(&self) -> Self {
+        match self {
+            Self::Local(function) => Self::Local(Arc::clone(function)),
+            Self::Message(function) => Self::Message(Arc::clone(function)),
+            Self::Transactional(function) => Self::Transactional(Arc::clone(function)),
+        }
+    }
+}
+
 impl<S> StepFn<S> {
     /// Whether its effects commit with the saga's progress, so that an interrupted call has none.
     pub(super) fn is_fenced(&self) -> bool {

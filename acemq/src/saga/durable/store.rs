@@ -78,13 +78,44 @@ pub trait SagaStore: Send + Sync + 'static {
     fn list(&self, query: &SagaQuery) -> impl Future<Output = Result<Vec<StoredSaga>>> + Send;
 
     /// Lists up to `most` unfinished instances with a different step fingerprint, in any order. An
-    /// unreadable row must not hide the others.
+    /// unreadable row must not hide the others. An instance without a due time counts as finished.
     fn with_other_steps(
         &self,
         saga: &str,
         steps: &str,
         most: usize,
     ) -> impl Future<Output = Result<Vec<StoredSaga>>> + Send;
+
+    /// Like [`with_other_steps`](Self::with_other_steps), for instances with none of the `known`
+    /// fingerprints. The default calls that method, without a limit if several are known.
+    fn with_unknown_steps(
+        &self,
+        saga: &str,
+        known: &[&str],
+        most: usize,
+    ) -> impl Future<Output = Result<Vec<StoredSaga>>> + Send {
+        async move {
+            let limit = if known.len() > 1 { usize::MAX } else { most };
+            let first = known.first().copied().unwrap_or_default();
+            let others = self.with_other_steps(saga, first, limit).await?.into_iter();
+            Ok(others.filter(|stored| !known.contains(&&*stored.steps)).take(most).collect())
+        }
+    }
+
+    /// Like [`list`](Self::list), for instances whose state starts with the ASCII text `prefix`. It
+    /// finds the few that are in trouble among many healthy ones. The default lists every instance with
+    /// the status, and then filters.
+    fn list_with_prefix(
+        &self,
+        query: &SagaQuery,
+        prefix: &str,
+    ) -> impl Future<Output = Result<Vec<StoredSaga>>> + Send {
+        async move {
+            let all = self.list(&SagaQuery { limit: usize::MAX, ..query.clone() }).await?;
+            let matching = all.into_iter().filter(|stored| stored.state.starts_with(prefix));
+            Ok(matching.take(query.limit).collect())
+        }
+    }
 
     /// Counts a saga's instances with this status, for a worker's gauges. To bound its cost, a
     /// store may look at only `limit` instances with the status, of whichever saga.
@@ -197,7 +228,8 @@ pub struct StoredSaga {
     pub claims: u32,
     /// Whether a process holds the lease.
     pub is_held: bool,
-    /// When the instance can next be claimed: the end of its delay or lease. `None` once finished.
+    /// When the instance can next be claimed: the end of its delay or lease. `None` once finished,
+    /// and while it is halted.
     pub due_at: Option<SystemTime>,
     /// The deadline for its steps.
     pub deadline_at: Option<SystemTime>,
@@ -231,7 +263,7 @@ pub enum SagaNext {
     After(Duration),
     /// Keep the claim, with a new lease of this duration.
     Keep(Duration),
-    /// Release the claim. The instance is finished and never due.
+    /// Release the claim. The instance is finished or halted, and never due.
     Never,
 }
 

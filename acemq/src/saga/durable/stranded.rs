@@ -1,14 +1,9 @@
 //! Instances whose stored values this process cannot read, as after a deploy that changed a type.
-//!
-//! The reason is stored beside the journal's fields, for operators. No release reads it back into
-//! the journal, so any later write removes it.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use serde::{Deserialize, Serialize};
-
 use super::{
-    journal::Journal,
+    journal_json::stranded_reason,
     store::{SagaStore, StoredSaga},
 };
 use crate::{
@@ -26,27 +21,6 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 /// deploy another replica can read the instance.
 pub(super) fn delay(unchanged_for: Duration) -> Duration {
     unchanged_for.saturating_mul(2).clamp(MIN_DELAY, MAX_DELAY)
-}
-
-/// The state to store for a stranded instance.
-pub(super) fn mark(journal: &Journal, reason: &str) -> String {
-    #[derive(Serialize)]
-    struct Marked<'a> {
-        stranded: &'a str,
-        #[serde(flatten)]
-        journal: &'a Journal,
-    }
-    // Serializing strings, numbers and lists cannot fail.
-    serde_json::to_string(&Marked { stranded: reason, journal }).unwrap_or_default()
-}
-
-/// The reason that [`mark`] stored in `state`.
-pub(super) fn reason(state: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Marked {
-        stranded: String,
-    }
-    serde_json::from_str(state).ok().map(|marked: Marked| marked.stranded)
 }
 
 /// The instances that this process could not read, with the error of each key.
@@ -79,7 +53,7 @@ impl Unreadable {
             let found = bounded_as("load a saga", || store.find(&key)).await?;
             let is_stranded = found.is_some_and(|stored| {
                 !stored.status.is_over()
-                    && (reason(&stored.state).is_some() || !is_readable(&stored))
+                    && (stranded_reason(&stored.state).is_some() || !is_readable(&stored))
             });
             if !is_stranded {
                 self.0.lock().remove(&key);

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 use super::{
+    entry::Stage,
     journal::Journal,
     saga::DurableSaga,
     status::SagaStatus,
@@ -61,7 +62,7 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
             if bounded_as("fast-forward a saga", || store.change(&stored, &write)).await? {
                 return Ok(());
             }
-            if started.elapsed() > self.engine.settings.lease {
+            if started.elapsed() > self.engine.newest.settings.lease {
                 let text = format!("cannot fast-forward saga {key}: a step is still running");
                 return Err(Error::new(ErrorKind::Timeout, text));
             }
@@ -73,8 +74,17 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
 fn skip(mut journal: Journal, by: Duration) -> Journal {
     journal.skipped = journal.skipped.saturating_add(by);
     let micros = i64::try_from(by.as_micros()).unwrap_or(i64::MAX);
-    for until in journal.steps.iter_mut().filter_map(|entry| entry.wait.as_mut()?.until.as_mut()) {
-        *until = until.saturating_sub(micros).max(0);
+    let move_back = |time: &mut Option<i64>| {
+        *time = time.map(|time| time.saturating_sub(micros).max(0));
+    };
+    move_back(&mut journal.call_ends_at);
+    for entry in &mut journal.steps {
+        if let Some(wait) = &mut entry.wait {
+            move_back(&mut wait.until);
+        }
+        let retried =
+            if entry.stage == Stage::Pending { &mut entry.action } else { &mut entry.undo };
+        move_back(&mut retried.first_at);
     }
     journal
 }
@@ -82,7 +92,7 @@ fn skip(mut journal: Journal, by: Duration) -> Journal {
 impl MemoryBroker {
     /// Makes [`wait_until_idle`](Self::wait_until_idle) also wait for this saga's steps and
     /// compensations, including their retry delays. An instance that awaits a reply or a
-    /// notification is idle until that or its timeout arrives.
+    /// notification is idle until that or its timeout arrives. So is one that has halted.
     ///
     /// The saga also becomes subject to [`Faults::reruns`](crate::testing::Faults::reruns).
     pub fn watch_saga<In, Out, S: SagaStore + Clone>(&self, saga: &DurableSaga<In, Out, S>) {
@@ -110,6 +120,8 @@ async fn count_active(store: impl SagaStore, saga: Arc<str>) -> Result<u64> {
 }
 
 fn is_active(stored: &StoredSaga) -> bool {
-    let is_due = stored.due_at.is_some_and(|due| due <= stored.read_at);
-    stored.status != SagaStatus::Waiting || stored.is_held || is_due
+    // A halted instance has no due time.
+    stored.due_at.is_some_and(|due| {
+        stored.status != SagaStatus::Waiting || stored.is_held || due <= stored.read_at
+    })
 }

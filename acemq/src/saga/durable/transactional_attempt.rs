@@ -6,13 +6,17 @@ use futures_util::FutureExt as _;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    attempt::{Attempt, AttemptOutcome, Transition},
-    lease::{Fencing, RetryBudget, WriteStatus},
+    attempt::{Attempt, AttemptOutcome},
+    cause::FailureCause,
+    lease::{Fencing, WriteStatus},
+    progress::Failure,
+    retry_budget::RetryBudget,
     step_fn::{CallOutcome, StepTransaction, TransactionalFn},
     store::{SagaNext, SagaStore},
+    transition::Transition,
 };
 use crate::{
-    error::{Error, ErrorKind, HandlerError},
+    error::{Error, ErrorKind, HandlerError, chain},
     handler::CommitError,
     runtime::{Backoff, store_call::bounded_as},
     saga::attempts::{AttemptError, guarded},
@@ -39,7 +43,7 @@ pub(super) struct TransactionalAttempt<'a, S> {
 /// The outcome of one transaction.
 enum RunOutcome {
     Ended(AttemptOutcome),
-    Failed(AttemptError),
+    Failed(HandlerError),
     /// The database rolled it back. A rerun uses no attempt.
     Conflict(HandlerError),
 }
@@ -59,7 +63,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         let Attempt { instance, action, .. } = self.attempt;
         let engine = instance.engine;
         let (mut runs, mut backoff) = (1, Backoff::new(MIN_BACKOFF, MAX_BACKOFF));
-        let AttemptError { error, in_doubt } = loop {
+        let error = loop {
             let started = Instant::now();
             let error = match instance.while_renewing(Fencing::Fenced, self.run_once()).await {
                 None => return AttemptOutcome::LeaseLost,
@@ -69,12 +73,12 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             };
             if runs == MAX_RUNS {
                 // A longer run may have conflicted with its own lease renewal, and always will.
-                if started.elapsed() < instance.renewal_interval()
+                if started.elapsed() < instance.definition.settings.renewal_interval()
                     && self.function.is_contention(&engine.store, error.cause())
                 {
                     return self.defer();
                 }
-                break AttemptError { error, in_doubt: false };
+                break error;
             }
             tracing::info!(
                 saga = %engine.saga, id = %instance.id, runs, reason = %error,
@@ -83,7 +87,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             backoff.pause().await;
             runs += 1;
         };
-        self.attempt.fail_with(&error, in_doubt)
+        self.attempt.fail_with(&error, false)
     }
 
     /// Begins a transaction, calls the function, and commits or rolls back.
@@ -114,9 +118,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             }
             Ok(CallOutcome::UnwritableOutput(error)) => {
                 roll_back(transaction).await;
-                let error =
-                    HandlerError::fatal(format!("the step's output cannot be stored: {error}"));
-                RunOutcome::Failed(AttemptError { error, in_doubt: false })
+                self.fail_for_good(format!("the step's output cannot be stored: {error}"), false)
             }
             Err(AttemptError { error, in_doubt: was_interrupted }) => {
                 let is_conflict = transaction.is_conflict(error.cause());
@@ -126,7 +128,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
                 if (is_conflict || is_lost) && !error.is_fatal() && !error.is_in_doubt() {
                     RunOutcome::Conflict(error)
                 } else {
-                    RunOutcome::Failed(AttemptError { error, in_doubt: false })
+                    RunOutcome::Failed(error)
                 }
             }
         }
@@ -142,7 +144,11 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         let engine = instance.engine;
         let mut journal = instance.journal.clone();
         journal.record_success(action, output, instance.now());
-        let write = engine.next_write(&mut journal, instance.now(), self.attempt.is_stopping());
+        let write = instance.definition.next_write(
+            &mut journal,
+            instance.now(),
+            self.attempt.is_stopping(),
+        );
         let transition = Transition { journal, write };
         let sent_at = Instant::now();
         let committed = |transition| RunOutcome::Ended(AttemptOutcome::Committed(transition));
@@ -184,8 +190,13 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         if error.is_transient() {
             RunOutcome::Conflict(HandlerError::transient(error))
         } else {
-            RunOutcome::Failed(AttemptError { error: HandlerError::fatal(error), in_doubt })
+            self.fail_for_good(chain(&error), in_doubt && !action.is_compensation())
         }
+    }
+
+    /// Fails without a retry, although the function has not refused.
+    fn fail_for_good(&self, reason: String, in_doubt: bool) -> RunOutcome {
+        RunOutcome::Ended(self.attempt.fail(Failure::fatal(FailureCause::Failed, reason, in_doubt)))
     }
 
     /// Releases the instance briefly, without using an attempt.

@@ -57,8 +57,8 @@ pub struct SagaWorkerCounters {
     pub lost: u64,
     /// Runs abandoned because the instance could not be read or written.
     pub failed: u64,
-    /// Instances skipped at the last check because they have a different list of steps, capped
-    /// at 20.
+    /// Instances skipped at the last check because their list of steps is not registered,
+    /// capped at 20.
     pub other_steps: u64,
 }
 
@@ -134,8 +134,8 @@ impl Shared {
         let mut reasons = Vec::new();
         if let count @ 1.. = self.counters.snapshot().other_steps {
             reasons.push(format!(
-                "cannot resume {} started with different steps; run a worker with the original \
-                 steps, or use `acemq saga resolve --abandon`",
+                "cannot resume {} started with different steps; register the original steps with \
+                 `with_earlier`, or use `acemq saga resolve --abandon`",
                 instances(count)
             ));
         }

@@ -22,7 +22,13 @@ async fn leased(saga: &Numbers<Spy>) -> LeasedInstance<'_, Spy> {
 
 /// Claims the instance without this process's knowledge.
 async fn claim(saga: &Numbers<Spy>) -> ClaimedSaga {
-    saga.engine.store.inner.claim(KEY, &saga.engine.fingerprint, LEASE).await.unwrap().unwrap()
+    saga.engine
+        .store
+        .inner
+        .claim(KEY, &saga.engine.newest.fingerprint, LEASE)
+        .await
+        .unwrap()
+        .unwrap()
 }
 
 fn last_write() -> SagaWrite {

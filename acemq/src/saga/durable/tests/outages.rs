@@ -81,7 +81,12 @@ async fn claim_by_another_process_discards_unsaved_outcome() {
         }
         sleep(LEASE + 10 * SECOND).await;
         // The other process crashes, and its attempt must be counted.
-        network.store.claim("order/o-1", &saga.engine.fingerprint, SECOND).await.unwrap().unwrap();
+        network
+            .store
+            .claim("order/o-1", &saga.engine.newest.fingerprint, SECOND)
+            .await
+            .unwrap()
+            .unwrap();
         sleep(3 * LEASE).await;
         assert_eq!(trace.all(), ["reserve 1 #1", "reserve 1 #3"]);
     }

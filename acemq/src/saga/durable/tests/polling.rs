@@ -24,7 +24,7 @@ fn sleeper(store: &Spy, trace: &Trace, max_crashes: u32) -> Numbers<Spy> {
 async fn start_after_crashes(saga: &Numbers<Spy>, crashes: u32) -> SagaWorker {
     let _ = saga.start("busy", &10).await.unwrap();
     let _ = saga.start("crashed", &0).await.unwrap();
-    let (store, steps) = (&saga.engine.store, &saga.engine.fingerprint);
+    let (store, steps) = (&saga.engine.store, &saga.engine.newest.fingerprint);
     for _ in 0..crashes {
         store.claim("order/crashed", steps, Duration::ZERO).await.unwrap().unwrap();
     }
