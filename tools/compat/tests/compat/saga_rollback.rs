@@ -1,10 +1,10 @@
-//! A worker of the previous release runs beside this release's waits and cancellations.
+//! The previous release runs beside this release's waits, cancellations, hooks and pivots.
 
 use std::{env, time::Duration};
 
 use acemq::{
     Saga,
-    saga::{CancelOutcome, SagaStatus, StepContext},
+    saga::{CancelOutcome, SagaFailure, SagaStatus, StepContext},
 };
 use acemq_sql::{PostgresSagaStore, PostgresTx};
 use anyhow::{Context as _, Result, ensure};
@@ -15,7 +15,7 @@ use tokio::process::Command;
 
 use crate::{
     DEADLINE,
-    saga_worker::{Order, POLL, order},
+    saga_worker::{Order, POLL, apply, order},
 };
 
 // promise: SG-19
@@ -23,11 +23,7 @@ use crate::{
 #[ignore = "needs the previous release; run scripts/check-rollback"]
 async fn previous_worker_undoes_cancelled_instances_and_leaves_waiting_ones() -> Result<()> {
     let previous = env::var_os("ACEMQ_PREVIOUS").context("run scripts/check-rollback")?;
-    let database = PostgresDatabase::create().await.context("PostgreSQL is required")?;
-    let pool = PgPool::connect(database.url()).await?;
-    sqlx::query("CREATE TABLE effects (key TEXT PRIMARY KEY, amount INT)").execute(&pool).await?;
-    let store = PostgresSagaStore::new(pool.clone());
-    store.create_table_if_absent().await?;
+    let (database, pool, store) = create_tables().await?;
     let never = async |(): (), _: StepContext, _: &mut PostgresTx| anyhow::Ok(None::<()>);
     let approval =
         Saga::durable("approval", store).wait_until("approved", DEADLINE, never).build()?;
@@ -49,6 +45,59 @@ async fn previous_worker_undoes_cancelled_instances_and_leaves_waiting_ones() ->
     let found = approval.instances().find("a-1").await?;
     ensure!(found == begun, "the previous release has changed it: {found:?}");
     Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs the previous release; run scripts/check-rollback"]
+async fn previous_release_cancels_saga_with_hook_but_not_with_pivot() -> Result<()> {
+    let previous = env::var_os("ACEMQ_PREVIOUS").context("run scripts/check-rollback")?;
+    let (database, pool, store) = create_tables().await?;
+    let hook = async |failure: SagaFailure<()>, step: StepContext, tx: &mut PostgresTx| {
+        let insert = sqlx::query("INSERT INTO failures VALUES ($1)");
+        let text = format!("{} {} at {}", step.id(), failure.cause, failure.step);
+        insert.bind(text).execute(&mut **tx).await?;
+        anyhow::Ok(())
+    };
+    let with_hook = Saga::durable("order", store.clone()).on_failure(hook);
+    let with_hook = with_hook.transactional_step("pack", apply).build()?;
+    for id in ["hook-operator", "hook-replica"] {
+        let _ = with_hook.start(id, &()).await?;
+    }
+    let with_pivot = Saga::durable("order", store).with_earlier(with_hook);
+    let order = with_pivot.transactional_step("pack", apply).pivot().build()?;
+    let _ = order.start("pivot", &()).await?;
+    let begun = order.instances().find("pivot").await?;
+
+    let cancelled = Command::new(previous)
+        .args(["--ignored", "--exact", "saga_worker::cancels_hooks_but_no_pivot"])
+        .env("ACEMQ_SAGA_DATABASE", database.url())
+        .status();
+    ensure!(cancelled.await?.success(), "the previous release failed");
+    let found = order.instances().find("pivot").await?;
+    ensure!(found == begun, "the previous release has changed it: {found:?}");
+
+    let worker = order.worker().poll(POLL).start();
+    ensure!(ending(&order, "pivot").await == SagaStatus::Completed);
+    for id in ["hook-operator", "hook-replica"] {
+        ensure!(ending(&order, id).await == SagaStatus::Compensated);
+    }
+    worker.close().await?;
+    let failures: Vec<String> =
+        sqlx::query_scalar("SELECT failure FROM failures ORDER BY 1").fetch_all(&pool).await?;
+    let expected = ["hook-operator cancelled at pack", "hook-replica cancelled at pack"];
+    ensure!(failures == expected, "{failures:?}");
+    Ok(())
+}
+
+async fn create_tables() -> Result<(PostgresDatabase, PgPool, PostgresSagaStore)> {
+    let database = PostgresDatabase::create().await.context("PostgreSQL is required")?;
+    let pool = PgPool::connect(database.url()).await?;
+    let tables = "CREATE TABLE effects (key TEXT PRIMARY KEY, amount INT); \
+                  CREATE TABLE failures (failure TEXT)";
+    sqlx::raw_sql(tables).execute(&pool).await?;
+    let store = PostgresSagaStore::new(pool.clone());
+    store.create_table_if_absent().await?;
+    Ok((database, pool, store))
 }
 
 async fn cancel_at_each_moment(order: &Order, pool: &PgPool, round: &str) -> Result<()> {

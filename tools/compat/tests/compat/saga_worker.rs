@@ -44,6 +44,8 @@ pub(crate) fn order(pool: &PgPool) -> Result<Order> {
     let steps = Saga::durable("order", PostgresSagaStore::new(pool.clone()))
         .lease(Duration::from_secs(1))
         .external_step("charge", charge, refund)
+        // After a cancellation, the undo waits for it.
+        .timeout(Duration::from_secs(2))
         .transactional_step("pack", apply)
         .transactional_compensation(revert)
         .transactional_step("ship", apply);

@@ -5,7 +5,7 @@ use std::{fs, future::ready, sync::mpsc};
 use acemq::{
     AvroReader, Client, HandlerError, IdempotencyStore as _, Json, Message, OutboxRelay,
     OutboxStore as _, Recurring, RelayOrder, ReplyOutcome, SagaStatus, SchemaFormat,
-    SchemaRegistry as _, StreamCheckpointStore as _,
+    SchemaRegistry as _, StreamCheckpointStore as _, saga::FailureCause,
 };
 use acemq_sql::{SqlDatabase, SqlIdempotency, SqlOutbox, SqlSchemaRegistry, SqlStreamCheckpoints};
 use anyhow::{Context as _, Result};
@@ -80,6 +80,7 @@ where
         typed_inbox(&pool, &mq).await?;
     }
     if release == SIXTH {
+        causes(&pool, &mq).await?;
         visits::finish(&pool, &mq, "").await?;
     }
     sagas(&pool, &mq).await?;
@@ -194,6 +195,24 @@ async fn stranded_saga<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
     Ok(())
 }
 
+/// The release stored only a sentence for each.
+async fn causes<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
+    let (visit, _calls) = visits::visit(pool, mq, "")?;
+    for (id, cause) in [
+        ("abandoned", Some(FailureCause::Abandoned)),
+        ("cancelled", Some(FailureCause::Cancelled)),
+        ("notified", None),
+        ("timed-out", Some(FailureCause::TimedOut)),
+        ("unanswered", Some(FailureCause::TimedOut)),
+        ("undone", Some(FailureCause::Cancelled)),
+        ("unstarted", Some(FailureCause::Cancelled)),
+        ("waiting", None),
+    ] {
+        assert_eq!(visit.instances().find(id).await?.context(id)?.cause, cause, "{id}");
+    }
+    Ok(())
+}
+
 /// A stored id is a duplicate with its own type, and is parked with the other.
 async fn typed_inbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     let consumer = service::subscribe_with_inbox(pool, mq).await?;
@@ -234,6 +253,8 @@ async fn sagas<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     let undone = trip.run("compensating", &input).await?;
     assert_eq!(undone.compensated(), ["flight"]);
     assert!(undone.failure().context("no failure")?.reason().contains("card declined"));
+    let undone = trip.instances().find("compensating").await?.context("no instance")?;
+    assert_eq!(undone.cause, Some(FailureCause::Refused));
     worker.close().await?;
 
     let mut calls: Vec<_> = calls.try_iter().collect();
