@@ -128,7 +128,16 @@ fn retry() -> RetryPolicy {
 type Checkout<F> = DurableSaga<Entry<F>, (), SqlSagaStore<Db>>;
 
 /// Has no compensation that could hide a failure: a failed instance never books its entry.
-fn saga<F: Fields>(servers: &Servers, pool: &Pool<Db>, steps: Steps) -> Checkout<F> {
+fn saga<F: Fields>(
+    servers: &Servers,
+    pool: &Pool<Db>,
+    steps: Steps,
+    earlier: &[Steps],
+) -> Checkout<F> {
+    let mut builder = Saga::durable(SAGA, SqlSagaStore::new(pool.clone()));
+    for steps in earlier {
+        builder = builder.with_earlier(saga::<F>(servers, pool, steps, &[]));
+    }
     let servers = servers.clone();
     let admit = move |entry: Entry<F>, _| {
         std::future::ready(servers.pass(entry.account, HELD_RUNS).map(|()| entry))
@@ -137,8 +146,7 @@ fn saga<F: Fields>(servers: &Servers, pool: &Pool<Db>, steps: Steps) -> Checkout
         entry.apply(SAGA, &mut *tx).await?;
         Ok(((), tx))
     };
-    let mut saga =
-        Saga::durable(SAGA, SqlSagaStore::new(pool.clone())).step("admit", admit).retry(retry());
+    let mut saga = builder.step("admit", admit).retry(retry());
     for step in steps {
         saga = saga.step(*step, async |entry: Entry<F>, _| Ok(entry)).retry(retry());
     }
@@ -214,7 +222,7 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    /// Writes and handles `types`, and runs a saga and a pipeline for each of `versions`.
+    /// Writes and handles `types`, and runs the steps of each of `versions`. New work gets the first.
     pub(super) async fn start<F: Fields>(
         servers: &Servers,
         types: &'static [Type],
@@ -245,8 +253,8 @@ impl Replica {
             }
         };
 
-        let sagas = Vec::from_iter(versions.iter().map(|steps| saga::<F>(servers, &pool, steps)));
-        let workers = Vec::from_iter(sagas.iter().map(|saga| saga.worker().owned_by(&mq).start()));
+        let saga = saga::<F>(servers, &pool, versions[0], &versions[1..]);
+        let worker = saga.worker().owned_by(&mq).start();
         let mut pipelines = Vec::new();
         for steps in versions {
             pipelines.push(pipeline::<F>(&mq, servers, &pool, steps).await);
@@ -259,9 +267,9 @@ impl Replica {
             types,
             pool: pool.clone(),
             write: Box::new(move |entry| {
-                write(mq.clone(), pool.clone(), sagas[0].clone(), entry).boxed()
+                write(mq.clone(), pool.clone(), saga.clone(), entry).boxed()
             }),
-            _running: Box::new((subscription, workers, pipelines, relay)),
+            _running: Box::new((subscription, worker, pipelines, relay)),
         }
     }
 

@@ -43,6 +43,8 @@ pub(crate) fn saga(shop: &Shop, mq: &Client) -> acemq::Result<Payment> {
         .transactional_compensation(release)
         .compensation_retry(retry_policy())
         .external_step("book", book, unbook)
+        // After a cancellation, the undo waits for it.
+        .timeout(2 * shop.lease)
         .retry(retry_policy())
         .compensation_retry(retry_policy())
         .message_step::<()>(AUTHORIZE, authorize, void)
