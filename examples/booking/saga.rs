@@ -2,62 +2,77 @@
 
 use acemq::{
     Saga,
-    saga::{DurableSaga, DurableStepBuilder, StepContext},
+    saga::{
+        DurableSaga, DurableSagaBuilder, DurableStepBuilder, FailureCause, SagaFailure, StepContext,
+    },
 };
 use acemq_sql::{SqliteSagaStore, SqliteTx};
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 use sqlx::{query, query_as, query_scalar};
 
-use crate::{Settings, bank::Bank};
+use crate::{Settings, partners::Partners, refunds::Refunds};
 
 const NEEDS_APPROVAL_CENTS: u32 = 100_000;
 
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Stay {
+    guest: String,
     rooms: u32,
     cents: u32,
-    card: String,
+}
+
+#[derive(Clone)]
+pub(crate) struct Shared {
+    pub(crate) partners: Partners,
+    pub(crate) refunds: Refunds,
 }
 
 pub(crate) type Booking = DurableSaga<Stay, (), SqliteSagaStore>;
-type Step = StepContext<Bank>;
+type Step = StepContext<Shared>;
 
 pub(crate) fn booking(
     store: &SqliteSagaStore,
-    bank: &Bank,
+    shared: &Shared,
     settings: &Settings,
 ) -> Result<Booking> {
-    let steps = until_confirmed("booking", store, bank, settings);
-    Ok(steps.transactional_step("ticket", issue_ticket).build()?)
+    let saga =
+        || Saga::durable("booking", store.clone()).lease(settings.lease).with_state(shared.clone());
+    let first_release = until_ticketed(saga(), settings).build()?;
+    if !settings.loyalty_points {
+        return Ok(first_release);
+    }
+    // The bookings of the first release finish with its steps, and get no points.
+    let steps = until_ticketed(saga().with_earlier(first_release), settings);
+    Ok(steps.external_action("points", award_points).build()?)
 }
 
-/// It has another list of steps, and therefore another name.
-pub(crate) fn booking_with_points(
-    store: &SqliteSagaStore,
-    bank: &Bank,
+fn until_ticketed(
+    saga: DurableSagaBuilder<Stay, SqliteSagaStore, Shared>,
     settings: &Settings,
-) -> Result<Booking> {
-    let steps = until_confirmed("booking-2", store, bank, settings)
-        .transactional_step("points", award_points)
-        .transactional_compensation(withdraw_points);
-    Ok(steps.transactional_step("ticket", issue_ticket).build()?)
-}
-
-fn until_confirmed(
-    name: &str,
-    store: &SqliteSagaStore,
-    bank: &Bank,
-    settings: &Settings,
-) -> DurableStepBuilder<Stay, Stay, Stay, SqliteSagaStore, Bank> {
-    Saga::durable(name, store.clone())
-        .lease(settings.lease)
-        .with_state(bank.clone())
+) -> DurableStepBuilder<Stay, (), (), SqliteSagaStore, Shared> {
+    saga.on_failure(failed)
         .transactional_step("hold", hold_rooms)
         .transactional_compensation(release_rooms)
-        .external_step("charge", charge, refund)
         .wait_until("approved", settings.answer_within, approved)
+        .wait_until("paid", settings.answer_within, paid)
         .wait_until("confirmed", settings.answer_within, confirmed)
+        .external_action("ticket", issue_ticket)
+        .pivot()
+        .transactional_step("status", mark_ticketed)
+}
+
+/// A payment can arrive before its wait has begun, so the refunds belong here and not to that step.
+async fn failed(failure: SagaFailure<Stay>, step: Step, tx: &mut SqliteTx) -> Result<()> {
+    for (payment, _) in unrefunded(&step, tx).await? {
+        step.state().refunds.refund(tx, &payment).await?;
+    }
+    let status = match failure.cause {
+        FailureCause::Cancelled => "cancelled",
+        FailureCause::TimedOut => "expired",
+        _ => "failed",
+    };
+    set_status(status, &step, tx).await
 }
 
 async fn hold_rooms(stay: Stay, step: Step, tx: &mut SqliteTx) -> Result<Stay> {
@@ -71,20 +86,24 @@ async fn release_rooms(_: Stay, step: Step, tx: &mut SqliteTx) -> Result<()> {
     Ok(())
 }
 
-async fn charge(stay: Stay, step: Step) -> Result<Stay> {
-    step.state().charge(&step.key(), &stay.card, stay.cents).await?;
-    Ok(stay)
-}
-
-async fn refund(_: Stay, step: Step) -> Result<()> {
-    step.state().refund(&step.key()).await
-}
-
 /// Only an expensive booking waits.
 async fn approved(stay: Stay, step: Step, tx: &mut SqliteTx) -> Result<Option<Stay>> {
     let select = query_scalar("SELECT is_approved FROM bookings WHERE id = $1");
     let is_approved: bool = select.bind(step.id()).fetch_one(&mut **tx).await?;
     Ok((is_approved || stay.cents < NEEDS_APPROVAL_CENTS).then_some(stay))
+}
+
+/// Keeps one payment of the right amount, and refunds the others.
+async fn paid(stay: Stay, step: Step, tx: &mut SqliteTx) -> Result<Option<Stay>> {
+    let mut payments = unrefunded(&step, tx).await?;
+    let Some(kept) = payments.iter().position(|(_, cents)| *cents == stay.cents) else {
+        return Ok(None);
+    };
+    payments.remove(kept);
+    for (payment, _) in payments {
+        step.state().refunds.refund(tx, &payment).await?;
+    }
+    Ok(Some(stay))
 }
 
 /// A group succeeds only if all its rooms do.
@@ -99,18 +118,27 @@ async fn confirmed(stay: Stay, step: Step, tx: &mut SqliteTx) -> Result<Option<S
     Ok((answers == stay.rooms).then_some(stay))
 }
 
-async fn award_points(stay: Stay, step: Step, tx: &mut SqliteTx) -> Result<Stay> {
-    let insert = query("INSERT INTO points VALUES ($1, $2)");
-    insert.bind(step.id()).bind(stay.cents / 100).execute(&mut **tx).await?;
-    Ok(stay)
+async fn issue_ticket(stay: Stay, step: Step) -> Result<()> {
+    step.state().partners.issue_ticket(&step.key(), step.id(), &stay.guest).await
 }
 
-async fn withdraw_points(_: Stay, step: Step, tx: &mut SqliteTx) -> Result<()> {
-    query("DELETE FROM points WHERE booking = $1").bind(step.id()).execute(&mut **tx).await?;
-    Ok(())
+async fn mark_ticketed((): (), step: Step, tx: &mut SqliteTx) -> Result<()> {
+    set_status("ticketed", &step, tx).await
 }
 
-async fn issue_ticket(_: Stay, step: Step, tx: &mut SqliteTx) -> Result<()> {
-    query("INSERT INTO tickets VALUES ($1)").bind(step.id()).execute(&mut **tx).await?;
+async fn award_points((): (), step: Step) -> Result<()> {
+    let stay: Stay = step.input()?;
+    step.state().partners.award_points(&step.key(), step.id(), stay.cents / 100).await
+}
+
+/// The id and the amount of each.
+async fn unrefunded(step: &Step, tx: &mut SqliteTx) -> Result<Vec<(String, u32)>> {
+    let select = query_as("SELECT id, cents FROM payments WHERE booking = $1 AND NOT is_refunded");
+    Ok(select.bind(step.id()).fetch_all(&mut **tx).await?)
+}
+
+async fn set_status(status: &str, step: &Step, tx: &mut SqliteTx) -> Result<()> {
+    let update = query("UPDATE bookings SET status = $2 WHERE id = $1");
+    update.bind(step.id()).bind(status).execute(&mut **tx).await?;
     Ok(())
 }
