@@ -176,24 +176,42 @@ example!(saga_replies, "how_to_saga_steps", 1, |mq| {
     let inbox = SqliteIdempotency::new(pool);
     inbox.create_table_if_absent().await?;
     let city = "Lima".to_owned();
-    let old = delivery("trip", &mq, store.clone(), outbox.clone())?;
-    let renamed = delivery("trip-v2", &mq, store, outbox.clone())?;
-    let _workers = [&old, &renamed].map(|saga| saga.worker().owned_by(&mq).start());
-    for saga in [&old, &renamed] {
-        ensure!(saga.start("t-1", &city).await? == acemq::SagaBegun::New);
+    let saga = delivery(&mq, store, outbox.clone())?;
+    let _worker = saga.worker().owned_by(&mq).start();
+    for id in ["refused", "booked"] {
+        ensure!(saga.start(id, &city).await? == acemq::SagaBegun::New);
     }
     let sent = async || matches!(outbox.pending_count().await, Ok(2));
     eventually("both couriers are requested", DEADLINE, sent).await;
 
-    // Only a replica of the old release consumes the replies.
-    let replies = start(&mq, old.clone(), inbox).await?;
-    for (key, number) in [("trip/t-1", None), ("trip-v2/t-1", Some(7)), ("trip/t-2", Some(8))] {
+    let replies = start(&mq, saga.clone(), inbox).await?;
+    for (id, number) in [("refused", None), ("booked", Some(7)), ("unknown", Some(8))] {
+        let key = format!("delivery/{id}");
         mq.send_to_queue("courier.answered", &number).correlation_id(key).await?;
     }
     holds(&mq, "courier.answered.dlq", 1).await;
-    ensure!(old.run("t-1", &city).await?.failed_at() == Some("book"));
-    ensure!(renamed.run("t-1", &city).await?.output() == Some(&7));
+    ensure!(saga.run("refused", &city).await?.failed_at() == Some("book"));
+    let booked = saga.run("booked", &city).await?;
+    ensure!(booked.output().is_some_and(|label| label == "parcel 7 to Lima"));
     ensure!(replies.counters().retried == 0);
+});
+
+example!(changed_saga, "how_to_saga_steps", 2, |mq| {
+    let (pool, _) = database().await?;
+    let store = SqliteSagaStore::new(pool.clone());
+    store.create_table_if_absent().await?;
+    let _ = invoice_without_tax(&store)?.start("older", &100).await?;
+    let saga = invoice(&store)?;
+    ensure!(saga.run("older", &100).await?.output() == Some(&100));
+    ensure!(saga.run("newer", &100).await?.output() == Some(&120));
+
+    let renamed = Saga::durable("invoice-2", store).transactional_step("bill", bill).build()?;
+    for id in ["older", "renamed"] {
+        let _ = renamed.start(id, &100).await?;
+    }
+    let under_both_names = include_str!(concat!(env!("OUT_DIR"), "/how_to_saga_steps-1.sql"));
+    let repeated: Vec<String> = sqlx::query_scalar(under_both_names).fetch_all(&pool).await?;
+    ensure!(repeated == ["older"], "{repeated:?}");
 });
 
 /// Subscribes to an event and sends it. Returns it as it arrived.

@@ -1,7 +1,9 @@
-//! Runs the workflow recipes, on PostgreSQL and the in-memory broker.
+//! Runs the workflow and saga recipes, on PostgreSQL and the in-memory broker.
+
+mod sagas;
 
 use acemq::{Client, OutboxRelay, consume::Router, testing::MemoryBroker};
-use acemq_sql::{PostgresIdempotency, PostgresOutbox};
+use acemq_sql::{PostgresIdempotency, PostgresOutbox, PostgresSagaStore};
 use anyhow::{Result, ensure};
 use sqlx::PgPool;
 use testkit::PostgresDatabase;
@@ -14,13 +16,20 @@ struct Service {
     pool: PgPool,
     inbox: PostgresIdempotency,
     outbox: PostgresOutbox,
+    store: PostgresSagaStore,
 }
 
 async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<()> {
     let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
     let pool = PgPool::connect(database.url()).await?;
-    let tables = include_str!(concat!(env!("OUT_DIR"), "/how_to_workflow_recipes-1.sql"));
-    sqlx::raw_sql(tables).execute(&pool).await?;
+    for tables in [
+        include_str!(concat!(env!("OUT_DIR"), "/how_to_workflow_recipes-1.sql")),
+        include_str!(concat!(env!("OUT_DIR"), "/how_to_saga_recipes-1.sql")),
+    ] {
+        sqlx::raw_sql(tables).execute(&pool).await?;
+    }
+    let store = PostgresSagaStore::new(pool.clone());
+    store.create_table_if_absent().await?;
     let inbox = PostgresIdempotency::new(pool.clone());
     inbox.create_table_if_absent().await?;
     let outbox = PostgresOutbox::new(pool.clone());
@@ -28,7 +37,7 @@ async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<
     let broker = MemoryBroker::new();
     broker.watch_outbox(outbox.clone());
     let mq = acemq::connect(broker.url()).await?;
-    let service = Service { broker, mq, pool, inbox, outbox };
+    let service = Service { broker, mq, pool, inbox, outbox, store };
     test(&service).await?;
     Ok(service.mq.close().await?)
 }
@@ -40,14 +49,13 @@ mod fan_out {
 
     #[tokio::test]
     async fn report_completes_with_its_last_page() -> anyhow::Result<()> {
-        with_service(async |Service { broker, mq, pool, inbox, outbox }| {
-            let store = PostgresSagaStore::new(pool.clone());
-            store.create_table_if_absent().await?;
-            let saga = report(mq, outbox, store)?;
+        with_service(async |Service { broker, mq, pool, inbox, outbox, store }| {
+            let saga = report(mq, outbox, store.clone())?;
+            let texts = vec!["text".to_owned(); 20];
             broker.watch_saga(&saga);
             let _worker = saga.worker().owned_by(mq).start();
             for id in ["kept", "cancelled"] {
-                let _ = saga.start(id, &20).await?;
+                let _ = saga.start(id, &texts).await?;
                 crate::eventually("it waits", DEADLINE, async || {
                     matches!(saga.instances().find(id).await, Ok(Some(found)) if found.waits_until.is_some())
                 })
@@ -57,11 +65,44 @@ mod fan_out {
             let pages = mq.subscribe("pages", Router::with_state(saga.clone()).on_event(render));
             let _pages = pages.concurrency(4).in_transaction(inbox.clone()).await?;
             let _relay = OutboxRelay::builder(mq, outbox.clone()).start();
-            ensure!(tokio::time::timeout(DEADLINE, saga.run("kept", &20)).await??.is_complete());
+            ensure!(tokio::time::timeout(DEADLINE, saga.run("kept", &texts)).await??.is_complete());
             broker.wait_until_idle(DEADLINE).await?;
             let reports: Vec<String> =
                 sqlx::query_scalar("SELECT report FROM pages").fetch_all(pool).await?;
             ensure!(reports == ["kept"; 20], "{reports:?}");
+            Ok(())
+        })
+        .await
+    }
+
+    #[tokio::test]
+    async fn failed_page_ends_report_ahead_of_backlog() -> anyhow::Result<()> {
+        const PAGES: usize = 600;
+        with_service(async |Service { mq, pool, inbox, outbox, store, .. }| {
+            let saga = report(mq, outbox, store.clone())?;
+            let subscribe = async || {
+                let pages =
+                    mq.subscribe("pages", Router::with_state(saga.clone()).on_event(render));
+                pages.concurrency(4).in_transaction(inbox.clone()).await
+            };
+            subscribe().await?.close().await?;
+            let _worker = saga.worker().owned_by(mq).start();
+            let _relay = OutboxRelay::builder(mq, outbox.clone()).start();
+            let mut texts = vec!["text".to_owned(); PAGES];
+            texts[20].clear();
+            let _ = saga.start("failing", &texts).await?;
+            crate::holds(mq, "pages", PAGES.try_into()?).await;
+
+            let pages = subscribe().await?;
+            let result = tokio::time::timeout(DEADLINE, saga.run("failing", &texts)).await??;
+            let handled = usize::try_from(pages.counters().acknowledged)?;
+            pages.close().await?;
+            ensure!(handled < PAGES / 2, "it ended after {handled} pages");
+            let reason = result.failure().map(|failure| failure.reason());
+            ensure!(reason.as_deref() == Some("cancelled: page 20 is empty"), "{reason:?}");
+            let left: i64 =
+                sqlx::query_scalar("SELECT count(*) FROM pages").fetch_one(pool).await?;
+            ensure!(left == 0, "{left} pages are left");
             Ok(())
         })
         .await
@@ -75,7 +116,7 @@ mod debounce {
 
     #[tokio::test]
     async fn each_burst_of_concurrent_changes_is_indexed_once() -> anyhow::Result<()> {
-        with_service(async |Service { broker, mq, pool, inbox, outbox }| {
+        with_service(async |Service { broker, mq, pool, inbox, outbox, .. }| {
             sqlx::query("INSERT INTO products (id) VALUES ('p-1')").execute(pool).await?;
             let router = Router::with_state((mq.clone(), outbox.clone()));
             let products = mq.subscribe("products", router.on("products", changed).on_event(index));
