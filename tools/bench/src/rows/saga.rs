@@ -1,15 +1,19 @@
-//! Sagas beside many waiting instances, and the time to wake one.
+//! Sagas beside many waiting instances, the time to wake one, and the cost of a hook and a pivot.
 
 use std::{sync::Arc, time::Duration};
 
 use acemq::{
     Saga,
-    saga::{DurableSaga, NotifyOutcome, SagaStatus, SagaStore as _, SagaWorker, StepContext},
+    saga::{
+        DurableSaga, NotifyOutcome, SagaFailure, SagaStatus, SagaStore as _, SagaWorker,
+        StepContext,
+    },
 };
 use acemq_sql::{PostgresSagaStore, PostgresTx};
 use anyhow::{Context as _, Result, ensure};
+use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool, postgres::PgPoolOptions};
-use tokio::{sync::watch, time::sleep};
+use tokio::{runtime, sync::watch, task::spawn_blocking, time::sleep};
 use uuid::Uuid;
 
 use crate::{
@@ -22,16 +26,26 @@ use crate::{
 };
 
 const IDLE: &str = "the database's CPU time for an idle saga worker beside 100,000 of its instances \
-    that wait, over that beside one; PostgreSQL on this host, default settings, no metrics recorder";
+    that wait, over that beside one; PostgreSQL on this host, default settings, gauges on, \
+    between two counts of the waiting instances";
 const THROUGHPUT: &str = "a saga of three steps, started and then run by a worker, in a table with \
     100,000 waiting instances of another saga, against the same with one; PostgreSQL";
 const WAKE: &str = "the time from the commit of `notify` until the instance has completed, against \
     the same for `begin` with a condition that already holds; beside 100,000 waiting instances, \
     PostgreSQL";
 
+const ENDINGS: &str = "a saga of three steps with a failure hook and a pivot, against the same without \
+    them; started and then run by a worker, PostgreSQL";
+const POLL: &str = "a saga worker that polls every 50 ms, and one that polls every second: the \
+    database's CPU time while it is idle, and the mean time from the commit of a `notify` that cannot \
+    wake it until the instance has completed; beside 100,000 waiting instances, PostgreSQL on this host";
+
 const WAITING: u64 = 100_000;
-/// It includes one of the worker's periodic searches for instances with other steps.
-const IDLE_PERIOD: Duration = Duration::from_secs(10);
+/// It includes three searches for instances with other steps, and two samples of the gauges.
+const IDLE_PERIOD: Duration = Duration::from_secs(30);
+const WARM_UP: Duration = Duration::from_secs(5);
+const DEFAULT_POLL: Duration = Duration::from_secs(1);
+const FAST_POLL: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Lets the worker become idle between two calls.
 const REST: Duration = Duration::from_millis(50);
@@ -43,13 +57,20 @@ pub(super) fn rows() -> Vec<Row> {
             .rounds(17)
             .messages(500),
         Row::compare("saga/wake", WAKE, Measure::time_at_most(1.2), wake).rounds(17).messages(20),
+        Row::compare("saga/pivot", ENDINGS, Measure::throughput_at_least(0.9), endings)
+            .rounds(17)
+            .messages(500),
+        Row::new("saga/poll", POLL, poll).messages(5),
     ]
 }
 
+type Order = DurableSaga<(), (), PostgresSagaStore>;
 /// Waits until the instance's id is the latest to be let through.
 type Approval = DurableSaga<(), (), PostgresSagaStore>;
 
+#[derive(Clone)]
 struct Table {
+    url: String,
     name: String,
     pool: PgPool,
     store: PostgresSagaStore,
@@ -87,11 +108,11 @@ impl Table {
     }
 
     /// Starts a worker on one connection, and returns it with the server's process.
-    async fn idle_worker(&self, bench: &Bench) -> Result<(SagaWorker, u32)> {
-        let pool = PgPoolOptions::new().max_connections(1).connect(&bench.postgres).await?;
+    async fn idle_worker(&self, poll: Duration) -> Result<(SagaWorker, u32)> {
+        let pool = PgPoolOptions::new().max_connections(1).connect(&self.url).await?;
         let process: i32 = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&pool).await?;
         let saga = self.approval(PostgresSagaStore::new(pool).table(&self.name)?)?;
-        Ok((saga.worker().start(), process.unsigned_abs()))
+        Ok((saga.worker().poll(poll).start(), process.unsigned_abs()))
     }
 }
 
@@ -108,10 +129,11 @@ async fn with_table<T>(
     waiting: u64,
     measure: impl AsyncFnOnce(&Table) -> Result<T>,
 ) -> Result<T> {
+    let url = bench.postgres.clone();
     let name = table_name();
     let pool = bench.postgres_pool().await?;
     let store = PostgresSagaStore::new(pool.clone()).table(&name)?;
-    let table = Table { name, pool, store, approved: watch::Sender::default() };
+    let table = Table { url, name, pool, store, approved: watch::Sender::default() };
     let measured = async {
         table.fill(waiting).await?;
         measure(&table).await
@@ -132,40 +154,135 @@ async fn with_empty_and_full<T>(
     .await
 }
 
-/// Both workers idle at the same time, so that background load affects them equally.
+/// Returns the database's CPU seconds for each worker in each round. The workers idle at the same time,
+/// so that background load affects them equally.
+async fn idle_times(workers: [(&Table, Duration); 2], rounds: usize) -> Result<Vec<[f64; 2]>> {
+    let [(one, one_poll), (other, other_poll)] = workers;
+    let (_one_worker, one) = one.idle_worker(one_poll).await?;
+    let (_other_worker, other) = other.idle_worker(other_poll).await?;
+    sleep(WARM_UP).await;
+    let mut times = Vec::new();
+    for _ in 0..rounds {
+        let before = [CpuTime::of(one)?, CpuTime::of(other)?];
+        sleep(IDLE_PERIOD).await;
+        let after = [CpuTime::of(one)?, CpuTime::of(other)?];
+        let spent = [0, 1].map(|index| after[index].seconds_since(&before[index]));
+        ensure!(spent[0] > 0.0, "the session used no CPU time; is PostgreSQL on this host?");
+        times.push(spent);
+    }
+    Ok(times)
+}
+
+/// A worker samples its gauges only if there is a recorder. A global one would also slow the later
+/// rows, so `measure` gets a thread with its own.
+fn with_gauges<T>(measure: impl Future<Output = Result<T>>) -> Result<T> {
+    let recorder = DebuggingRecorder::new();
+    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    let check = async {
+        sleep(WARM_UP).await;
+        let is_sampled =
+            recorder.snapshotter().snapshot().into_vec().iter().any(|(key, .., value)| {
+                key.key().name() == "acemq_saga_halted" && *value == DebugValue::Gauge(0.0.into())
+            });
+        ensure!(is_sampled, "the workers have not sampled their gauges");
+        Ok(())
+    };
+    let both = futures_util::future::try_join(measure, check);
+    Ok(metrics::with_local_recorder(&recorder, || runtime.block_on(both))?.0)
+}
+
 async fn idle(bench: &Bench) -> Result<Vec<Finding>> {
     with_empty_and_full(bench, async |empty, full| {
-        let (_empty_worker, empty) = empty.idle_worker(bench).await?;
-        let (_full_worker, full) = full.idle_worker(bench).await?;
-        sleep(IDLE_PERIOD / 2).await;
-        let mut ratios = Vec::new();
-        for _ in 0..bench.rounds {
-            let before = [CpuTime::of(empty)?, CpuTime::of(full)?];
-            sleep(IDLE_PERIOD).await;
-            let reference = CpuTime::of(empty)?.seconds_since(&before[0]);
-            ensure!(reference > 0.0, "the session used no CPU time; is PostgreSQL on this host?");
-            ratios.push(CpuTime::of(full)?.seconds_since(&before[1]) / reference);
-        }
+        let tables = [empty.clone(), full.clone()];
+        let rounds = bench.rounds;
+        let times = spawn_blocking(move || {
+            with_gauges(idle_times(tables.each_ref().map(|table| (table, DEFAULT_POLL)), rounds))
+        });
+        let ratios = times.await??.into_iter().map(|[empty, full]| full / empty).collect();
         Ok(vec![figure("database time", "", Some(2.0)).of(ratios)?])
     })
     .await
 }
 
-async fn throughput(bench: &Bench) -> Result<Vec<Pair>> {
-    with_empty_and_full(bench, async |empty, full| {
-        let beside_one = async || run_orders(bench, empty).await;
-        alternate(bench.rounds, beside_one, async || run_orders(bench, full).await).await
+async fn poll(bench: &Bench) -> Result<Vec<Finding>> {
+    with_table(bench, WAITING, async |table| {
+        let times = idle_times([(table, DEFAULT_POLL), (table, FAST_POLL)], bench.rounds).await?;
+        let percent = |index: usize| {
+            times.iter().map(|spent| 100.0 * spent[index] / IDLE_PERIOD.as_secs_f64()).collect()
+        };
+        let slow = latencies(bench, table, DEFAULT_POLL).await?;
+        let fast = latencies(bench, table, FAST_POLL).await?;
+        Ok(vec![
+            figure("share of a database core, at 1 s", "%", None).of(percent(0))?,
+            figure("share of a database core, at 50 ms", "%", None).of(percent(1))?,
+            figure("latency, at 1 s", "ms", None).of(slow)?,
+            figure("latency, at 50 ms", "ms", None).of(fast)?,
+        ])
     })
     .await
 }
 
-async fn run_orders(bench: &Bench, table: &Table) -> Result<Reading> {
-    let step = async |(): (), _: StepContext| anyhow::Ok(());
-    let saga = Saga::durable("order", table.store.clone())
-        .external_step("reserve", step, step)
-        .external_step("charge", step, step)
-        .external_step("ship", step, step)
-        .build()?;
+/// Returns each round's mean, in milliseconds.
+async fn latencies(bench: &Bench, table: &Table, poll: Duration) -> Result<Vec<f64>> {
+    let worker = Arc::new(table.approval(table.store.clone())?.worker().poll(poll).start());
+    // Like another process, a second handle cannot wake the worker.
+    let saga = table.approval(table.store.clone())?;
+    let events = bench.messages as f64;
+    let mut means = Vec::new();
+    for _ in 0..bench.rounds {
+        let mut seconds = 0.0;
+        for event in 0..bench.messages {
+            // The events are spread evenly between two polls.
+            let rest = poll.mul_f64((event as f64 + 0.5) / events);
+            seconds += complete_one(table, &saga, &worker, Side::Acemq, rest).await?.seconds;
+        }
+        means.push(1e3 * seconds / events);
+    }
+    worker.close().await?;
+    Ok(means)
+}
+
+async fn throughput(bench: &Bench) -> Result<Vec<Pair>> {
+    with_empty_and_full(bench, async |empty, full| {
+        let beside = async |table| run_orders(bench, table, order(table)?).await;
+        alternate(bench.rounds, async || beside(empty).await, async || beside(full).await).await
+    })
+    .await
+}
+
+async fn endings(bench: &Bench) -> Result<Vec<Pair>> {
+    with_table(bench, 1, async |table| {
+        let without = async || run_orders(bench, table, order(table)?).await;
+        let with = async || run_orders(bench, table, order_with_pivot(table)?).await;
+        alternate(bench.rounds, without, with).await
+    })
+    .await
+}
+
+async fn succeed((): (), _: StepContext) -> Result<()> {
+    Ok(())
+}
+
+fn order(table: &Table) -> acemq::Result<Order> {
+    Saga::durable("order", table.store.clone())
+        .external_step("reserve", succeed, succeed)
+        .external_step("charge", succeed, succeed)
+        .external_step("ship", succeed, succeed)
+        .build()
+}
+
+fn order_with_pivot(table: &Table) -> acemq::Result<Order> {
+    let hook = async |_: SagaFailure<()>, _: StepContext, _: &mut PostgresTx| anyhow::Ok(());
+    Saga::durable("order", table.store.clone())
+        .on_failure(hook)
+        .external_step("reserve", succeed, succeed)
+        .external_step("charge", succeed, succeed)
+        .external_action("ship", succeed)
+        .pivot()
+        .build()
+}
+
+async fn run_orders(bench: &Bench, table: &Table, saga: Order) -> Result<Reading> {
     let waiting_worker = table.approval(table.store.clone())?.worker().start();
     let instances = bench.messages as u64;
     let took = timed(async move {
@@ -190,7 +307,7 @@ async fn wake(bench: &Bench) -> Result<Vec<Pair>> {
         let pairs = alternate_sides(bench.rounds, async |side| {
             let mut total = Reading { seconds: 0.0, cpu_seconds: 0.0 };
             for _ in 0..bench.messages {
-                let took = complete_one(table, &saga, &worker, side).await?;
+                let took = complete_one(table, &saga, &worker, side, REST).await?;
                 total.seconds += took.seconds;
                 total.cpu_seconds += took.cpu_seconds;
             }
@@ -208,12 +325,13 @@ async fn complete_one(
     saga: &Approval,
     worker: &Arc<SagaWorker>,
     side: Side,
+    rest: Duration,
 ) -> Result<Reading> {
     let id = Uuid::new_v4().to_string();
     if side == Side::Acemq {
         start_waiting(saga, &id).await?;
     }
-    sleep(REST).await;
+    sleep(rest).await;
     table.approved.send_replace(id.clone());
     let completed = worker.counters().completed;
     let mut transaction = table.pool.begin().await?;
