@@ -27,6 +27,13 @@ pub(crate) struct Presets {
 }
 
 impl Presets {
+    /// The time until an unordered subscription gives up, if every attempt times out.
+    #[cfg(test)]
+    pub(crate) fn longest_handling() -> Duration {
+        let retry = retry_policy();
+        HANDLER_TIMEOUT * retry.max_attempts() + retry.total_wait()
+    }
+
     /// Returns the declaration of the queue `name`, and its consumer. A contradiction among the
     /// changes fails the consumer's start.
     pub(crate) fn build(self, client: &Client, name: &str) -> (Queue, ConsumerBuilder<()>) {

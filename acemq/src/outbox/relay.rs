@@ -167,6 +167,8 @@ impl OutboxRelayBuilder {
 }
 
 impl OutboxRelay {
+    pub(crate) const DEFAULT_LEASE: Duration = Duration::from_secs(60);
+
     /// Returns a builder for a relay that publishes from `store` through `client`.
     pub fn builder(client: &Client, store: impl OutboxStore) -> OutboxRelayBuilder {
         OutboxRelayBuilder {
@@ -177,7 +179,7 @@ impl OutboxRelay {
                 batch: None,
                 batch_bytes: 8 << 20,
                 poll: None,
-                lease: Duration::from_secs(60),
+                lease: Self::DEFAULT_LEASE,
                 max_batches: 10,
                 order: RelayOrder::Relaxed,
             },

@@ -1,10 +1,10 @@
-//! A saga that waits and is cancelled through another client's transactions.
+//! A saga that waits, is cancelled and runs its hook through another client's transactions.
 
 use std::time::Duration;
 
 use acemq::{
     Saga, TransactionClaim, TransactionalStore as _,
-    saga::{CancelOutcome, NotifyOutcome, SagaStatus, StepContext},
+    saga::{CancelOutcome, NotifyOutcome, SagaFailure, SagaStatus, StepContext},
 };
 use acemq_sql::{
     PostgresSagaStore,
@@ -22,15 +22,32 @@ async fn paid<C: Client>((): (), _: StepContext, tx: &mut Tx<C>) -> anyhow::Resu
     Ok(tx.run_script("SELECT 1 / count(*) FROM payments").await.ok())
 }
 
-// promises: SG-18, SG-19
+async fn failed<C: Client>(
+    failure: SagaFailure<()>,
+    step: StepContext,
+    tx: &mut Tx<C>,
+) -> anyhow::Result<()> {
+    let insert = format!("INSERT INTO failures VALUES ('{} {}')", step.id(), failure.cause);
+    tx.run_script(&insert).await.map_err(anyhow::Error::from_boxed)
+}
+
+// promises: SG-18, SG-19, SG-21
 pub(super) async fn is_notified_and_cancelled<C: Client>(url: &str) {
     let pool = driver::connect(url).await.unwrap();
-    sqlx::raw_sql("CREATE TABLE payments (id TEXT)").execute(&pool).await.unwrap();
+    sqlx::raw_sql("CREATE TABLE payments (id TEXT); CREATE TABLE failures (id TEXT)")
+        .execute(&pool)
+        .await
+        .unwrap();
     let client = C::connect(url).await.unwrap();
-    let store = PostgresSagaStore::new(pool).driver(client.clone());
+    let store = PostgresSagaStore::new(pool.clone()).driver(client.clone());
     store.create_table_if_absent().await.unwrap();
-    let saga = Saga::durable("order", store).wait_until("paid", Duration::MAX, paid::<C>);
-    let saga = saga.build().unwrap();
+    let saga = Saga::durable("order", store)
+        .on_failure(failed::<C>)
+        .wait_until("paid", Duration::MAX, paid::<C>)
+        .external_action("ship", async |(): (), _| anyhow::Ok(()))
+        .pivot()
+        .build()
+        .unwrap();
     let _worker = saga.worker().start();
     let until = async |id: &str, status: SagaStatus| {
         let found = async || saga.instances().find(id).await.unwrap().unwrap();
@@ -53,4 +70,6 @@ pub(super) async fn is_notified_and_cancelled<C: Client>(url: &str) {
     inbox.commit(hold, tx).await.unwrap();
     until("o-1", SagaStatus::Completed).await;
     until("o-2", SagaStatus::Compensated).await;
+    let failures = sqlx::query_scalar::<_, String>("SELECT id FROM failures").fetch_all(&pool);
+    assert_eq!(failures.await.unwrap(), ["o-2 cancelled"]);
 }

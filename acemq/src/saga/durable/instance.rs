@@ -94,6 +94,9 @@ pub struct SagaStep {
     /// Whether its wait has timed out, so that its output is that of `on_timeout`.
     #[doc(hidden)]
     pub has_timed_out: bool,
+    /// Whether it is known to be an external step.
+    #[doc(hidden)]
+    pub is_call: bool,
 }
 
 /// The status of a step in an instance.
@@ -269,6 +272,7 @@ impl SagaStep {
         };
         Self {
             name: entry.label().to_owned(),
+            is_call: entry.is_call(),
             status,
             made: entry.made,
             is_in_doubt: entry.action.in_doubt,

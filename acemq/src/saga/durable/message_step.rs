@@ -13,7 +13,7 @@ use super::{
 use crate::{error::HandlerError, outbox::OutboxRecord};
 
 /// Outlasts a relay's lease in each direction, plus all default attempts of the receiver.
-pub(crate) const DEFAULT_REPLY_TIMEOUT: Duration = Duration::from_mins(30);
+pub(super) const DEFAULT_REPLY_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// An `async fn(In, StepContext) -> Result<[OutboxRecord; N], E>`, or an async closure. It may return
 /// any collection of records. It is implemented automatically. See

@@ -195,6 +195,33 @@ async fn saga_worker_reports_instances_by_status() {
     assert!(gauges().iter().all(|gauge| gauge.is_nan()));
 }
 
+// promise: SG-23
+#[tokio::test(start_paused = true)]
+async fn saga_worker_reports_halted_and_retrying_instances() {
+    let metrics = Scraper::of_this_thread();
+    let ship = async |order: u32, step: StepContext| match order {
+        1 => anyhow::bail!(acemq::fatal("refused")),
+        2 => anyhow::bail!("unavailable"),
+        _ if step.attempt() == 1 => anyhow::bail!("a passing failure"),
+        _ => Ok(()),
+    };
+    let saga = Saga::durable("order", MemorySagaStore::new())
+        .external_action("pack", async |order: u32, _| anyhow::Ok(order))
+        .pivot()
+        .external_action("ship", ship)
+        .build()
+        .unwrap();
+    let _worker = saga.worker().start();
+    for order in 1..=3 {
+        let _ = saga.start(&order.to_string(), &order).await.unwrap();
+    }
+    let gauges = || ["saga_halted", "saga_retrying"].map(|name| metrics.value(name, &["order"]));
+    sleep(INTERVAL + MOMENT).await;
+    assert_eq!(gauges(), [1.0, 0.0]);
+    sleep(6 * INTERVAL).await;
+    assert_eq!(gauges(), [1.0, 1.0]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn many_waiting_instances_are_counted_less_often() {
     let metrics = Scraper::of_this_thread();

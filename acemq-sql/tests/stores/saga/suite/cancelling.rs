@@ -7,7 +7,7 @@ use acemq::{
 use testkit::logs;
 
 use super::{
-    hotel::{Hotel, Step, TWO_DAYS, charge, confirmed, refund},
+    hotel::{Hotel, Step, TWO_DAYS, Tx, charge, confirmed, refund},
     *,
 };
 
@@ -147,21 +147,70 @@ async fn cancelled_step_without_undo_is_unresolved() {
     assert_eq!(hotel.until(SagaStatus::Unresolved).await.unresolved().count(), 1);
 }
 
+// promise: SG-19
 #[tokio::test]
-async fn release_with_other_steps_notifies_and_cancels_between_attempts() {
+async fn cancel_of_call_longer_than_lease_waits_for_its_timeout() {
+    let Some(mut hotel) = Hotel::open().await else { return };
+    let charging = hotel.builder().external_step("charge", charge, refund);
+    hotel.saga = charging.timeout(5 * LEASE).build().unwrap();
+    hotel.world.pause_at("charge");
+    let _worker = hotel.book().await;
+    hotel.world.until_paused("charge").await;
+    assert_eq!(hotel.cancel("b-1").await, CancelOutcome::Accepted);
+    let cancelled = hotel.until(SagaStatus::Compensating).await;
+    assert!(cancelled.due_at.unwrap() >= cancelled.created_at + 5 * LEASE, "{cancelled:?}");
+    hotel.saga.fast_forward(4 * LEASE).await.unwrap();
+    assert_eq!(hotel.saga.instances().abandon("b-1", "").await.unwrap(), SagaResolution::GoesOn);
+    hotel.world.resume();
+    hotel.saga.fast_forward(2 * LEASE).await.unwrap();
+    hotel.until(SagaStatus::Compensated).await;
+    assert_eq!(hotel.world.calls(), "charge refund");
+}
+
+// promise: SG-19
+#[tokio::test]
+async fn old_replica_cancels_call_of_step_that_it_knows_as_transactional() {
+    let Some(mut hotel) = Hotel::open().await else { return };
+    let in_transaction = async |cents: u32, _: Step, _: &mut Tx| anyhow::Ok(cents);
+    hotel.saga = hotel.builder().transactional_step("charge", in_transaction).build().unwrap();
+    let newer = hotel.builder().external_step("charge", charge, refund).build().unwrap();
+    let _ = hotel.saga.start("b-1", &100).await.unwrap();
+    hotel.world.pause_at("charge");
+    let calling = newer.worker().start();
+    hotel.world.until_paused("charge").await;
+    assert_eq!(hotel.cancel("b-1").await, CancelOutcome::Accepted);
+    hotel.world.resume();
+    calling.close().await.unwrap();
+
+    // Only the newer release has the undo.
+    hotel.saga.fast_forward(LEASE).await.unwrap();
+    let error = hotel.saga.run("b-1", &100).await.unwrap_err();
+    assert!(error.to_string().contains("has no undo"), "{error}");
+    assert!(hotel.until(SagaStatus::Compensating).await.stranded.is_some());
+    newer.fast_forward(LEASE).await.unwrap();
+    assert_eq!(newer.run("b-1", &100).await.unwrap().compensated(), ["charge"]);
+    assert!(!hotel.world.is_charged("b-1"));
+}
+
+#[tokio::test]
+async fn release_with_other_steps_cancels_running_step_if_row_has_its_kind() {
     let Some(mut hotel) = Hotel::open().await else { return };
     hotel.world.pause_at("charge");
     let _old_worker = hotel.book().await;
     hotel.world.until_paused("charge").await;
     hotel.saga = charging_first(&hotel);
-    let mut tx = hotel.database.pool.begin().await.unwrap();
-    let refused = hotel.saga.cancel(&mut tx, "b-1", "").await.unwrap_err();
-    assert_eq!(refused.kind(), ErrorKind::Conflict);
-    tx.rollback().await.unwrap();
-    hotel.world.resume();
-    hotel.until_asleep().await;
-    hotel.nudge().await;
+    let rename = async |from: &str, to: &str| {
+        let update = format!("UPDATE acemq_saga SET state = REPLACE(state, '{from}', '{to}')");
+        hotel.database.execute(&update).await;
+    };
+    // As 0.1.3 stores it.
+    rename("effect", "unknown").await;
+    let refused = hotel.try_cancel("b-1").await.unwrap_err();
+    assert_eq!((refused.kind(), refused.is_transient()), (ErrorKind::Conflict, true));
+    rename("unknown", "effect").await;
     assert_eq!(hotel.cancel("b-1").await, CancelOutcome::Accepted);
+    hotel.world.resume();
+    hotel.saga.fast_forward(LEASE).await.unwrap();
     hotel.assert_undone().await;
 }
 

@@ -1,4 +1,5 @@
-//! A booking that holds a room, charges a card, waits for a confirmation and issues a ticket.
+//! A booking that holds a room, charges a card, waits for a confirmation and issues a ticket. Its
+//! variant with a pivot ships and awards points instead.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,7 +8,9 @@ use std::{
 
 use acemq::{
     TransactionalSagaStore,
-    saga::{CancelOutcome, NotifyOutcome, SagaWorker},
+    saga::{
+        CancelOutcome, DurableSagaBuilder, FailureCause, NotifyOutcome, SagaFailure, SagaWorker,
+    },
 };
 use acemq_sql::HandlerTransaction;
 use sqlx::AssertSqlSafe;
@@ -31,7 +34,13 @@ pub(super) struct World {
     armed: Arc<Mutex<BTreeSet<&'static str>>>,
     paused: watch::Sender<BTreeSet<&'static str>>,
     failing: Arc<Mutex<BTreeSet<&'static str>>>,
+    refusing: Arc<Mutex<BTreeSet<&'static str>>>,
+    down: Arc<Mutex<BTreeSet<&'static str>>>,
+    failures: Arc<Mutex<Vec<HookCall>>>,
 }
+
+/// The input, cause, step and reason that the failure hook received.
+type HookCall = (u32, FailureCause, String, String);
 
 impl World {
     pub(super) fn pause_at(&self, point: &'static str) {
@@ -41,6 +50,21 @@ impl World {
     /// Makes the next call at `point` fail with a transient error.
     pub(super) fn fail_at(&self, point: &'static str) {
         self.failing.lock().unwrap().insert(point);
+    }
+
+    /// Makes the next call at `point` that does not fail otherwise return a fatal error.
+    pub(super) fn refuse_at(&self, point: &'static str) {
+        self.refusing.lock().unwrap().insert(point);
+    }
+
+    /// Makes every call at `point` fail with a transient error, or ends that outage.
+    pub(super) fn set_down(&self, point: &'static str, is_down: bool) {
+        let mut down = self.down.lock().unwrap();
+        let _ = if is_down { down.insert(point) } else { down.remove(point) };
+    }
+
+    pub(super) fn failures(&self) -> Vec<HookCall> {
+        self.failures.lock().unwrap().clone()
     }
 
     pub(super) async fn until_paused(&self, point: &str) {
@@ -66,6 +90,10 @@ impl World {
             self.paused.subscribe().wait_for(|paused| !paused.contains(point)).await?;
         }
         anyhow::ensure!(!self.failing.lock().unwrap().remove(point), "{point} is unavailable");
+        anyhow::ensure!(!self.down.lock().unwrap().contains(point), "{point} is unavailable");
+        // This text must not pass for a cancellation.
+        let refusal = acemq::fatal("cancelled: by the carrier");
+        anyhow::ensure!(!self.refusing.lock().unwrap().remove(point), refusal);
         Ok(())
     }
 }
@@ -105,10 +133,26 @@ pub(super) async fn confirmed(cents: u32, step: Step, tx: &mut Tx) -> anyhow::Re
     Ok((count > 0).then_some(cents))
 }
 
-async fn ticket(cents: u32, step: Step, tx: &mut Tx) -> anyhow::Result<u32> {
+pub(super) async fn ticket(cents: u32, step: Step, tx: &mut Tx) -> anyhow::Result<u32> {
     step.state().pass("ticket").await?;
     add_effect(tx, &format!("ticket {}", step.id())).await?;
     Ok(cents)
+}
+
+pub(super) async fn ship(cents: u32, step: Step) -> anyhow::Result<u32> {
+    step.state().pass("ship").await.map(|()| cents)
+}
+
+pub(super) async fn points(cents: u32, step: Step) -> anyhow::Result<u32> {
+    step.state().pass("points").await.map(|()| cents)
+}
+
+async fn failed(failure: SagaFailure<u32>, step: Step, tx: &mut Tx) -> anyhow::Result<()> {
+    add_effect(tx, &format!("failed {}", step.id())).await?;
+    step.state().pass("failed").await?;
+    let call = (failure.input, failure.cause, failure.step, failure.reason);
+    step.state().failures.lock().unwrap().push(call);
+    Ok(())
 }
 
 pub(super) fn booking<S: TransactionalSagaStore<Transaction = Tx>>(
@@ -157,6 +201,35 @@ impl Hotel {
         Self::open().await.filter(|hotel| hotel.database.allows_concurrent_writers())
     }
 
+    /// Like [`open`](Self::open), with a deadline, a failure hook and the pivot `ship`.
+    pub(super) async fn with_pivot() -> Option<Self> {
+        let mut hotel = Self::open().await?;
+        hotel.saga = hotel
+            .builder()
+            .deadline(2 * TWO_DAYS)
+            .on_failure(failed)
+            .transactional_step("hold", hold)
+            .transactional_compensation(release)
+            .external_step("charge", charge, refund)
+            .wait_until("confirmed", TWO_DAYS, confirmed)
+            .external_action("ship", ship)
+            .pivot()
+            .external_action("points", points)
+            .build()
+            .unwrap();
+        Some(hotel)
+    }
+
+    pub(super) fn builder(&self) -> DurableSagaBuilder<u32, Sagas, World> {
+        Saga::durable("order", self.store.clone()).with_state(self.world.clone())
+    }
+
+    /// Like [`book`](Self::book), for a booking that is confirmed in advance.
+    pub(super) async fn ship(&self) -> SagaWorker {
+        self.database.execute("INSERT INTO confirmations (id) VALUES ('b-1')").await;
+        self.book().await
+    }
+
     /// Starts the booking `b-1` and a worker.
     pub(super) async fn book(&self) -> SagaWorker {
         let _ = self.saga.start("b-1", &100).await.unwrap();
@@ -181,8 +254,12 @@ impl Hotel {
     }
 
     pub(super) async fn cancel(&self, id: &str) -> CancelOutcome {
+        self.try_cancel(id).await.unwrap()
+    }
+
+    pub(super) async fn try_cancel(&self, id: &str) -> acemq::Result<CancelOutcome> {
         let mut tx = self.database.pool.begin().await.unwrap();
-        let outcome = self.saga.cancel(&mut tx, id, "the guest asked").await.unwrap();
+        let outcome = self.saga.cancel(&mut tx, id, "the guest asked").await;
         tx.commit().await.unwrap();
         outcome
     }
@@ -201,6 +278,10 @@ impl Hotel {
         self.saga.instances().find("b-1").await.unwrap().unwrap()
     }
 
+    pub(super) async fn until_halted(&self) -> SagaInstance {
+        until_halted(&self.store, "b-1").await
+    }
+
     /// The committed transactional effects of a booking, in alphabetical order.
     pub(super) async fn effects(&self, id: &str) -> String {
         let mut found = Vec::new();
@@ -215,6 +296,12 @@ impl Hotel {
         self.until(SagaStatus::Completed).await;
         assert_eq!(self.effects("b-1").await, "hold ticket");
         assert!(self.world.is_charged("b-1"));
+    }
+
+    pub(super) async fn assert_shipped(&self) -> SagaInstance {
+        let instance = self.until(SagaStatus::Completed).await;
+        assert!(self.world.is_charged("b-1") && self.world.failures().is_empty());
+        instance
     }
 
     pub(super) async fn assert_undone(&self) -> SagaInstance {

@@ -4,14 +4,18 @@ mod beginning;
 mod cancelling;
 mod claiming;
 mod counting;
+mod earlier;
 mod faults;
+mod hook;
 mod hotel;
 mod killing;
 mod messages;
+mod pivot;
 mod racing;
 mod replies;
 mod tables;
 mod transactions;
+mod trouble;
 mod waiting;
 
 use std::time::Duration;
@@ -63,11 +67,24 @@ pub(crate) fn three_steps(store: Sagas) -> Numbers {
 
 /// Waits until an instance of saga `order` has this status.
 pub(super) async fn until(store: &Sagas, id: &str, status: SagaStatus) -> SagaInstance {
+    until_it_is(store, id, &status.to_string(), &|instance| instance.status == status).await
+}
+
+pub(super) async fn until_halted(store: &Sagas, id: &str) -> SagaInstance {
+    until_it_is(store, id, "halted", &|instance| instance.is_halted).await
+}
+
+async fn until_it_is(
+    store: &Sagas,
+    id: &str,
+    state: &str,
+    has_state: &(dyn Fn(&SagaInstance) -> bool + Sync),
+) -> SagaInstance {
     let instances = SagaInstances::of("order", store);
     let mut found = None;
-    eventually(&format!("{id} is {status}"), SOON, async || {
+    eventually(&format!("{id} is {state}"), SOON, async || {
         found = instances.find(id).await.unwrap();
-        found.as_ref().is_some_and(|instance| instance.status == status)
+        found.as_ref().is_some_and(has_state)
     })
     .await;
     found.unwrap()

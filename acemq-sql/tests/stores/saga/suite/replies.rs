@@ -1,12 +1,15 @@
 //! Message steps, and `route_reply`.
 
 use acemq::{
-    Envelope, ErrorKind, Message, OutboxRecord, OutboxRelay, Queue, consume::Router,
-    saga::CancelOutcome,
+    Envelope, ErrorKind, Message, OutboxRecord, OutboxRelay, Queue,
+    consume::Router,
+    saga::{CancelOutcome, FailureCause, SagaResolution},
 };
-use testkit::unique;
+use testkit::{logs, unique};
 
 use super::{hotel::Tx, *};
+
+const REPLY_TIMEOUT: Duration = Duration::from_mins(30);
 
 fn command(action: &str, parcel: u32) -> anyhow::Result<[OutboxRecord; 1]> {
     let body = parcel.to_string();
@@ -127,7 +130,7 @@ async fn cancel_or_timeout_sends_undo_and_late_reply_is_ignored() {
     let mut tx = shop.database.pool.begin().await.unwrap();
     assert_eq!(shop.saga.cancel(&mut tx, "o-1", "").await.unwrap(), CancelOutcome::Accepted);
     tx.commit().await.unwrap();
-    shop.saga.fast_forward(LEASE).await.unwrap();
+    shop.saga.fast_forward(REPLY_TIMEOUT).await.unwrap();
     for (id, reply) in replies {
         let before = until(&shop.store, id, SagaStatus::Compensated).await;
         shop.route(&reply, Ok(1)).await.unwrap();
@@ -175,4 +178,86 @@ async fn reply_that_nothing_would_act_on_is_an_error() {
         assert_eq!(error.kind(), kind, "{error}");
         assert!(HandlerError::from(anyhow::Error::from(error)).is_fatal());
     }
+}
+
+// promise: SG-20
+#[tokio::test]
+async fn refusal_after_recorded_success_is_dead_lettered() {
+    let Some(shop) = Shop::open().await else { return };
+    let _worker = shop.saga.worker().start();
+    let reply = shop.ask("o-1").await;
+    let waiting = until(&shop.store, "o-1", SagaStatus::Waiting).await;
+    assert!(waiting.waits_until.unwrap() >= waiting.created_at + REPLY_TIMEOUT);
+    for _duplicate in 0..2 {
+        shop.route(&reply, Ok(1)).await.unwrap();
+    }
+    let error = shop.route(&reply, Err("out of stock")).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Conflict);
+    let error = HandlerError::from(anyhow::Error::from(error));
+    assert!(error.is_fatal() && error.to_string().contains("cancel the instance"), "{error}");
+}
+
+// promises: SG-22, SG-23
+#[tokio::test]
+async fn message_pivot_halts_without_resend_and_takes_late_reply() {
+    let Some(mut shop) = Shop::open().await else { return };
+    let saga = Saga::durable("order", shop.store.clone()).deadline(LEASE);
+    shop.saga = saga.message_action("book", book).pivot().build().unwrap();
+    let _worker = shop.saga.worker().start();
+    let late = shop.ask("o-1").await;
+    shop.route(&shop.ask("o-2").await, Err("no van")).await.unwrap();
+    until(&shop.store, "o-2", SagaStatus::Compensated).await;
+    let ruled_out = shop.ask("o-3").await;
+    let mut tx = shop.database.pool.begin().await.unwrap();
+    assert_eq!(shop.saga.cancel(&mut tx, "o-1", "").await.unwrap_err().kind(), ErrorKind::InDoubt);
+    tx.rollback().await.unwrap();
+    let waiting = until(&shop.store, "o-1", SagaStatus::Waiting).await;
+    assert!(waiting.waits_until.unwrap() >= waiting.created_at + REPLY_TIMEOUT);
+
+    shop.saga.fast_forward(REPLY_TIMEOUT).await.unwrap();
+    assert_eq!(until_halted(&shop.store, "o-1").await.cause, Some(FailureCause::TimedOut));
+    shop.route(&late, Ok(1)).await.unwrap();
+    assert_eq!(until(&shop.store, "o-1", SagaStatus::Completed).await.cause, None);
+    until_halted(&shop.store, "o-3").await;
+    let resolution = shop.saga.instances().rule_out_pivot("o-3", "").await.unwrap();
+    assert_eq!(resolution, SagaResolution::Done);
+    assert_eq!(shop.route(&ruled_out, Ok(1)).await.unwrap_err().kind(), ErrorKind::Conflict);
+    assert_eq!(shop.sent_types().await, "book book book");
+}
+
+// promise: SG-23
+#[tokio::test]
+async fn refusal_by_reply_past_pivot_halts_and_resume_resends() {
+    let Some(mut shop) = Shop::open().await else { return };
+    let (log, _guard) = logs::of_this_thread();
+    let shipped = Saga::durable("order", shop.store.clone()).external_action("ship", add).pivot();
+    shop.saga = shipped.message_action("book", book).build().unwrap();
+    let _worker = shop.saga.worker().start();
+    let reply = shop.ask("o-1").await;
+    for _duplicate in 0..2 {
+        shop.route(&reply, Err("no van")).await.unwrap();
+    }
+    assert_eq!(until_halted(&shop.store, "o-1").await.cause, Some(FailureCause::Refused));
+    assert_eq!(log.lines_with(&["ERROR", "saga halted", "no van"]).len(), 1);
+    assert_eq!(shop.saga.instances().resume("o-1").await.unwrap(), SagaResolution::Done);
+    until(&shop.store, "o-1", SagaStatus::Waiting).await;
+    assert_eq!(shop.sent_types().await, "book book");
+    shop.route(&reply, Ok(1)).await.unwrap();
+    until(&shop.store, "o-1", SagaStatus::Completed).await;
+}
+
+#[tokio::test]
+async fn message_step_warns_once_about_retry_and_missing_record() {
+    let Some(shop) = Shop::open().await else { return };
+    let (log, _guard) = logs::of_this_thread();
+    let silent = async |_: u32, _: StepContext| anyhow::Ok([]);
+    let step = Saga::durable("order", shop.store.clone()).message_step("book", silent, book);
+    let saga: Numbers = step.retry(acemq::RetryPolicy::fixed(2, LEASE)).build().unwrap();
+    let _worker = saga.worker().start();
+    for id in ["o-1", "o-2"] {
+        let _ = saga.start(id, &7).await.unwrap();
+        until(&shop.store, id, SagaStatus::Waiting).await;
+    }
+    assert_eq!(log.lines_with(&["WARN", "under a new id"]).len(), 1);
+    assert_eq!(log.lines_with(&["WARN", "returned no record", "wait_until"]).len(), 1);
 }

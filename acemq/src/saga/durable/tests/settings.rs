@@ -76,3 +76,31 @@ async fn duration_max_age_lists_and_purges_nothing() {
     assert_eq!(store.purge_finished(Duration::MAX).await.unwrap(), 0);
     assert_eq!(store.purge_finished(Duration::ZERO).await.unwrap(), 1);
 }
+
+#[test]
+fn default_reply_timeout_outlasts_relay_leases_and_subscriber_retries() {
+    let relays = 2 * crate::OutboxRelay::DEFAULT_LEASE;
+    let slowest = relays + crate::consume::Presets::longest_handling();
+    assert!(message_step::DEFAULT_REPLY_TIMEOUT > slowest, "{slowest:?}");
+}
+
+#[test]
+fn cause_of_released_journal_is_inferred_from_its_sentence() {
+    for (reason, fatal, cause) in [
+        ("cancelled: fraud", true, FailureCause::Cancelled),
+        ("the instance was abandoned", true, FailureCause::Abandoned),
+        ("the wait timed out", true, FailureCause::TimedOut),
+        ("no reply arrived within 30s", false, FailureCause::TimedOut),
+        ("no reply arrived before the saga's deadline", false, FailureCause::Deadline),
+        ("the saga exceeded its deadline of 1h", true, FailureCause::Deadline),
+        ("6 attempts ended in a crash; `max_crashes` is 5", true, FailureCause::Failed),
+        ("timed out after 30s", false, FailureCause::Failed),
+        ("the card was declined", true, FailureCause::Refused),
+    ] {
+        let state = serde_json::json!({"input": "1", "failed": 0, "steps": [
+            {"name": "pay", "stage": "failed", "action": {"reason": reason, "fatal": fatal}},
+        ]});
+        let journal = journal::Journal::parse(&state.to_string()).unwrap();
+        assert_eq!(journal.cause(), Some(cause), "{reason}");
+    }
+}
