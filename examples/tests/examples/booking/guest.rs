@@ -12,6 +12,8 @@ use super::hotel::{Hotel, SOON};
 /// The time until a guest arrives, and between two requests, in milliseconds.
 const ARRIVALS: Range<u64> = 0..4_000;
 const PAUSES: Range<u64> = 0..250;
+/// Faster reloads of the progress page would take most of the replicas' CPU time.
+const RELOAD: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug)]
 enum Event {
@@ -69,7 +71,10 @@ impl Guest {
             guest.send(hotel, event).await;
         }
         if random.u8(0..3) == 0 {
-            let has_ended = async || hotel.progress(&guest.id).await["status"] != "pending";
+            let has_ended = async || {
+                sleep(RELOAD).await;
+                hotel.progress(&guest.id).await["status"] != "pending"
+            };
             eventually(&format!("{} is no longer pending", guest.id), SOON, has_ended).await;
             guest.pay(hotel, guest.payment_id("late"), guest.cents).await;
         }

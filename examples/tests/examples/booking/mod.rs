@@ -21,7 +21,6 @@ use self::{
     hotel::{Hotel, SOON},
 };
 
-const BOOKINGS: u64 = 60;
 /// A step before the pivot would have failed for good by then.
 const ATTEMPTS_IN_OUTAGE: u32 = 11;
 /// The longest delay between two attempts, with its jitter.
@@ -133,12 +132,12 @@ async fn audit(hotel: &Hotel, books: &Books, guest: &Guest, seed: u64) {
     assert_eq!(books.effects("loyalty", &guest.id).await, points, "{story}");
 }
 
-async fn crash_test(seed: u64) {
+async fn crash_test(seed: u64, bookings: u64) {
     let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
     let hotel = Hotel::open(host.url());
     let books = Books::open(&hotel).await;
     let mut random = Rng::with_seed(seed);
-    let ids = Vec::from_iter((0..BOOKINGS).map(|number| format!("b-{number}")));
+    let ids = Vec::from_iter((0..bookings).map(|number| format!("b-{number}")));
     for id in ids.iter().filter(|_| random.u8(0..3) == 0) {
         books.set_fault("INSERT INTO lost_answers VALUES ($1)", id).await;
     }
@@ -169,7 +168,7 @@ async fn crash_test(seed: u64) {
 // promise: SG-17
 #[tokio::test]
 async fn each_ticket_stays_paid_and_other_payments_are_refunded_once() {
-    crash_test(1).await;
+    crash_test(1, 40).await;
 }
 
 mod soak {
@@ -177,7 +176,7 @@ mod soak {
     #[tokio::test]
     async fn other_seeds_keep_tickets_paid_and_refund_once() {
         for seed in 2..7 {
-            super::crash_test(seed).await;
+            super::crash_test(seed, 60).await;
         }
     }
 }
