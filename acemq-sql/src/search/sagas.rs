@@ -1,4 +1,4 @@
-//! Finds the keys of saga instances, which have the form `SAGA/ID`.
+//! Counts saga instances, and finds their keys, which have the form `SAGA/ID`.
 
 use std::{
     collections::BTreeSet,
@@ -10,8 +10,11 @@ use sqlx::Pool;
 
 use super::searched::{Candidates, Query, Searched, Window, may_contain, prelude, query};
 use crate::{
+    connection::rows::RowRef,
     database::{Dialect, DialectOf, SqlDatabase},
-    sql::{layout::Layout, shape::Shape, syntax::Syntax, table::Table},
+    sql::{
+        columns::columns, layout::Layout, shape::Shape, syntax::Syntax, table::Table, time::micros,
+    },
     store_table::StoreSql,
     stores::saga::Prepared,
 };
@@ -35,6 +38,56 @@ pub trait SagaSearch: Send + Sync {
         window: Window,
         limit: usize,
     ) -> Query<'a, Candidates>;
+
+    /// Counts up to `limit` instances with this status.
+    fn count(&self, status: SagaStatus, limit: u64) -> Query<'_, u64>;
+
+    /// Counts all unfinished and unresolved instances, by the database's clock. It reads each of
+    /// their rows, but not their state.
+    fn tallies(&self, overdue_after: Duration, stalled_after: Duration) -> Query<'_, Vec<Tally>>;
+}
+
+/// The instances of one saga that have the same list of steps and the same status.
+#[derive(Debug)]
+pub struct Tally {
+    /// The saga's name.
+    pub saga: String,
+    /// The fingerprint of the steps.
+    pub steps: String,
+    /// Running, waiting, compensating or unresolved.
+    pub status: SagaStatus,
+    /// How many there are.
+    pub count: u64,
+    /// How many have halted.
+    pub halted: u64,
+    /// How many have been due for `overdue_after`.
+    pub overdue: u64,
+    /// How many have a due time, and have not changed for `stalled_after`.
+    pub stalled: u64,
+    /// The key of one of them, which is overdue if any is.
+    pub sample: String,
+    /// When the newest was begun.
+    pub last_begun_at: SystemTime,
+}
+
+columns! {
+    TallyColumns { saga, steps, status, count, halted, overdue, stalled, sample, last_begun_at }
+}
+
+impl Tally {
+    fn read<DB: SqlDatabase>(row: RowRef<'_, DB>) -> Option<Self> {
+        Some(Self {
+            saga: row.text(TallyColumns::saga)?,
+            steps: row.text(TallyColumns::steps)?,
+            status: SagaStatus::from_stored(&row.text(TallyColumns::status)?)?,
+            count: row.count(TallyColumns::count),
+            halted: row.count(TallyColumns::halted),
+            overdue: row.count(TallyColumns::overdue),
+            stalled: row.count(TallyColumns::stalled),
+            sample: row.text(TallyColumns::sample)?,
+            last_begun_at: row.time(TallyColumns::last_begun_at).unwrap_or(SystemTime::UNIX_EPOCH),
+        })
+    }
 }
 
 /// Searches the saga table `TABLE` or `SCHEMA.TABLE`. Does not connect.
@@ -56,6 +109,10 @@ struct Sql {
     is_listed: String,
     /// `$1` status.
     names: String,
+    /// `$1` status, `$2` limit.
+    count: String,
+    /// `$1` and `$2` are the spans of [`SagaSearch::tallies`]. Returns [`TallyColumns`].
+    tallies: String,
 }
 
 impl<DB: SqlDatabase> StoreSql<DB> for Sql {
@@ -85,8 +142,35 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
                  LIMIT {NAMED_BY}) AS newest GROUP BY saga",
                 syntax.text("saga")
             ),
+            count: format!(
+                "count(*) FROM (SELECT 1 AS one FROM {t} WHERE status = $1 LIMIT $2) AS head"
+            ),
+            tallies: tallies(&syntax),
         }
     }
+}
+
+fn tallies(syntax: &impl Syntax) -> String {
+    let count_if = |condition: &str| format!("count(CASE WHEN {condition} THEN 1 END)");
+    let is_overdue = format!("due_at <= {}", syntax.before("$1"));
+    let is_stalled = format!("due_at IS NOT NULL AND updated_at <= {}", syntax.before("$2"));
+    let sample = format!("coalesce(min(CASE WHEN {is_overdue} THEN instance END), min(instance))");
+    let columns = TallyColumns {
+        saga: &syntax.text("saga"),
+        steps: &syntax.text("steps"),
+        status: &syntax.text("status"),
+        count: "count(*)",
+        halted: &count_if("status = 'RUNNING' AND due_at IS NULL"),
+        overdue: &count_if(&is_overdue),
+        stalled: &count_if(&is_stalled),
+        sample: &syntax.text(&sample),
+        last_begun_at: &syntax.time("max(created_at)"),
+    };
+    format!(
+        "{columns} FROM {} WHERE status IN ('RUNNING', 'WAITING', 'COMPENSATING', 'UNRESOLVED') \
+         GROUP BY saga, steps, status",
+        syntax.table()
+    )
 }
 
 impl<DB: SqlDatabase> SagaSearch for Searched<DB, Sql> {
@@ -140,6 +224,23 @@ impl<DB: SqlDatabase> SagaSearch for Searched<DB, Sql> {
                 all.is_partial |= found.is_partial;
             }
             Ok(all)
+        })
+    }
+
+    fn count(&self, status: SagaStatus, limit: u64) -> Query<'_, u64> {
+        Box::pin(async move {
+            let sql = self.table.inspected("search").await?;
+            let count = query(&sql.count).text(status.as_str()).limit(limit);
+            Ok(self.select(&sql.prelude, count).await?.count())
+        })
+    }
+
+    fn tallies(&self, overdue_after: Duration, stalled_after: Duration) -> Query<'_, Vec<Tally>> {
+        Box::pin(async move {
+            let sql = self.table.inspected("search").await?;
+            let tallies =
+                query(&sql.tallies).integer(micros(overdue_after)).integer(micros(stalled_after));
+            Ok(self.select(&sql.prelude, tallies).await?.iter().filter_map(Tally::read).collect())
         })
     }
 }
