@@ -75,7 +75,7 @@ impl<'a> Fields<'a> {
         // This is also the correlation id of the instance's messages.
         fields.add("id", Some(format!("{}/{}", instance.saga, instance.id)));
         fields.add("input", Some(&*instance.input));
-        for step in &instance.steps {
+        for step in instance.steps.iter().chain(&instance.on_failure) {
             fields.add("output", step.made.as_deref());
             fields.add("reason", step.attempts.failure.as_deref());
             fields.add("reason", step.compensation.failure.as_deref());

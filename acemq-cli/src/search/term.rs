@@ -106,6 +106,13 @@ impl Term {
     }
 }
 
+impl Match {
+    /// Whether the term is the id of what it matches.
+    pub(crate) fn is_id(&self) -> bool {
+        self.field == "id" && self.before.is_empty() && self.after.is_empty()
+    }
+}
+
 impl FromStr for Term {
     type Err = &'static str;
 

@@ -46,7 +46,8 @@ pub(crate) struct Store<'a> {
     pub(crate) database: Database,
     pub(crate) table: TableArguments,
     context: &'a Context,
-    timeout: Duration,
+    /// The limit for each database call.
+    pub(crate) timeout: Duration,
     /// The word after `acemq`.
     group: &'static str,
     /// The flags that select this table in a suggested command.

@@ -3,6 +3,7 @@
 #![expect(clippy::expect_used, reason = "what goes wrong here is a failure of the test")]
 
 mod broker;
+mod checkout;
 mod console;
 mod database;
 mod environment;

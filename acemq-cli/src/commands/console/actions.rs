@@ -32,7 +32,7 @@ const PREVIEW_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// How many previews, and how many finished actions, stay in memory.
 const KEPT: usize = 32;
 
-/// The queue, table or saga instance that an action changes.
+/// The queue, table, saga or instance that an action changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     Queue(String),
@@ -52,6 +52,12 @@ pub(super) enum Task {
         ids: Vec<String>,
     },
     Resolve(Resolution),
+    /// Resumes the instances of a saga that have halted at one step.
+    ResumeAll {
+        table: String,
+        saga: String,
+        resolutions: Vec<Resolution>,
+    },
 }
 
 /// Replays or discards dead letters of a snapshot.
@@ -78,6 +84,7 @@ impl Task {
             }
             Self::Retry { table, .. } => Subject::Outbox(table.clone()),
             Self::Resolve(it) => Subject::Saga(format!("{}/{}/{}", it.table, it.saga, it.id)),
+            Self::ResumeAll { table, saga, .. } => Subject::Saga(format!("{table}/{saga}")),
         }
     }
 
@@ -89,8 +96,11 @@ impl Task {
             Self::Move(Move { body: None, .. }) => "replay",
             Self::Move(_) => "edit-and-replay",
             Self::Retry { .. } => "retry-outbox",
+            Self::ResumeAll { .. } => "resume-saga",
             Self::Resolve(resolution) => match resolution.change {
                 SagaChange::Cancel { .. } => "cancel-saga",
+                SagaChange::RuleOutPivot { .. } => "rule-out-pivot",
+                SagaChange::Resume => "resume-saga",
                 SagaChange::Abandon { .. } => "abandon-saga",
                 SagaChange::Resolve { .. } => "resolve-saga",
                 SagaChange::Retry { .. } => "retry-compensation",

@@ -6,13 +6,13 @@ use std::{
     time::Duration,
 };
 
-use acemq::{ConnectionState, ErrorKind, OutboxStore as _, SagaStatus, management::Management};
+use acemq::{ConnectionState, ErrorKind, OutboxStore as _, management::Management};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     app::{App, Indexed, Request},
     arguments::Console,
-    readings::{Reading, UNRESOLVED},
+    readings::{Reading, TROUBLED, Troubled},
     shared::copy,
     stores::{Stores, bounded_call},
 };
@@ -20,6 +20,7 @@ use crate::{
     commands::{
         dlq::{DEAD_LETTERS, PARKED, home_of},
         doctor::{self, Finding},
+        saga::trouble::{Trouble, by_urgency},
     },
     context::Context,
     exit::Exit,
@@ -219,19 +220,20 @@ impl Monitor<'_> {
             let (mut readings, tables) =
                 (self.app.readings.lock(), stores.saga_tables().into_iter());
             readings.database_findings = vec![Finding::failed("database", copy(&outage))];
-            readings.unresolved = tables.map(|table| (table, Err(Arc::clone(&outage)))).collect();
+            readings.sagas = tables.map(|table| (table, Err(Arc::clone(&outage)))).collect();
             return;
         }
         if !is_check_due && !was_down {
             return;
         }
         for table in stores.saga_tables() {
-            let found = stores.instances(&table, SagaStatus::Unresolved, UNRESOLVED).await;
-            self.app.readings.lock().unresolved.insert(table, found.map_err(Arc::new));
+            let found = troubled(stores, &table).await;
+            self.app.readings.lock().sagas.insert(table, found.map_err(Arc::new));
         }
         let mut findings = Vec::new();
         let check = async {
-            self.arguments.stores.check_open(&stores.database, &mut findings, self.context).await;
+            let checks = &self.arguments.stores;
+            checks.check_open(&stores.database, &mut findings, TIMEOUT, self.context).await;
             Ok(())
         };
         if let Err(failure) = bounded("database", check).await {
@@ -246,6 +248,17 @@ impl Monitor<'_> {
         }
         findings
     }
+}
+
+async fn troubled(stores: &Stores, table: &str) -> Result<Troubled> {
+    let mut troubled = Troubled::default();
+    for trouble in Trouble::ALL {
+        let found = stores.in_trouble(table, trouble, TROUBLED).await?;
+        troubled.is_cut |= found.len() == TROUBLED;
+        troubled.instances.extend(found);
+    }
+    by_urgency(&mut troubled.instances);
+    Ok(troubled)
 }
 
 async fn all_depths(management: &Management) -> Result<Vec<(String, u64)>> {

@@ -11,8 +11,8 @@ use crate::{commands::doctor::Finding, exit::Exit, failure::Failure};
 
 /// How many samples a chart shows.
 pub(super) const SAMPLES: usize = 60;
-/// How many unresolved instances are counted per table.
-pub(super) const UNRESOLVED: usize = 100;
+/// How many instances are counted per table and kind of trouble.
+pub(super) const TROUBLED: usize = 100;
 
 pub(super) type Reading<T> = Result<T, Arc<Failure>>;
 
@@ -21,7 +21,7 @@ pub(super) type Reading<T> = Result<T, Arc<Failure>>;
 pub(super) struct Readings {
     pub(super) queues: Option<Reading<BTreeMap<String, Series>>>,
     pub(super) outboxes: BTreeMap<String, Reading<(OutboxCounts, Series)>>,
-    pub(super) unresolved: BTreeMap<String, Reading<Vec<SagaInstance>>>,
+    pub(super) sagas: BTreeMap<String, Reading<Troubled>>,
     pub(super) broker_findings: Vec<Finding>,
     pub(super) database_findings: Vec<Finding>,
 }
@@ -35,6 +35,15 @@ impl Readings {
         let mut failures = self.outboxes.values().filter_map(|reading| reading.as_ref().err());
         failures.find(|failure| failure.exit() == Exit::Unreachable).cloned()
     }
+}
+
+/// The saga instances of a table that need attention.
+#[derive(Default)]
+pub(super) struct Troubled {
+    /// The most urgent first.
+    pub(super) instances: Vec<SagaInstance>,
+    /// Whether the limit may have left some out.
+    pub(super) is_cut: bool,
 }
 
 /// Recent samples, oldest first.

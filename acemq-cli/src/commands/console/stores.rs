@@ -10,7 +10,14 @@ use sqlx::Pool;
 use tokio::time::timeout;
 
 use crate::{
-    commands::doctor,
+    commands::{
+        doctor,
+        saga::{
+            effects::STILL_RUNNING,
+            resume::halted_at,
+            trouble::{self, Trouble},
+        },
+    },
     context::Context,
     database::{Database, TableArguments, at_table, on_database},
     exit::Exit,
@@ -40,6 +47,8 @@ pub(super) struct Resolution {
 
 pub(super) enum SagaChange {
     Cancel { reason: String },
+    RuleOutPivot { note: String },
+    Resume,
     Abandon { note: String },
     Resolve { step: String, note: String },
     Retry { step: String },
@@ -84,25 +93,63 @@ impl Stores {
         self.sagas.iter().map(|(name, _)| name.clone()).collect()
     }
 
-    /// The least recently updated instances of all sagas that have this status.
-    pub(super) async fn instances(
+    /// Up to `limit` instances of all sagas that have this status, the most urgent first.
+    pub(super) async fn with_status(
         &self,
         table: &str,
         status: SagaStatus,
         limit: usize,
     ) -> Result<Vec<SagaInstance>> {
-        let (place, filter) =
-            (named(&self.sagas, table)?, SagaFilter::new().status(status).limit(limit));
-        let mut found = Vec::new();
-        on_database!(&self.database, pool => {
+        self.instances(table, &[status], SagaFilter::new().status(status), limit).await
+    }
+
+    /// Up to `limit` instances of all sagas that have this trouble, the least recently updated first.
+    pub(super) async fn in_trouble(
+        &self,
+        table: &str,
+        trouble: Trouble,
+        limit: usize,
+    ) -> Result<Vec<SagaInstance>> {
+        self.instances(table, trouble.statuses(), trouble.filter(), limit).await
+    }
+
+    async fn instances(
+        &self,
+        table: &str,
+        statuses: &[SagaStatus],
+        filter: SagaFilter,
+        limit: usize,
+    ) -> Result<Vec<SagaInstance>> {
+        let place = named(&self.sagas, table)?;
+        let filter = filter.limit(limit);
+        let mut found = on_database!(&self.database, pool => {
             let store = at_table!(SqlSagaStore::new(pool.clone()), place);
-            for saga in bounded_call(store.sagas_with(status)).await? {
-                found.extend(bounded_call(SagaInstances::of(saga, &store).list(&filter)).await?);
-            }
+            bounded_call(trouble::of_all_sagas(&store, statuses, &filter)).await?
         });
-        found.sort_by_key(|instance| instance.updated_at);
+        trouble::by_urgency(&mut found);
         found.truncate(limit);
         Ok(found)
+    }
+
+    /// Counts up to `limit` instances with this status.
+    pub(super) async fn count(&self, table: &str, status: SagaStatus, limit: u64) -> Result<u64> {
+        let place = named(&self.sagas, table)?;
+        let queries =
+            on_database!(&self.database, pool => trouble::queries(pool, place, CALL_TIMEOUT)?);
+        bounded_call(queries.count(status, limit)).await
+    }
+
+    pub(super) async fn halted_at(
+        &self,
+        table: &str,
+        saga: &str,
+        step: &str,
+    ) -> Result<Vec<SagaInstance>> {
+        let place = named(&self.sagas, table)?;
+        on_database!(&self.database, pool => {
+            let store = at_table!(SqlSagaStore::new(pool.clone()), place);
+            bounded_call(halted_at(&SagaInstances::of(saga, &store), step)).await
+        })
     }
 
     pub(super) async fn instance(&self, table: &str, saga: &str, id: &str) -> Result<SagaInstance> {
@@ -116,14 +163,11 @@ impl Stores {
         })
     }
 
-    pub(super) async fn resolve(&self, resolution: &Resolution) -> Result {
+    /// Returns `false`, and changes nothing, if the instance has changed since the preview.
+    pub(super) async fn resolve(&self, resolution: &Resolution) -> Result<bool> {
         let Resolution { table, saga, id, change, seen } = resolution;
-        let changed = || {
-            Failure::new(Exit::Failed, format!("{saga}/{id} has changed since the preview"))
-                .help("nothing was changed; look at the instance again")
-        };
         if self.instance(table, saga, id).await?.updated_at != *seen {
-            return Err(changed());
+            return Ok(false);
         }
         let place = named(&self.sagas, table)?;
         let outcome = on_database!(&self.database, pool => {
@@ -131,6 +175,10 @@ impl Stores {
             let instances = SagaInstances::of(saga, &store);
             match change {
                 SagaChange::Cancel { reason } => bounded_call(instances.cancel(id, reason)).await?,
+                SagaChange::RuleOutPivot { note } => {
+                    bounded_call(instances.rule_out_pivot(id, note)).await?
+                }
+                SagaChange::Resume => bounded_call(instances.resume(id)).await?,
                 SagaChange::Abandon { note } => bounded_call(instances.abandon(id, note)).await?,
                 SagaChange::Resolve { step, note } => {
                     bounded_call(instances.resolve(id, step, note)).await?
@@ -140,7 +188,11 @@ impl Stores {
                 }
             }
         });
-        if outcome == SagaResolution::Done { Ok(()) } else { Err(changed()) }
+        if let (SagaChange::Abandon { .. }, SagaResolution::GoesOn) = (change, outcome) {
+            let failure = Failure::new(Exit::Failed, STILL_RUNNING);
+            return Err(failure.help("nothing was changed; try again later"));
+        }
+        Ok(outcome == SagaResolution::Done)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Runs confirmed actions, between their two entries in the audit log.
 
+mod tables;
+
 use std::{
     collections::HashMap,
     fs,
@@ -8,10 +10,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use acemq::{
-    OutboxStore as _, Peek, PeekHazard, ReplayBuilder, ReplayOutcome, ReplayReason,
-    consume::RateLimit,
-};
+use acemq::{Peek, PeekHazard, ReplayBuilder, ReplayOutcome, ReplayReason, consume::RateLimit};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
@@ -27,7 +26,6 @@ use super::{
     app::{App, Indexed},
     arguments::Console,
     snapshot::{Snapshot, id_of},
-    stores::{Resolution, bounded_call},
 };
 use crate::{
     avro::Registry,
@@ -144,6 +142,9 @@ impl Worker<'_> {
             Task::Move(task) => self.replay(action, task, *per_second, &changed).await,
             Task::Retry { table, ids } => self.retry(action, table, ids, &changed).await,
             Task::Resolve(resolution) => self.resolve(action, resolution).await,
+            Task::ResumeAll { resolutions, .. } => {
+                self.resume_all(action, resolutions, &changed).await
+            }
             Task::Read { .. } => Ok(State::Done),
         };
         let state = ended.unwrap_or_else(failed);
@@ -297,40 +298,6 @@ impl Worker<'_> {
             if left.is_empty() || outcome.reason != ReplayReason::Limit {
                 return verdict(&outcome, action);
             }
-        }
-    }
-
-    async fn resolve(&self, action: &Action, resolution: &Resolution) -> Result<State> {
-        self.app.stores()?.resolve(resolution).await?;
-        action.set_done(1);
-        Ok(State::Done)
-    }
-
-    async fn retry(
-        &self,
-        action: &Action,
-        table: &str,
-        ids: &[String],
-        changed: &Changed,
-    ) -> Result<State> {
-        let (outbox, mut retried) = (self.app.stores()?.outbox(table)?, 0);
-        for id in ids {
-            if action.stop.is_cancelled() {
-                return Ok(State::Stopped);
-            }
-            if bounded_call(outbox.retry(id)).await? {
-                retried += 1;
-                changed.add(id);
-                action.set_done(retried);
-            }
-        }
-        match ids.len() as u64 - retried {
-            0 => Ok(State::Done),
-            rest => Err(Failure::new(
-                Exit::NotFound,
-                format!("skipped {}: no longer stuck", counted(rest, "record")),
-            )
-            .help("another operator may have retried or discarded them")),
         }
     }
 }

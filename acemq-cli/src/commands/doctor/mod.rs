@@ -11,7 +11,6 @@ mod retries;
 mod sagas;
 mod settings;
 mod stores;
-mod stranded;
 
 use std::time::Duration;
 
@@ -77,7 +76,7 @@ impl Doctor {
         let (mut findings, mut of_stores) = (Vec::new(), Vec::new());
         let (broker, database) = tokio::join!(
             timeout(self.timeout, self.check_broker(&mut findings, context)),
-            timeout(self.timeout, self.stores.check(&mut of_stores, context)),
+            timeout(self.timeout, self.stores.check(&mut of_stores, self.timeout, context)),
         );
         let late = |_| {
             let text = format!("checks timed out after {:?}", self.timeout);

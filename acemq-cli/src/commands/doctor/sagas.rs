@@ -1,116 +1,269 @@
-//! Checks for unfinished sagas.
+//! Checks for saga instances that stand still or keep failing.
+//!
+//! The database counts or filters before it limits, so healthy instances hide no others. The one
+//! exception is [`Saga::unmarked`], which reports what it leaves out.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use acemq::{SagaFilter, SagaInstances, SagaQuery, SagaStatus, SagaStore as _, StoredSaga};
-use acemq_sql::{SqlDatabase, SqlSagaStore};
+use acemq::{Result, SagaFilter, SagaInstance, SagaInstances, SagaStatus};
+use acemq_sql::{SqlDatabase, SqlSagaStore, search::Tally};
 use sqlx::Pool;
 
-use super::{
-    finding::{Finding, Status},
-    stranded::unreadable,
-};
+use super::finding::{Finding, Status};
 use crate::{
+    commands::saga::{
+        effects::would_resend,
+        trouble::{self, STALLED, Trouble, UNFINISHED},
+        view::{STRANDED_ADVICE, name, retried, shortened},
+    },
     database::{TableArguments, at_table},
     output::{counted, elapsed},
+    store::age,
 };
 
-/// An instance that should be at work and has not changed for this long has stalled.
-const STALLED: Duration = Duration::from_secs(60 * 60);
-/// Workers poll every second, so an instance that is due for this long has none, or too few.
-const OVERDUE: Duration = Duration::from_secs(10);
-/// How many instances are counted: each is read for it.
-const COUNTED: usize = 1_000;
-
-const UNFINISHED: [SagaStatus; 3] =
-    [SagaStatus::Running, SagaStatus::Waiting, SagaStatus::Compensating];
+/// How many instances of a saga each query reads.
+const READ: usize = 1_000;
 
 pub(super) async fn check(
     pool: &Pool<impl SqlDatabase>,
     table: &str,
     place: &TableArguments,
     flags: &[&str],
-) -> acemq::Result<Vec<Finding>> {
+    timeout: Duration,
+) -> Result<Vec<Finding>> {
     let store = at_table!(SqlSagaStore::new(pool.clone()), place);
+    let queries = trouble::queries(pool, place, timeout)?;
+    let tallies = trouble::tallies(&*queries).await?;
     let mut findings = Vec::new();
-    for (status, age) in [
-        (SagaStatus::Unresolved, Duration::ZERO),
-        (SagaStatus::Running, STALLED),
-        (SagaStatus::Compensating, STALLED),
-    ] {
-        let filter = SagaFilter::new().status(status).unchanged_for(age).limit(COUNTED);
-        for saga in store.sagas_with(status).await? {
-            let count = SagaInstances::of(&saga, &store).list(&filter).await?.len();
-            if count > 0 {
-                findings.push(of_saga(&saga, status, count, flags));
-            }
-        }
+    for tallies in tallies.chunk_by(|a, b| a.saga == b.saga) {
+        let saga = Saga { name: &tallies[0].saga, tallies, store: &store, flags };
+        findings.extend(saga.check().await?);
     }
-    let mut unfinished = BTreeSet::new();
-    for status in UNFINISHED {
-        unfinished.extend(store.sagas_with(status).await?);
-    }
-    for saga in unfinished {
-        findings.extend(unreadable(&store, &saga, COUNTED, flags).await?);
-        findings.extend(stranded(&store, &saga, flags).await?);
-    }
-    if findings.is_empty() {
-        let text = format!("{} has no unresolved or stalled instances", table);
-        findings.push(Status::Ok.of("sagas", text).about(table));
+    if findings.iter().all(|finding| finding.status == Status::Unknown) {
+        let text = format!("{table} has no unresolved or stalled instances");
+        findings.insert(0, Status::Ok.of("sagas", text).about(table));
     }
     Ok(findings)
 }
 
-/// Finds the instances that no worker may be able to resume. The table does not say which steps the
-/// workers have, so the evidence is a newer instance with other steps, or a missed due time.
-async fn stranded(
-    store: &SqlSagaStore<impl SqlDatabase>,
-    saga: &str,
-    flags: &[&str],
-) -> acemq::Result<Option<Finding>> {
-    let is_overdue = |it: &StoredSaga| {
-        it.due_at.and_then(|due| it.read_at.duration_since(due).ok()) >= Some(OVERDUE)
-    };
-    let Some(steps) = store.latest_steps(saga).await? else { return Ok(None) };
-    let mut found = store.with_other_steps(saga, &steps, COUNTED).await?;
-    let (status, what) = if found.is_empty() {
-        for status in UNFINISHED {
-            let mut query = SagaQuery::new(saga, status);
-            (query.unchanged_for, query.limit) = (OVERDUE, COUNTED);
-            found.extend(store.list(&query).await?.into_iter().filter(is_overdue));
-        }
-        (Status::Warning, "that no worker has claimed when due")
-    } else {
-        let status = if found.iter().any(is_overdue) { Status::Problem } else { Status::Warning };
-        (status, "with different steps than its latest instance")
-    };
-    let Some(first) = found.first() else { return Ok(None) };
-    let count = found.len() as u64;
-    let at_least = if found.len() >= COUNTED { "at least " } else { "" };
-    let text = format!("{saga} has {at_least}{} {what}", counted(count, "unfinished instance"));
-    let finding = status.of("sagas", text).about(saga).count(count).advise(
-        "check that a worker has their steps; `acemq saga cancel` has it undo them, and \
-         `acemq saga resolve --abandon` ends them without that",
-    );
-    Ok(Some(finding.command("acemq saga show", &[flags, &["--", &first.key]].concat())))
+struct Saga<'a, DB: SqlDatabase> {
+    name: &'a str,
+    tallies: &'a [Tally],
+    store: &'a SqlSagaStore<DB>,
+    flags: &'a [&'a str],
 }
 
-fn of_saga(saga: &str, status: SagaStatus, count: usize, flags: &[&str]) -> Finding {
-    let word = status.as_str().to_lowercase();
-    let at_least = if count == COUNTED { "at least " } else { "" };
-    let text =
-        format!("{saga} has {at_least}{}", counted(count as u64, &format!("{word} instance")));
-    let finding = if status == SagaStatus::Unresolved {
-        Status::Problem
+impl<DB: SqlDatabase> Saga<'_, DB> {
+    async fn check(&self) -> Result<Vec<Finding>> {
+        let (mut instances, mut gaps) = self.unmarked().await?;
+        let mut cut = Vec::new();
+        for trouble in [Trouble::Halted, Trouble::Stranded, Trouble::Retrying] {
+            let found = self.list(trouble.filter()).await?;
+            if found.len() == READ {
+                cut.push(trouble);
+                let kind = trouble.name();
+                gaps.push(format!(
+                    "read only {READ} {kind} instances; others may have other causes"
+                ));
+            }
+            instances.extend(found);
+        }
+        trouble::by_urgency(&mut instances);
+
+        let mut findings = Vec::from_iter(self.unresolved());
+        for (trouble, subject, instances) in groups(&instances) {
+            let group = Group { subject, instances, is_cut: cut.contains(&trouble) };
+            findings.extend(match trouble {
+                Trouble::Halted => self.halted(&group),
+                Trouble::Stranded => self.stranded(&group),
+                Trouble::Retrying => self.retrying(&group),
+                Trouble::Unresolved => None,
+            });
+        }
+        findings.extend(self.overdue().await?);
+        findings.extend(self.stalled(SagaStatus::Running));
+        findings.extend(self.stalled(SagaStatus::Compensating));
+        let gap = |text| Status::Unknown.of("sagas", format!("{}: {text}", self.name));
+        findings.extend(gaps.into_iter().map(gap));
+        Ok(findings.into_iter().map(|finding| finding.about(self.name)).collect())
+    }
+
+    async fn list(&self, filter: SagaFilter) -> Result<Vec<SagaInstance>> {
+        SagaInstances::of(self.name, self.store).list(&filter.limit(READ)).await
+    }
+
+    fn sum(&self, status: SagaStatus, count: impl Fn(&Tally) -> u64) -> u64 {
+        self.tallies.iter().filter(|tally| tally.status == status).map(count).sum()
+    }
+
+    /// Reads instances whose trouble the database cannot see: their state is corrupt, or a worker of
+    /// 0.1.3 retries them. Also describes those that were not read.
+    async fn unmarked(&self) -> Result<(Vec<SagaInstance>, Vec<String>)> {
+        let mut instances = Vec::new();
+        let mut gaps = Vec::new();
+        for status in UNFINISHED {
+            instances.extend(self.list(SagaFilter::new().status(status)).await?);
+            let count = self.sum(status, |tally| tally.count);
+            if count > READ as u64 {
+                gaps.push(format!(
+                    "checked only {READ} of {count} {status} instances for corruption"
+                ));
+            }
+        }
+        Ok((instances, gaps))
+    }
+
+    fn unresolved(&self) -> Option<Finding> {
+        let count = self.sum(SagaStatus::Unresolved, |tally| tally.count);
+        let text = format!("{} has {}", self.name, counted(count, "unresolved instance"));
+        let finding = Status::Problem
             .of("sagas", text)
             .advise("check the failed compensations, then run `acemq saga resolve` for each")
-            .command("acemq saga list --unresolved", flags)
-    } else {
+            .command("acemq saga list --unresolved", self.flags);
+        (count > 0).then(|| finding.count(count))
+    }
+
+    fn halted(&self, group: &Group<'_>) -> Option<Finding> {
+        let Group { subject: step, instances, .. } = group;
+        let latest = instances.last()?;
+        let reason =
+            shortened(latest.current_step()?.attempts.failure.as_deref().unwrap_or_default());
+        let text = format!("{} halted at `{step}`: {reason}", group.have(self.name));
+        let finding = Status::Problem
+            .of("sagas", text)
+            .count(group.count())
+            .command("acemq saga list --halted", self.flags);
+        Some(if instances.iter().copied().any(would_resend) {
+            finding.advise(
+                "nothing is undone; replay the dead letters of the commands, because a late reply \
+                 ends the halt, whereas `acemq saga resume` sends them again under new ids",
+            )
+        } else {
+            let step = format!("--step={step}");
+            finding
+                .advise("nothing is undone; fix the cause, then resume the instances")
+                .command("acemq saga resume", &[self.flags, &[&step, "--", self.name]].concat())
+        })
+    }
+
+    fn stranded(&self, group: &Group<'_>) -> Option<Finding> {
+        let first = group.instances.first()?;
+        let reason = first.stranded.as_ref().or(first.fault.as_ref())?;
+        let text = format!("{} has {}: {reason}", self.name, group.amount("stranded instance"));
+        let finding = Status::Problem.of("sagas", text).count(group.count());
+        Some(self.show(finding.advise(STRANDED_ADVICE), &name(first)))
+    }
+
+    fn retrying(&self, group: &Group<'_>) -> Option<Finding> {
+        let attempts = group.instances.iter().filter_map(|instance| Some(instance.retrying()?.1));
+        let since = attempts.clone().filter_map(|attempts| attempts.first_at).min()?;
+        let latest = attempts.max_by_key(|attempts| attempts.ended_at)?;
+        let text = format!(
+            "{} been retrying {} for {}{}: {}",
+            group.have(self.name),
+            group.subject,
+            if group.count() > 1 { "up to " } else { "" },
+            age(since),
+            shortened(latest.failure.as_deref().unwrap_or_default())
+        );
+        let finding = Status::Warning.of("sagas", text).count(group.count());
+        let finding =
+            finding.advise("fix the cause; workers retry for as long as attempts are left");
+        Some(finding.command("acemq saga list --retrying", self.flags))
+    }
+
+    /// The table does not say which lists of steps the workers have. An earlier list is normal after
+    /// a deploy, so only a missed due time shows that no worker has it.
+    async fn overdue(&self) -> Result<Vec<Finding>> {
+        let overdue = Vec::from_iter(self.tallies.iter().filter(|tally| tally.overdue > 0));
+        if overdue.is_empty() {
+            return Ok(Vec::new());
+        }
+        let latest = self.store.latest_steps(self.name).await?;
+        let (current, earlier): (Vec<_>, Vec<_>) =
+            overdue.into_iter().partition(|tally| Some(&tally.steps) == latest.as_ref());
+        let finding = |status: Status, tallies: &[&Tally], which: &str| {
+            let sample = &tallies.first()?.sample;
+            let count = tallies.iter().map(|tally| tally.overdue).sum();
+            let instances = counted(count, "unfinished instance");
+            let text =
+                format!("{} has {instances}{which} that no worker has claimed when due", self.name);
+            Some(self.show(status.of("sagas", text).count(count), sample))
+        };
+        let earlier = finding(Status::Problem, &earlier, " with an earlier list of steps");
+        let earlier = earlier.map(|finding| {
+            finding
+                .advise(
+                    "register that list with `with_earlier`; `acemq saga resolve --abandon` ends \
+                     an instance without undoing it",
+                )
+                .command("acemq saga steps", self.flags)
+        });
+        let current = finding(Status::Warning, &current, "").map(|finding| {
+            finding.advise("check that a worker with their steps is running, and keeps up")
+        });
+        Ok(earlier.into_iter().chain(current).collect())
+    }
+
+    fn stalled(&self, status: SagaStatus) -> Option<Finding> {
+        let count = self.sum(status, |tally| tally.stalled);
+        let instances = counted(count, &format!("{status} instance"));
         let age = elapsed(STALLED);
-        Status::Warning
-            .of("sagas", format!("{text} unchanged for over {age}"))
+        let finding = Status::Warning
+            .of("sagas", format!("{} has {instances} unchanged for over {age}", self.name))
             .advise("check that a worker for this saga is running")
-            .command(&format!("acemq saga list --status {word} --unchanged-for {age}"), flags)
-    };
-    finding.about(saga).count(count as u64)
+            .command(
+                &format!("acemq saga list --status {status} --unchanged-for {age}"),
+                self.flags,
+            );
+        (count > 0).then(|| finding.count(count))
+    }
+
+    fn show(&self, finding: Finding, key: &str) -> Finding {
+        finding.command("acemq saga show", &[self.flags, &["--", key]].concat())
+    }
+}
+
+/// The instances that one finding is about.
+struct Group<'a> {
+    /// Where they have halted, or what they retry.
+    subject: String,
+    /// The least recently updated first.
+    instances: Vec<&'a SagaInstance>,
+    /// Whether a limit may have left some out.
+    is_cut: bool,
+}
+
+impl Group<'_> {
+    fn count(&self) -> u64 {
+        self.instances.len() as u64
+    }
+
+    fn amount(&self, noun: &str) -> String {
+        let at_least = if self.is_cut { "at least " } else { "" };
+        format!("{at_least}{}", counted(self.count(), noun))
+    }
+
+    /// `10 instances of checkout have`.
+    fn have(&self, saga: &str) -> String {
+        let verb = if self.count() == 1 { "has" } else { "have" };
+        format!("{} of {saga} {verb}", self.amount("instance"))
+    }
+}
+
+/// Groups the instances in trouble by its kind and subject.
+fn groups(
+    instances: &[SagaInstance],
+) -> impl Iterator<Item = (Trouble, String, Vec<&SagaInstance>)> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for instance in instances {
+        let Some(trouble) = Trouble::of(instance) else { continue };
+        let subject = match trouble {
+            Trouble::Halted => instance.current_step().map(|step| step.name.clone()),
+            Trouble::Retrying => retried(instance).map(|(what, _)| what),
+            Trouble::Unresolved | Trouble::Stranded => None,
+        };
+        groups.entry((trouble, subject.unwrap_or_default())).or_default().push(instance);
+    }
+    groups.into_iter().map(|((trouble, subject), instances)| (trouble, subject, instances))
 }

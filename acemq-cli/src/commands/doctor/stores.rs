@@ -57,7 +57,12 @@ pub(crate) struct Table<'a> {
 }
 
 impl Stores {
-    pub(super) async fn check(&self, findings: &mut Vec<Finding>, context: &Context) -> Result {
+    pub(super) async fn check(
+        &self,
+        findings: &mut Vec<Finding>,
+        limit: Duration,
+        context: &Context,
+    ) -> Result {
         let Some(address) = self.address(context)? else {
             let text = "not configured; skipped the outbox and sagas";
             let advice = "set ACEMQ_DATABASE_URL to check a database";
@@ -65,7 +70,7 @@ impl Stores {
             return Ok(());
         };
         let database = Database::at(&address).await?;
-        self.check_open(&database, findings, context).await;
+        self.check_open(&database, findings, limit, context).await;
         on_database!(database, pool => timeout(CLOSE_TIMEOUT, pool.close()).await.ok());
         Ok(())
     }
@@ -81,10 +86,12 @@ impl Stores {
         }
     }
 
+    /// The server cancels a scan of the unfinished sagas after `timeout`.
     pub(crate) async fn check_open(
         &self,
         database: &Database,
         findings: &mut Vec<Finding>,
+        timeout: Duration,
         context: &Context,
     ) {
         findings.extend(clock::of_database(database).await);
@@ -95,7 +102,7 @@ impl Stores {
         }
         for table in self.saga_tables() {
             let checked = on_database!(database, pool => {
-                sagas::check(pool, table.name, &table.place(), &table.flags).await
+                sagas::check(pool, table.name, &table.place(), &table.flags, timeout).await
             });
             findings.extend(checked.unwrap_or_else(|error| vec![table.failed("sagas", error)]));
         }

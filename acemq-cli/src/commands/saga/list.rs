@@ -6,7 +6,10 @@ use acemq::{SagaFilter, SagaInstance, SagaInstances, SagaStatus};
 use acemq_sql::{SqlDatabase, SqlSagaStore};
 use clap::Args;
 
-use super::view::{InstanceView, decisive, instance_status, name, reason, shortened};
+use super::{
+    trouble::{self, Trouble, urgency},
+    view::{InstanceView, decisive, instance_status, name, reason, shortened},
+};
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
@@ -17,7 +20,7 @@ use crate::{
 
 /// List unresolved and unfinished instances
 ///
-/// Unresolved instances come first, then the least recently updated.
+/// Unresolved, halted, stranded and retrying instances come first, then the least recently updated.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct List {
@@ -26,6 +29,15 @@ pub(super) struct List {
     /// Only instances with a step that could not be compensated
     #[arg(long, group = "which")]
     unresolved: bool,
+    /// Only instances that have halted at or after their pivot
+    #[arg(long, group = "which")]
+    halted: bool,
+    /// Only instances with a stored value that a worker cannot read
+    #[arg(long, group = "which")]
+    stranded: bool,
+    /// Only instances whose step or compensation has been failing for at least 30 seconds
+    #[arg(long, group = "which")]
+    retrying: bool,
     /// Filter by status: running, waiting, compensating, completed, compensated or unresolved; may
     /// be repeated
     #[arg(long, group = "which", value_delimiter = ',', value_parser = status)]
@@ -67,21 +79,19 @@ impl List {
             Some(term) => {
                 let found = search::sagas(sagas, self.saga.as_deref(), &statuses, term);
                 let found = store.bounded_call(found).await?;
-                let is_any_status = self.status.is_empty() && !self.unresolved;
+                let is_any_status = self.status.is_empty() && self.trouble().is_none();
                 let rows = found.rows.into_iter().map(|(instance, it)| (instance, Some(it)));
-                let rows = rows.filter(|(it, _)| is_any_status || self.wants(it.status));
+                let rows = rows.filter(|(instance, _)| is_any_status || self.matches(instance));
                 (rows.collect(), found.is_partial)
             }
         };
-        rows.sort_by_key(|(it, _)| (it.status != SagaStatus::Unresolved, it.updated_at));
+        rows.sort_by_key(|(instance, _)| urgency(instance));
         self.print(&rows[..rows.len().min(limit)], store.output())?;
         if rows.len() > limit {
             store.output().warn(format!("showing the first {limit}; increase --limit for more"));
         }
-        if let Some((first, _)) = rows.first().filter(|(it, _)| it.status == SagaStatus::Unresolved)
-        {
-            let show = store.command(&format!("show {}", quoted(&name(first))));
-            store.advise(format!("{show} shows the steps left to compensate"));
+        if let Some((first, _)) = rows.first() {
+            advise(first, store);
         }
         if is_partial {
             let text = format!(
@@ -98,31 +108,57 @@ impl List {
         sagas: &SqlSagaStore<impl SqlDatabase>,
         store: &Store<'_>,
     ) -> Result<Vec<Row>> {
-        // The extra row shows whether the list is truncated.
-        let filter = SagaFilter::new().limit(self.limit.get().saturating_add(1));
-        let filter = filter.unchanged_for(self.unchanged_for.unwrap_or_default());
-        let mut rows = Vec::new();
-        for &status in statuses {
-            let filter = filter.clone().status(status);
-            let names = match &self.saga {
-                Some(saga) => vec![saga.clone()],
-                None => store.bounded_call(sagas.sagas_with(status)).await?,
-            };
-            for saga in names {
-                let found =
-                    store.bounded_call(SagaInstances::of(saga, sagas).list(&filter)).await?;
-                rows.extend(found.into_iter().map(|instance| (instance, None)));
+        let mut queries = Vec::new();
+        for trouble in Trouble::ALL {
+            if self.trouble().is_none_or(|only| only == trouble) {
+                let possible = statuses.iter().filter(|status| trouble.statuses().contains(status));
+                queries.extend(possible.map(|&status| (status, trouble.narrow(SagaFilter::new()))));
             }
         }
-        Ok(rows)
+        if self.trouble().is_none() {
+            queries.extend(statuses.iter().map(|&status| (status, SagaFilter::new())));
+        }
+        let mut found = Vec::new();
+        for (status, filter) in queries {
+            // The extra row shows whether the list is truncated.
+            let filter = filter.status(status).limit(self.limit.get().saturating_add(1));
+            let filter = filter.unchanged_for(self.unchanged_for.unwrap_or_default());
+            found.extend(match &self.saga {
+                Some(saga) => {
+                    store.bounded_call(SagaInstances::of(saga, sagas).list(&filter)).await?
+                }
+                None => {
+                    store.bounded_call(trouble::of_all_sagas(sagas, &[status], &filter)).await?
+                }
+            });
+        }
+        trouble::by_urgency(&mut found);
+        Ok(found.into_iter().map(|instance| (instance, None)).collect())
+    }
+
+    /// The only trouble to list.
+    fn trouble(&self) -> Option<Trouble> {
+        let flags = [
+            (self.unresolved, Trouble::Unresolved),
+            (self.halted, Trouble::Halted),
+            (self.stranded, Trouble::Stranded),
+            (self.retrying, Trouble::Retrying),
+        ];
+        flags.into_iter().find_map(|(is_set, trouble)| is_set.then_some(trouble))
     }
 
     fn wants(&self, status: SagaStatus) -> bool {
-        match status {
-            _ if !self.status.is_empty() => self.status.contains(&status),
-            SagaStatus::Unresolved => true,
-            _ if status.is_over() => self.all,
-            _ => !self.unresolved,
+        match self.trouble() {
+            Some(trouble) => trouble.statuses().contains(&status),
+            None if !self.status.is_empty() => self.status.contains(&status),
+            None => self.all || status == SagaStatus::Unresolved || !status.is_over(),
+        }
+    }
+
+    fn matches(&self, instance: &SagaInstance) -> bool {
+        match self.trouble() {
+            Some(trouble) => Trouble::of(instance) == Some(trouble),
+            None => self.wants(instance.status),
         }
     }
 
@@ -150,6 +186,16 @@ impl List {
         let hint = if self.all { "" } else { "; --all lists every status" };
         output.table(&table, &format!("no instance matches{hint}"))
     }
+}
+
+fn advise(first: &SagaInstance, store: &Store<'_>) {
+    let shown = match Trouble::of(first) {
+        Some(Trouble::Unresolved) => "the steps left to compensate",
+        Some(Trouble::Halted) => "how to resume it",
+        _ => return,
+    };
+    let show = store.command(&format!("show {}", quoted(&name(first))));
+    store.advise(format!("{show} shows {shown}"));
 }
 
 fn status(text: &str) -> std::result::Result<SagaStatus, String> {

@@ -1,13 +1,17 @@
 //! `acemq saga`: the instances of durable sagas, and the steps that a person has to resolve.
 
 mod cancel;
+pub(super) mod effects;
 mod list;
 mod resolve;
+pub(super) mod resume;
 mod show;
+mod steps;
+pub(super) mod trouble;
 pub(super) mod view;
 
 use acemq::{SagaInstance, SagaInstances, SagaStore};
-use acemq_sql::{SqlDatabase, SqlSagaStore};
+use acemq_sql::{SqlDatabase, SqlSagaStore, search::SagaSearch};
 use clap::{Args, Subcommand};
 
 use self::view::{InstanceView, instance_status, name};
@@ -19,7 +23,7 @@ use crate::{
     store::{Migration, Store, StoreArguments},
 };
 
-/// Inspect and cancel durable sagas, and resolve failed compensations
+/// Inspect, resume and cancel durable sagas, and resolve failed compensations
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, mut_args(|argument| argument.global(true)))]
 pub(crate) struct Saga {
@@ -38,7 +42,8 @@ impl Saga {
         let store = self.store.open("saga", migration, context).await?;
         let ended = on_database!(&store.database, pool => {
             let sagas = at_table!(SqlSagaStore::new(pool.clone()), store.table);
-            self.action.run(&sagas, &store).await
+            let queries = trouble::queries(pool, &store.table, store.timeout)?;
+            self.action.run(&sagas, &*queries, &store).await
         });
         store.close().await;
         ended
@@ -49,6 +54,7 @@ const EXAMPLES: &str = "\
 Examples:
   acemq saga list --unresolved
   acemq saga show booking/trip-7
+  acemq saga resume booking --step points
   acemq saga cancel booking/trip-8 --reason 'the guest called' --yes
   acemq saga resolve booking/trip-7 --retry";
 
@@ -56,6 +62,8 @@ Examples:
 enum Action {
     List(list::List),
     Show(show::Show),
+    Steps(steps::Steps),
+    Resume(resume::Resume),
     Cancel(cancel::Cancel),
     Resolve(resolve::Resolve),
     /// Print the SQL that creates the saga table
@@ -64,10 +72,17 @@ enum Action {
 }
 
 impl Action {
-    async fn run(self, sagas: &SqlSagaStore<impl SqlDatabase>, store: &Store<'_>) -> Result {
+    async fn run(
+        self,
+        sagas: &SqlSagaStore<impl SqlDatabase>,
+        queries: &dyn SagaSearch,
+        store: &Store<'_>,
+    ) -> Result {
         match self {
             Self::List(list) => list.run(sagas, store).await,
             Self::Show(show) => show.run(sagas, store).await,
+            Self::Steps(steps) => steps.run(sagas, queries, store).await,
+            Self::Resume(resume) => resume.run(sagas, store).await,
             Self::Cancel(cancel) => cancel.run(sagas, store).await,
             Self::Resolve(resolve) => resolve.run(sagas, store).await,
             Self::Schema(migration) => {

@@ -6,7 +6,8 @@ use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use super::{
     InstanceArguments,
     cancel::cancel_advice,
-    view::{decisive, instance_status, name},
+    effects::{STILL_RUNNING, skipped_hook},
+    view::{decisive, instance_status, is_hook, name, step_phrase},
 };
 use crate::{
     exit::Exit,
@@ -25,7 +26,7 @@ use crate::{
 pub(super) struct Resolve {
     #[command(flatten)]
     instance: InstanceArguments,
-    /// Step to resolve; required if several are unresolved
+    /// Step to resolve, or on_failure for the failure hook; required if several are unresolved
     #[arg(long, value_name = "NAME")]
     step: Option<String>,
     /// Reset the compensation's attempts so that a worker runs it again
@@ -64,29 +65,35 @@ impl Resolve {
                 return Err(refused(Failure::new(Exit::Failed, text)));
             }
             if !self.yes {
+                if let Some(warning) = skipped_hook(&instance) {
+                    store.output().warn(warning);
+                }
                 if instance.is_cancellable {
                     store.advise(cancel_advice(&instance, store));
                 }
                 return Err(unconfirmed(&format!("abandon {name} without compensating its steps")));
             }
             let instances = SagaInstances::of(&*instance.saga, sagas);
-            if store.bounded_call(instances.abandon(&instance.id, note)).await?
-                != SagaResolution::Done
-            {
-                let text = "a worker is running the instance or has just finished it";
-                return Err(refused(Failure::new(Exit::Failed, text)));
-            }
-            return self.instance.report("abandoned the instance", sagas, store).await;
+            let text = match store.bounded_call(instances.abandon(&instance.id, note)).await? {
+                SagaResolution::Done => {
+                    return self.instance.report("abandoned the instance", sagas, store).await;
+                }
+                SagaResolution::GoesOn => STILL_RUNNING,
+                _ => "it has just finished",
+            };
+            return Err(refused(Failure::new(Exit::Failed, text)));
         }
         let step = self.step(&instance).map_err(refused)?;
-        let (instances, id) = (SagaInstances::of(&*instance.saga, sagas), &instance.id);
+        let what = step_phrase(&instance, step);
+        let instances = SagaInstances::of(&*instance.saga, sagas);
+        let id = &instance.id;
         let resolution = match &self.note {
             None => store.bounded_call(instances.retry_compensation(id, &step.name)).await?,
             Some(note) if self.yes => {
                 store.bounded_call(instances.resolve(id, &step.name, note)).await?
             }
             Some(_) => {
-                return Err(unconfirmed(&format!("mark step {} of {name} as resolved", step.name)));
+                return Err(unconfirmed(&format!("mark {what} of {name} as resolved")));
             }
         };
         if resolution != SagaResolution::Done {
@@ -94,14 +101,18 @@ impl Resolve {
                 SagaResolution::NotUnresolved => {
                     let lacks =
                         if self.retry { "no failed compensation" } else { "nothing to resolve" };
-                    format!("step {} has {lacks}", step.name)
+                    format!("{what} has {lacks}")
                 }
                 _ => "the instance was changed by another process".to_owned(),
             };
             return Err(refused(Failure::new(Exit::Failed, why)));
         }
-        let done = if self.retry { "a worker will compensate" } else { "resolved" };
-        self.instance.report(&format!("{done} step {}", step.name), sagas, store).await
+        let done = match self.retry {
+            true if is_hook(&instance, step) => "a worker will run",
+            true => "a worker will compensate",
+            false => "resolved",
+        };
+        self.instance.report(&format!("{done} {what}"), sagas, store).await
     }
 
     /// The step to resolve.
@@ -112,6 +123,7 @@ impl Resolve {
         if instance.status != SagaStatus::Unresolved {
             let hint = match instance.status.is_over() {
                 true => "",
+                false if instance.is_halted => "; `acemq saga resume` continues it",
                 false if instance.is_cancellable => {
                     "; `acemq saga cancel` undoes it, and --abandon only ends it"
                 }

@@ -5,10 +5,11 @@ use clap::Args;
 
 use super::{
     InstanceArguments,
-    cancel::cancel_advice,
+    cancel::{cancel_advice, rule_out_advice},
+    effects::{awaits_condition, is_halted_at_pivot, would_resend},
     view::{
-        InstanceView, OVERDUE, STRANDED_ADVICE, decisive, instance_status, name, shortened, status,
-        wait,
+        InstanceView, OVERDUE, STRANDED_ADVICE, decisive, instance_status, is_hook, name,
+        shortened, status, step_label, wait,
     },
 };
 use crate::{
@@ -48,6 +49,8 @@ fn print(instance: &SagaInstance, output: &Output) -> Result {
     output.fields([
         ("instance", name(instance)),
         ("status", instance_status(instance)),
+        ("cause", instance.cause.map(|cause| cause.to_string()).unwrap_or_default()),
+        ("failure hook", hook(instance).unwrap_or_default()),
         ("waits for", wait(instance).unwrap_or_default()),
         ("begun", when(instance.created_at)),
         ("changed", when(instance.updated_at)),
@@ -60,13 +63,36 @@ fn print(instance: &SagaInstance, output: &Output) -> Result {
     let mut table = Table::new(["step", "status", "output", "history"]).keyed();
     for step in &instance.steps {
         let made = step.made.as_deref().map(shortened).unwrap_or_default();
-        table.row([step.name.clone(), status(step), made, history(step)]);
+        table.row([step_label(step), status(instance, step), made, history(step)]);
     }
     output.line("")?;
     output.table(&table, "its steps cannot be read")
 }
 
+fn hook(instance: &SagaInstance) -> Option<String> {
+    let hook = instance.on_failure.as_ref()?;
+    let state = status(instance, hook);
+    let state = trouble(&state, &hook.compensation).unwrap_or(state);
+    Some(hook.note.iter().fold(state, |state, note| format!("{state}; note: {}", shortened(note))))
+}
+
+fn advise_on_resume(instance: &SagaInstance, store: &Store<'_>) {
+    let resume = store.command(&format!("resume {}", quoted(&name(instance))));
+    if would_resend(instance) {
+        store.advise("a late reply ends the halt; if the command was dead-lettered, replay it");
+        store.advise(format!("to send the command again under a new id: {resume}"));
+    } else if instance.is_halted {
+        store.advise(format!("nothing is undone; fix the cause, then run {resume}"));
+    } else if awaits_condition(instance) {
+        store.advise(format!("to check its condition again: {resume}"));
+    }
+    if is_halted_at_pivot(instance) {
+        store.advise(rule_out_advice(instance, store));
+    }
+}
+
 fn advise(instance: &SagaInstance, store: &Store<'_>) {
+    advise_on_resume(instance, store);
     let is_overdue = instance.due_at.and_then(|due| due.elapsed().ok()) > Some(OVERDUE);
     if is_overdue {
         store.advise("the instance is overdue; check that a worker with these steps is running");
@@ -88,7 +114,8 @@ fn advise(instance: &SagaInstance, store: &Store<'_>) {
     let resolve = format!("resolve {} --step {}", quoted(&name(instance)), quoted(&step.name));
     if step.compensation.begun > 0 {
         let retry = store.command(&format!("{resolve} --retry"));
-        store.advise(format!("to retry the compensation: {retry}"));
+        let what = if is_hook(instance, step) { "failure hook" } else { "compensation" };
+        store.advise(format!("to retry the {what}: {retry}"));
     }
     let by_hand = store.command(&format!("{resolve} --note TEXT"));
     store.advise(format!("after a manual fix: {by_hand}"));

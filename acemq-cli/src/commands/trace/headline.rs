@@ -11,7 +11,12 @@ const MAX_REASON: usize = 160;
 pub(super) fn headline(entries: &[Entry], best: Fit) -> Option<(Tone, String)> {
     let fit =
         |story: &[Entry]| story.iter().filter_map(|entry| Some(entry.matched.as_ref()?.fit)).max();
-    let stories = entries.chunk_by(|_, next| next.depth > 0);
+    // Beside the instance with that id, others only mention the term, for example as an amount.
+    let has_named_saga = entries.iter().any(Entry::is_named_saga);
+    let is_bystander =
+        |root: &Entry| has_named_saga && root.kind == Kind::Saga && !root.is_named_saga();
+    let stories =
+        entries.chunk_by(|_, next| next.depth > 0).filter(|story| !is_bystander(&story[0]));
     let entries =
         &Vec::from_iter(stories.filter(|story| fit(story).is_none_or(|fit| fit >= best)).flatten());
     let saga = most_urgent(entries, Kind::Saga);
@@ -19,7 +24,7 @@ pub(super) fn headline(entries: &[Entry], best: Fit) -> Option<(Tone, String)> {
         // A saga's outcome says more than that its messages have arrived.
         .filter(|(_, step)| saga.is_none() || urgency(step) > Urgency::Gone);
     let mut shown = Vec::from_iter(saga.into_iter().chain(message));
-    shown.sort_by_key(|(_, step)| step.tone != Tone::Bad);
+    shown.sort_by_key(|(entry, step)| (!entry.is_named_saga(), step.tone != Tone::Bad));
     let (_, worst) = shown.iter().max_by_key(|(_, step)| urgency(step))?;
     let tone = if worst.state == "published" { Tone::Unknown } else { worst.tone };
     if tone == Tone::Good && saga.is_none() && entries.len() > 1 {

@@ -12,13 +12,13 @@ use super::{
     story::{Entry, Kind, Link, Place, Step, Tone},
 };
 use crate::{
-    commands::saga::view::{OVERDUE, decisive, name},
+    commands::saga::{
+        effects::would_resend,
+        view::{OVERDUE, decisive, is_cancelled, is_halted, is_hook, name},
+    },
     output::{counted, elapsed},
     search::Match,
 };
-
-/// How the reason for a cancellation begins.
-const CANCELLED: &str = "cancelled: ";
 
 pub(super) struct Instance<'a> {
     pub(super) table: &'a Table<dyn SagaSearch>,
@@ -43,9 +43,9 @@ impl<'a> Instance<'a> {
 
     /// A step or compensation adds its messages when it starts.
     pub(super) fn as_cause(&self) -> Cause {
-        let SagaInstance { steps, created_at, updated_at, .. } = &self.stored;
-        let starts =
-            steps.iter().flat_map(|step| [step.attempts.first_at, step.compensation.first_at]);
+        let SagaInstance { steps, on_failure, created_at, updated_at, .. } = &self.stored;
+        let steps = steps.iter().chain(on_failure);
+        let starts = steps.flat_map(|step| [step.attempts.first_at, step.compensation.first_at]);
         (self.key.clone(), starts.flatten().chain([*created_at, *updated_at]).collect())
     }
 
@@ -56,7 +56,8 @@ impl<'a> Instance<'a> {
             |step: &SagaStep| step.status == SagaStepStatus::Waiting && step.attempts.begun > 0;
         let own = entries.iter().filter(|entry| entry.correlation_id.as_ref() == Some(&self.key));
         let is_held_up = own.flat_map(|entry| &entry.steps).any(Step::is_held_up);
-        self.stored.current_step().is_some_and(awaits) && !is_held_up
+        (self.stored.current_step().is_some_and(awaits) || would_resend(&self.stored))
+            && !is_held_up
     }
 
     /// When a message step has used a reply. A timeout or cancellation leaves it in doubt instead.
@@ -67,12 +68,13 @@ impl<'a> Instance<'a> {
     }
 
     pub(super) fn entry(&self, sources: &Sources) -> Entry {
-        let SagaInstance { steps, is_held, created_at, .. } = &self.stored;
-        let actions = steps.iter().filter_map(|step| action(step, *is_held));
+        let SagaInstance { steps, created_at, .. } = &self.stored;
+        let actions = steps.iter().filter_map(|step| action(&self.stored, step));
+        let compensations = steps.iter().rev().filter_map(compensation);
         Entry {
             matched: self.matched.clone(),
             steps: vec![self.status(sources)],
-            history: actions.chain(steps.iter().rev().filter_map(compensation)).collect(),
+            history: actions.chain(hook(&self.stored)).chain(compensations).collect(),
             ..Entry::new(Kind::Saga, Some(self.key.clone()), Some(*created_at))
         }
     }
@@ -81,6 +83,7 @@ impl<'a> Instance<'a> {
         let Self { table, key, stored, .. } = self;
         let (state, tone) = match stored.status {
             _ if stored.is_abandoned => ("abandoned", Tone::Unknown),
+            _ if stored.is_halted => ("halted", Tone::Bad),
             SagaStatus::Completed => ("completed", Tone::Good),
             SagaStatus::Compensated => ("compensated", Tone::Unknown),
             SagaStatus::Compensating => ("compensating", Tone::Pending),
@@ -104,7 +107,10 @@ impl<'a> Instance<'a> {
         let database = &sources.names[table.database];
         let can_retry = decisive(stored).is_some_and(|step| step.compensation.begun > 0);
         let is_stalled = stored.stranded.is_some() || overdue(stored).is_some();
-        if tone == Tone::Bad && can_retry {
+        if stored.is_halted && !would_resend(stored) {
+            let command = sources.on_table(table, "saga resume", &[], Some(key));
+            step.fix(format!("fix the cause, then resume {key} in {database}"), command)
+        } else if stored.status == SagaStatus::Unresolved && can_retry {
             let command = sources.on_table(table, "saga resolve", &["--retry"], Some(key));
             step.fix(format!("fix the cause, then retry the compensation in {database}"), command)
         } else if tone == Tone::Bad || is_stalled {
@@ -119,22 +125,20 @@ impl<'a> Instance<'a> {
 
 /// The step that explains the status, and its failure.
 fn progress(instance: &SagaInstance) -> Option<String> {
-    let SagaStep { name, attempts, compensation, .. } = decisive(instance)?;
+    let step = decisive(instance)?;
+    let SagaStep { name, attempts, compensation, .. } = step;
     let (place, failure) = match instance.status {
+        _ if is_hook(instance, step) => ("at the failure hook".to_owned(), &compensation.failure),
         _ if instance.is_abandoned => (format!("at step {name}"), &None),
         SagaStatus::Waiting => (format!("at step {name}"), &None),
         SagaStatus::Compensating | SagaStatus::Unresolved if compensation.begun > 0 => {
             (format!("at the compensation of step {name}"), &compensation.failure)
         }
         SagaStatus::Running => (format!("at step {name}"), &attempts.failure),
-        _ if is_cancelled(attempts) => (format!("at step {name}"), &attempts.failure),
+        _ if is_cancelled(instance, step) => (format!("at step {name}"), &attempts.failure),
         _ => (format!("after step {name} failed"), &attempts.failure),
     };
     Some(failure.iter().fold(place, |place, failure| format!("{place}: {failure}")))
-}
-
-fn is_cancelled(attempts: &StepAttempts) -> bool {
-    attempts.failure.as_ref().is_some_and(|reason| reason.starts_with(CANCELLED))
 }
 
 fn overdue(instance: &SagaInstance) -> Option<Duration> {
@@ -153,22 +157,42 @@ fn next_event(instance: &SagaInstance) -> Option<String> {
 }
 
 /// `None` if the step has not started.
-fn action(step: &SagaStep, is_held: bool) -> Option<Step> {
+fn action(instance: &SagaInstance, step: &SagaStep) -> Option<Step> {
     let attempts = &step.attempts;
     let (state, tone) = match step.status {
         _ if step.made.is_some() && step.has_timed_out => ("timed out", Tone::Unknown),
         _ if step.made.is_some() => ("done", Tone::Good),
+        _ if is_halted(instance, step) => ("halted", Tone::Bad),
         SagaStepStatus::Waiting => ("waiting", Tone::Pending),
         SagaStepStatus::Pending if attempts.begun == 0 => return None,
-        SagaStepStatus::Pending if attempts.is_under_way && is_held => ("running", Tone::Pending),
+        SagaStepStatus::Pending if attempts.is_under_way && instance.is_held => {
+            ("running", Tone::Pending)
+        }
         SagaStepStatus::Pending => ("retrying", Tone::Unknown),
-        _ if is_cancelled(attempts) => ("cancelled", Tone::Unknown),
+        _ if is_cancelled(instance, step) => ("cancelled", Tone::Unknown),
         _ => ("failed", Tone::Bad),
     };
     let is_in_doubt = step.is_in_doubt && step.made.is_none();
     let row = with_attempts(state, tone, step, attempts);
+    let row = row.details(step.is_pivot.then(|| "it is the pivot".to_owned()));
     let row = row.details(is_in_doubt.then(|| "it may have taken effect".to_owned()));
     Some(row.details((state == "timed out").then(|| "the saga continued".to_owned())))
+}
+
+/// `None` if the saga has no failure hook, or it has not started.
+fn hook(instance: &SagaInstance) -> Option<Step> {
+    let hook = instance.on_failure.as_ref()?;
+    let (state, tone) = match hook.status {
+        SagaStepStatus::Done => ("done", Tone::Good),
+        SagaStepStatus::Resolved if instance.is_abandoned => ("skipped", Tone::Unknown),
+        SagaStepStatus::Resolved => ("resolved", Tone::Good),
+        SagaStepStatus::Unresolved => ("unresolved", Tone::Bad),
+        _ if hook.compensation.failed > 0 => ("retrying", Tone::Unknown),
+        _ => return None,
+    };
+    let note = hook.note.as_ref().map(|note| format!("by hand: {note}"));
+    let row = with_attempts(state, tone, hook, &hook.compensation).details(note);
+    Some(Step { place: Place::Hook { hook: hook.name.clone() }, ..row })
 }
 
 /// `None` if nothing has undone the step, or needs to.
@@ -192,7 +216,9 @@ fn with_attempts(
 ) -> Step {
     let StepAttempts { begun, crashed, failure, ended_at, .. } = attempts;
     let is_past = matches!(tone, Tone::Good) || matches!(state, "waiting" | "running");
-    let failure = failure.as_ref().map(|reason| reason.trim_start_matches(CANCELLED));
+    // A reason that begins with the state would repeat it.
+    let repeat = format!("{state}: ");
+    let failure = failure.as_deref().map(|reason| reason.strip_prefix(&repeat).unwrap_or(reason));
     let label = if is_past { "last error: " } else { "" };
     Step::new(state, tone, Place::Step { step: step.name.clone() })
         .at(ended_at.filter(|_| state != "waiting"))

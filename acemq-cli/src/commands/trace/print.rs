@@ -13,7 +13,6 @@ use super::{
 use crate::{
     failure::Result,
     output::{Line, Output, counted},
-    search::Fit,
     store::age,
 };
 
@@ -84,8 +83,7 @@ impl Printer<'_> {
     fn timeline(&mut self, timeline: &Timeline<'_>) -> Result {
         self.output.line("")?;
         // The rows show an id anyway.
-        let matched =
-            timeline.matched.filter(|found| found.field != "id" || found.fit < Fit::Whole);
+        let matched = timeline.matched.filter(|found| !found.is_id());
         if let Some(matched) = matched.map(ToString::to_string).filter(|text| *text != self.matched)
         {
             self.output.line(Line::new().faint(format!("matches {matched}")))?;

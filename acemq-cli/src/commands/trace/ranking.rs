@@ -9,11 +9,12 @@ use crate::search::{Fit, Match};
 /// probably an id that does not exist.
 const PARTIAL_LIMIT: usize = 1;
 
-/// Orders matches by fit, then by age.
+/// Orders matches by fit, then by whether the term is their id, then by age.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     /// `None` if it is only related to a match.
     fit: Option<Fit>,
+    is_id: bool,
     at: Option<SystemTime>,
     /// The same for a record and its dead letter, which count as one match.
     name: String,
@@ -21,7 +22,8 @@ pub(super) struct Rank {
 
 impl Rank {
     pub(super) fn new(matched: Option<&Match>, at: Option<SystemTime>, name: &str) -> Self {
-        Self { fit: matched.map(|matched| matched.fit), at, name: name.to_owned() }
+        let is_id = matched.is_some_and(Match::is_id);
+        Self { fit: matched.map(|matched| matched.fit), is_id, at, name: name.to_owned() }
     }
 }
 

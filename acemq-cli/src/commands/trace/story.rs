@@ -48,7 +48,7 @@ pub(crate) struct Entry {
     pub(crate) matched: Option<Match>,
     pub(crate) steps: Vec<Step>,
     pub(crate) notes: Vec<String>,
-    /// A saga's steps and compensations, in the order in which they ran.
+    /// A saga's steps, failure hook and compensations, in the order in which they ran.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) history: Vec<Step>,
     /// The saga step that has sent it.
@@ -86,6 +86,7 @@ pub(crate) enum Place {
     Queue { queue: String },
     Table { database: String, table: String },
     Step { step: String },
+    Hook { hook: String },
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -150,6 +151,11 @@ impl Entry {
         self.id.as_deref().unwrap_or("(no id)")
     }
 
+    /// Whether it is a saga instance whose id is the term.
+    pub(super) fn is_named_saga(&self) -> bool {
+        self.kind == Kind::Saga && self.matched.as_ref().is_some_and(Match::is_id)
+    }
+
     /// The causation id, unless the entry is shown under its cause.
     pub(crate) fn unshown_cause(&self) -> Option<&str> {
         // A pipeline step forwards a message as its own cause.
@@ -195,6 +201,7 @@ impl Place {
             Self::Queue { queue } => format!("queue {queue}"),
             Self::Table { database, table } => format!("{table} in {database}"),
             Self::Step { step } => format!("step {step}"),
+            Self::Hook { .. } => "failure hook".to_owned(),
         }
     }
 }

@@ -12,7 +12,10 @@ use super::{
     running::Console,
     scene::{Scene, headers, letter},
 };
-use crate::support::{Finish as _, Run as _, acemq};
+use crate::{
+    database::Database,
+    support::{Finish as _, Run as _, acemq},
+};
 
 /// The form that replays or discards the message in a row of the list.
 async fn form_of(console: &Console, scene: &Scene, row: usize, verb: &str) -> String {
@@ -233,5 +236,21 @@ async fn activity_and_saved_discard_survive_a_kill() {
     assert_eq!(console.get(&download).await.body, saved);
     let log = std::fs::read_to_string(&log).unwrap();
     assert!(log.ends_with("{\"time\":\n"), "the next entry needs a line of its own");
+    scene.close().await;
+}
+
+#[tokio::test]
+async fn stuck_record_behind_the_listed_ones_is_retried() {
+    let Some(scene) = Scene::new("behind").await else { return };
+    let database = Database::sqlite();
+    database.with_table().await;
+    database.add("orders", 10_001).await;
+    let stick = "UPDATE acemq_outbox SET attempts = 10; \
+        UPDATE acemq_outbox SET created_at = '2020-01-01 00:00:00.000' WHERE body <> '1'; \
+        UPDATE acemq_outbox SET id = 'newest' WHERE body = '1'";
+    database.run(stick).await;
+    let console = Console::start(scene.command(&[]).env("ACEMQ_DATABASE_URL", &database.url)).await;
+    let record = console.get("/outbox/record?table=acemq_outbox&id=newest").await;
+    console.carry_out(&record.form("/outbox/retry"), "", &["Retry 1 outbox record"]).await;
     scene.close().await;
 }

@@ -11,6 +11,7 @@ mod proxy;
 mod quorum;
 mod running;
 mod saga_cancel;
+mod saga_halt;
 mod scene;
 mod stranded;
 mod trace;

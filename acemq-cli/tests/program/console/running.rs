@@ -113,6 +113,17 @@ impl Console {
         self.until(action, &format!("badge {state}")).await
     }
 
+    /// Submits a form, checks the texts of its preview, and confirms it.
+    pub(super) async fn carry_out(&self, form: &str, fields: &str, previewed: &[&str]) {
+        let answer = self.post(form, fields).await;
+        let action = answer.header("location").expect(&answer.body);
+        let preview = self.get(action).await.body;
+        for text in previewed {
+            assert!(preview.contains(text), "no {text:?} in {preview}");
+        }
+        self.confirm(action, "", "done").await;
+    }
+
     pub(super) fn audit(&self) -> Vec<Value> {
         let text = fs::read_to_string(self.audit_log.as_ref().expect("a log")).expect("the log");
         text.lines().map(|line| serde_json::from_str(line).expect(line)).collect()

@@ -4,10 +4,10 @@ use std::net::TcpListener;
 
 use acemq::{HandlerError, Queue, Saga, StepContext};
 use acemq_sql::{SqlDatabase, SqlSagaStore};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sqlx::{MySqlPool, PgPool, Pool, SqlitePool};
 
-use super::{Site, finding, on_every_site};
+use super::{Site, finding, on_every_site, on_site};
 use crate::{
     database::{Database, Kind},
     support::{Finish as _, Run as _, acemq, closed_port},
@@ -113,7 +113,8 @@ async fn deploy_another_step(pool: Pool<impl SqlDatabase>) {
 // promise: SG-14
 #[tokio::test(flavor = "multi_thread")]
 async fn stranded_saga_is_found_and_abandoned_in_every_database() {
-    on_every_site(async |site| {
+    let Some(broker) = testkit::amqp4_url() else { return };
+    on_site(broker, async |site| {
         for database in Database::all().await {
             let url = &database.url;
             site.database.clone_from(url);
@@ -134,14 +135,17 @@ async fn stranded_saga_is_found_and_abandoned_in_every_database() {
             let past = "'2020-01-01 00:00:00.000000'";
             let waits = format!("created_at = {past}, updated_at = {past}, status = 'WAITING'");
             database.run(&old(&format!("{waits}, due_at = '2099-01-01 00:00:00.000000'"))).await;
-            let findings = site.json(0, "doctor");
-            assert_eq!(
-                finding(&findings, "sagas", "warning")["message"],
-                "order has 1 unfinished instance with different steps than its latest instance"
-            );
-            site.follow(finding(&findings, "sagas", "warning"));
+            // An earlier list of steps is normal after a deploy.
+            finding(&site.json(0, "doctor"), "sagas", "ok");
+            assert_eq!(site.json(0, "saga steps order")[0]["steps"], json!(["pay"]));
             database.run(&old(&format!("due_at = {past}"))).await;
-            finding(&site.json(1, "doctor"), "sagas", "problem");
+            let findings = site.json(1, "doctor");
+            assert_eq!(
+                finding(&findings, "sagas", "problem")["message"],
+                "order has 1 unfinished instance with an earlier list of steps that no worker has \
+                 claimed when due"
+            );
+            site.follow(finding(&findings, "sagas", "problem"));
             database.run("DELETE FROM acemq_saga WHERE instance = 'order/new'").await;
             assert_eq!(
                 finding(&site.json(0, "doctor"), "sagas", "warning")["message"],

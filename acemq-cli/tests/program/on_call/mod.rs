@@ -10,6 +10,7 @@ mod ordering;
 mod pipelines;
 mod policies;
 mod previews;
+mod sagas;
 mod workflow;
 
 use std::{process::Command, time::Duration};
@@ -37,13 +38,17 @@ struct Site {
 async fn on_every_site(test: impl AsyncFn(&mut Site)) {
     for (name, url) in testkit::brokers() {
         eprintln!("on {name}");
-        let mut site = Site::new(url, testkit::unique("Zoë's 注文 $HOME")).await;
-        test(&mut site).await;
-        for queue in [&site.queue, &site.dlq, &site.parked] {
-            site.mq.delete_queue(queue).await.expect("the queue deleted");
-        }
-        site.mq.close().await.expect("closed");
+        on_site(url, &test).await;
     }
+}
+
+async fn on_site(url: String, test: impl AsyncFn(&mut Site)) {
+    let mut site = Site::new(url, testkit::unique("Zoë's 注文 $HOME")).await;
+    test(&mut site).await;
+    for queue in [&site.queue, &site.dlq, &site.parked] {
+        site.mq.delete_queue(queue).await.expect("the queue deleted");
+    }
+    site.mq.close().await.expect("closed");
 }
 
 impl Site {

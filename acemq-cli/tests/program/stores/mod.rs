@@ -6,6 +6,7 @@ mod outbox;
 mod recovery;
 mod saga;
 mod saga_cancel;
+mod saga_halt;
 mod schemas;
 
 use std::{

@@ -65,7 +65,7 @@ async fn cancel<DB: SqlDatabase>(database: &Database, pool: Pool<DB>) {
 }
 
 /// Replaces timestamps and short ages, and the padding that depends on them.
-fn without_times(transcript: &str) -> String {
+pub(super) fn without_times(transcript: &str) -> String {
     let line = |line: &str| {
         let words = line.split_whitespace().map(|word| match word.trim_start_matches('(') {
             word if humantime::parse_rfc3339(word).is_ok() => "TIME",

@@ -152,8 +152,20 @@ fn confirmation(app: &App, action: &Action) -> Markup {
         Task::Retry { .. } => {
             ("Attempts are reset, and a running relay publishes the records.", false)
         }
-        Task::Resolve(Resolution { change: SagaChange::Cancel { .. }, .. }) => {
-            ("A worker undoes the instance's steps. It cannot be resumed afterwards.", true)
+        Task::Resolve(Resolution { change: SagaChange::Cancel { .. }, .. }) => (
+            "A worker undoes those of these steps that have a compensation. The instance cannot be resumed afterwards.",
+            true,
+        ),
+        Task::Resolve(Resolution { change: SagaChange::RuleOutPivot { .. }, .. }) => (
+            "A worker undoes the earlier steps. If the pivot did happen, or still does, nothing undoes it.",
+            true,
+        ),
+        Task::Resolve(Resolution { change: SagaChange::Resume, .. }) | Task::ResumeAll { .. } => {
+            // Only a command that is sent again has a warning.
+            (
+                "A worker runs the step again. Nothing is undone.",
+                !action.preview.warnings.is_empty(),
+            )
         }
         Task::Resolve(Resolution { change: SagaChange::Retry { .. }, .. }) => {
             ("A worker runs the compensation again.", false)

@@ -67,6 +67,8 @@ fn routes(app: Arc<App>) -> Router {
         .route("/sagas", get(sagas::list))
         .route("/sagas/instance", get(sagas::show))
         .route("/sagas/resolve", post(sagas::resolve))
+        .route("/sagas/resume", post(sagas::resume))
+        .route("/sagas/resume-all", post(sagas::resume_all))
         .route("/search", get(search::show))
         .route("/actions", get(actions::list))
         .route("/actions/{id}", get(actions::show))

@@ -1,6 +1,9 @@
 //! Stuck outbox records, and the preview of retrying them.
 
+use std::time::SystemTime;
+
 use acemq::{OutboxStore as _, SharedOutboxStore};
+use acemq_sql::RecordState;
 use axum::{http::Uri, response::Redirect};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -22,6 +25,7 @@ use crate::{
         dlq::retention,
         outbox::records::destination,
     },
+    exit::Exit,
     failure::Result,
     output::elapsed,
 };
@@ -106,14 +110,33 @@ async fn records(
     })
 }
 
+/// The id and creation time of the oldest stuck records, or of this one if it is stuck.
+async fn stuck(
+    app: &App,
+    table: &str,
+    id: Option<&str>,
+) -> Result<Vec<(String, Option<SystemTime>)>> {
+    let stores = app.stores()?;
+    let Some(id) = id else {
+        let oldest = bounded_call(stores.outbox(table)?.stuck(REACHED)).await?;
+        return Ok(oldest.into_iter().map(|record| (record.id, record.created_at)).collect());
+    };
+    match stores.record(table, id).await {
+        Ok((entry, RecordState::Exhausted)) => {
+            Ok(vec![(entry.id, entry.record.ok().map(|record| record.created_at()))])
+        }
+        Err(failure) if failure.exit() != Exit::NotFound => Err(failure),
+        _ => Ok(Vec::new()),
+    }
+}
+
 pub(super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
     let Parameters { table, id, .. } = query(&uri)?;
     let table = table.unwrap_or_default();
-    let mut stuck = bounded_call(app.stores()?.outbox(&table)?.stuck(REACHED)).await?;
-    stuck.retain(|record| id.as_ref().is_none_or(|id| *id == record.id));
-    let old = stuck.iter().filter(|record| retention::may_be_forgotten(record.created_at));
+    let stuck = stuck(&app, &table, id.as_deref()).await?;
+    let old = stuck.iter().filter(|(_, created_at)| retention::may_be_forgotten(*created_at));
     let warnings = Vec::from_iter(retention::warning(old.count() as u64));
-    let ids: Vec<_> = stuck.into_iter().map(|record| record.id).collect();
+    let ids: Vec<_> = stuck.into_iter().map(|(id, _)| id).collect();
     if ids.is_empty() {
         return Err(conflict("these records are no longer stuck"));
     }

@@ -19,13 +19,12 @@ use crate::{
     commands::{
         console::{
             app::App,
-            readings::{Readings, UNRESOLVED},
+            readings::{Readings, Troubled},
         },
         dlq::home_of,
         doctor::{Finding, Status},
     },
     output::elapsed,
-    store::age,
 };
 
 const MAX_QUEUES: usize = 20;
@@ -46,7 +45,7 @@ pub(super) async fn show(app: State) -> Page {
             div {
                 section.card #queues { h2 { "Queue depths" } (queues(&readings)) }
                 section.card #outbox { h2 { "Outbox" } (outboxes(&app, &readings)) }
-                section.card #sagas { h2 { "Unresolved sagas" } (unresolved(&app, &readings)) }
+                section.card #sagas { h2 { "Sagas in trouble" } (troubled(&app, &readings)) }
             }
         }
     };
@@ -62,9 +61,10 @@ fn tiles(readings: &Readings) -> Markup {
     let outboxes = outboxes.filter(|all| !all.is_empty());
     let backlog = outboxes.as_ref().map(|all| all.iter().map(|it| it.pending()).sum());
     let stuck = outboxes.as_ref().map(|all| all.iter().map(|it| it.exhausted).sum());
-    let counts = readings.unresolved.values().map(|it| Some(it.as_ref().ok()?.len() as u64));
-    let sagas = counts.sum::<Option<u64>>().filter(|_| !readings.unresolved.is_empty());
-    let is_cut = readings.unresolved.values().flatten().any(|it| it.len() == UNRESOLVED);
+    let counts =
+        readings.sagas.values().map(|table| Some(table.as_ref().ok()?.instances.len() as u64));
+    let sagas = counts.sum::<Option<u64>>().filter(|_| !readings.sagas.is_empty());
+    let is_cut = readings.sagas.values().flatten().any(|table| table.is_cut);
     let tile = |href: &str, name: &str, count: Option<u64>, is_bad: bool, suffix: &str| {
         html! {
             a.tile.bad[is_bad && count > Some(0)] href=(href) {
@@ -78,7 +78,7 @@ fn tiles(readings: &Readings) -> Markup {
             (tile("/dead-letters", "Dead letters", dead, true, ""))
             (tile("/outbox", "Outbox backlog", backlog, false, ""))
             (tile("/outbox", "Stuck records", stuck, true, ""))
-            (tile("/sagas", "Unresolved sagas", sagas, true, if is_cut { "+" } else { "" }))
+            (tile("/sagas", "Sagas in trouble", sagas, true, if is_cut { "+" } else { "" }))
         }
     }
 }
@@ -160,19 +160,19 @@ fn outboxes(app: &App, readings: &Readings) -> Markup {
     }
 }
 
-fn unresolved(app: &App, readings: &Readings) -> Markup {
+fn troubled(app: &App, readings: &Readings) -> Markup {
     html! {
         @if app.stores.is_none() { (no_database()) }
-        @else if readings.unresolved.is_empty() { p.muted { "Connecting…" } }
-        @for (table, reading) in &readings.unresolved {
+        @else if readings.sagas.is_empty() { p.muted { "Connecting…" } }
+        @for (table, reading) in &readings.sagas {
             @match reading {
                 Err(error) => (table_failure(table, error)),
-                Ok(instances) => {
+                Ok(Troubled { instances, .. }) => {
                     @if instances.is_empty() { p.muted { "None in " (table) "." } }
                     @for instance in instances.iter().take(MAX_SAGAS) {
                         div.gauge {
                             span.name { (sagas::anchor(table, instance)) }
-                            span.muted { "for " (age(instance.updated_at)) }
+                            (sagas::badge(instance))
                         }
                     }
                     @if instances.len() > MAX_SAGAS { p { a href="/sagas" { "Show all" } } }

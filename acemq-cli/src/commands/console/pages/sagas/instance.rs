@@ -1,0 +1,224 @@
+//! One instance: its steps, and the changes that its state allows.
+
+use acemq::{SagaInstance, SagaStep, StepAttempts};
+use axum::http::Uri;
+use maud::{Markup, html};
+
+use super::{
+    Which, about,
+    changes::{can_abandon, can_resume, is_open},
+    resume_all_link,
+};
+use crate::{
+    commands::{
+        console::{
+            app::App,
+            pages::{
+                parts::{act, ago, amount, block, field, moment, post, sentence, trace_link},
+                request::{Page, State, link, query},
+                view::View,
+            },
+        },
+        saga::{
+            effects::{is_halted_at_pivot, pivot_obstacle, would_resend},
+            view::{STRANDED_ADVICE, instance_status, is_hook, name, retried, status, step_label},
+        },
+    },
+    output::timestamp,
+    store::age,
+};
+
+pub(in super::super) async fn show(app: State, uri: Uri) -> Page {
+    let Which { table, saga, id, .. } = query(&uri)?;
+    let instance = app.stores()?.instance(&table, &saga, &id).await?;
+    let state = instance_status(&instance);
+    let awaited = instance.current_step().filter(|_| instance.waits_until.is_some());
+    // A waiting instance is due at its timeout, unless it has been notified.
+    let due = instance.due_at.filter(|due| instance.waits_until.is_none() || due.elapsed().is_ok());
+    let content = html! {
+        p.crumb { a href="/sagas" { "Sagas" } }
+        div.title {
+            h1 { (name(&instance)) }
+            div.buttons { span #status .badge.(state) { (state) } (trace_link(&name(&instance))) }
+        }
+        (notices(&instance))
+        div.columns {
+            div { @for each in &instance.steps { (step(&app, &table, &instance, each)) } }
+            div {
+                section.card { h2 { "Instance" } dl {
+                    (field("Waits for", awaited.map(|step| &step.name)))
+                    (field("Times out", instance.waits_until.map(moment)))
+                    (field("Cause", instance.cause.map(|cause| cause.as_str())))
+                    (field("Failure", instance.failure().map(|failure| failure.reason())))
+                    (field("Begun", Some(ago(instance.created_at))))
+                    (field("Changed", Some(ago(instance.updated_at))))
+                    (field(if instance.is_held { "Held until" } else { "Due" }, due.map(timestamp)))
+                    (field("Deadline", instance.deadline_at.map(timestamp)))
+                } }
+                @if let Some(each) = &instance.on_failure { (hook(&app, &table, &instance, each)) }
+                @if app.may_act() {
+                    @if can_resume(&instance) { (resume(&app, &table, &instance)) }
+                    (cancel(&app, &table, &instance))
+                    @if can_abandon(&instance) { (abandon(&app, &table, &instance)) }
+                }
+                section.card { h2 { "Input" } (block(&instance.input)) }
+            }
+        }
+    };
+    Ok(View::new(name(&instance), content).refresh(5_000))
+}
+
+fn notices(instance: &SagaInstance) -> Markup {
+    html! {
+        @if let Some(fault) = &instance.fault { div.notice.bad { (fault) } }
+        @if let Some(reason) = &instance.stranded {
+            div.notice.bad { "Stranded: " (reason) "; " (STRANDED_ADVICE) }
+        }
+        @if let Some(step) = instance.current_step().filter(|_| instance.is_halted) {
+            div.notice.bad {
+                strong { "Halted at " (step.name) @if let Some(reason) = &step.attempts.failure { ": " (reason) } }
+                p { "Nothing is undone, because its pivot may have happened." }
+            }
+        }
+        @if let Some((what, attempts)) = retried(instance) {
+            div.notice.warning {
+                "Retrying " (what)
+                @if let Some(since) = attempts.first_at { " for " (age(since)) }
+                @if let Some(reason) = &attempts.failure { ": " (reason) }
+            }
+        }
+    }
+}
+
+fn resume(app: &App, table: &str, instance: &SagaInstance) -> Markup {
+    let one = about("/sagas/resume", table, instance);
+    let Some(step) = instance.current_step().filter(|_| instance.is_halted) else {
+        return html! { section.card {
+            h2 { "Check again" }
+            p.muted { "Has a worker check the condition now, in case the service did not notify." }
+            div.toolbar.resolve { (act(app, &one, "", "Check again…")) }
+        } };
+    };
+    let all = resume_all_link(table, &instance.saga, &step.name);
+    let is_resend = would_resend(instance);
+    html! {
+        section.card {
+            h2 { "Resume" }
+            p.muted { @if is_resend {
+                "A late reply ends the halt, so replay the command if it was dead-lettered. "
+                "Resuming sends it again under a new id."
+            } @else { "Fix the cause first. A worker then runs the step with fresh attempts." } }
+            div.toolbar.resolve {
+                (act(app, &one, if is_resend { "danger" } else { "primary" }, "Resume…"))
+                (act(app, &all, "", "Resume all at this step…"))
+            }
+        }
+    }
+}
+
+/// The form that cancels the instance, or the reason why its pivot rules that out.
+fn cancel(app: &App, table: &str, instance: &SagaInstance) -> Markup {
+    let action = about("/sagas/resolve", table, instance);
+    html! {
+        @if instance.is_cancellable {
+            section.card {
+                h2 { "Cancel" }
+                p.muted { "Stops the instance, and has a worker undo its steps." }
+                div.toolbar.resolve { (post(app, &action, html! {
+                    (text_input("reason", "Why it is cancelled"))
+                    button.danger { "Cancel instance…" }
+                })) }
+            }
+        } @else if let Some(obstacle) = pivot_obstacle(instance) {
+            section.card {
+                h2 { "Cancel" }
+                p.muted { "The instance cannot be cancelled. " (sentence(&obstacle)) }
+                @if is_halted_at_pivot(instance) {
+                    p.muted { "If you have verified that it took no effect, a worker can undo the earlier steps." }
+                    div.toolbar.resolve { (post(app, &action, html! {
+                        (text_input("evidence", "How you verified it"))
+                        button.danger { "It did not happen…" }
+                    })) }
+                }
+            }
+        }
+    }
+}
+
+fn abandon(app: &App, table: &str, instance: &SagaInstance) -> Markup {
+    html! {
+        section.card {
+            h2 { "Abandon" }
+            p.muted { "Ends the instance without compensating. Undo its steps yourself first." }
+            div.toolbar.resolve { (post(app, &about("/sagas/resolve", table, instance), html! {
+                (text_input("note", "How it was undone"))
+                button.danger { "Abandon…" }
+            })) }
+        }
+    }
+}
+
+fn text_input(name: &str, label: &str) -> Markup {
+    html! { input type="text" name=(name) placeholder=(label) aria-label=(label) required; }
+}
+
+fn step(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep) -> Markup {
+    let state = status(instance, step);
+    html! {
+        section.card {
+            div.title { h2 { (step_label(step)) } span.badge.(state) { (state) } }
+            dl {
+                (field("Action", attempts(&step.attempts)))
+                (field("In doubt", step.is_in_doubt.then_some("it may have taken effect")))
+                (field("Output", step.made.as_deref().map(block)))
+                (field("Compensation", attempts(&step.compensation)))
+                (field("Note", step.note.as_deref()))
+            }
+            (resolution(app, table, instance, step))
+        }
+    }
+}
+
+fn hook(app: &App, table: &str, instance: &SagaInstance, hook: &SagaStep) -> Markup {
+    let state = status(instance, hook);
+    html! {
+        section.card #hook {
+            div.title { h2 { "Failure hook" } span.badge.(state.replace(' ', "-")) { (state) } }
+            dl {
+                (field("Attempts", attempts(&hook.compensation)))
+                (field("Note", hook.note.as_deref()))
+            }
+            (resolution(app, table, instance, hook))
+        }
+    }
+}
+
+/// The forms that retry or resolve a step or the hook, if it is unresolved.
+fn resolution(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep) -> Markup {
+    let which =
+        [("table", table), ("saga", &instance.saga), ("id", &instance.id), ("step", &step.name)];
+    let resolve = link("/sagas/resolve", &which);
+    let retry = if is_hook(instance, step) { "Retry hook…" } else { "Retry compensation…" };
+    html! {
+        @if app.may_act() && is_open(instance, step) {
+            div.toolbar.resolve {
+                @if step.compensation.begun > 0 { (act(app, &resolve, "primary", retry)) }
+                (post(app, &resolve, html! {
+                    (text_input("note", "How it was fixed"))
+                    button { "Mark resolved…" }
+                }))
+            }
+        }
+    }
+}
+
+fn attempts(attempts: &StepAttempts) -> Option<Markup> {
+    (attempts.begun > 0).then(|| {
+        html! {
+            (amount(attempts.begun.into(), "attempt"))
+            @if attempts.crashed > 0 { ", " (attempts.crashed) " crashed" }
+            @if attempts.is_under_way { ", in progress" }
+            @if let Some(reason) = &attempts.failure { ": " (reason) }
+        }
+    })
+}
