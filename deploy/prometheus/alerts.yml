@@ -94,7 +94,24 @@ groups:
           summary: "No relay reports {{ $labels.outbox }} any more. Check that one is running."
 
   - name: acemq-sagas
+    # A step's default retries last about four minutes, and the gauge needs up to 90 seconds to rise.
+    # Prometheus's default interval of a minute could use up the rest.
+    interval: 15s
     rules:
+      - alert: AcemqSagaRetrying
+        expr: max by (namespace, job, saga) (acemq_saga_retrying) > 0
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "Instances of {{ $labels.saga }} keep failing at a step. Run acemq saga list --retrying."
+
+      - alert: AcemqSagaHalted
+        expr: max by (namespace, job, saga) (acemq_saga_halted) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Instances of {{ $labels.saga }} can neither finish nor be undone. Run acemq saga list --halted."
+
       - alert: AcemqSagaUnresolved
         expr: max by (namespace, job, saga) (acemq_saga_instances{status="unresolved"}) > 0
         for: 1m

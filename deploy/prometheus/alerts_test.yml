@@ -1,7 +1,8 @@
 # promtool test rules alerts_test.yml
 #
-# Each test lists all alerts that fire, so an unexpected one fails it. Series have a value a minute.
+# Each test lists all alerts that fire, so an unexpected one fails it.
 rule_files: [alerts.yml]
+evaluation_interval: 15s
 
 tests:
   - name: healthy replicas with scheduled records, a short reconnect and a rolling deploy
@@ -28,6 +29,8 @@ tests:
       - { series: 'acemq_saga_store_up{job="j",instance="a",saga="s"}', values: 1x30 }
       - { series: 'acemq_saga_instances{job="j",instance="a",saga="s",status="waiting"}', values: 70x30 }
       - { series: 'acemq_saga_instances{job="j",instance="a",saga="s",status="unresolved"}', values: 0x30 }
+      - { series: 'acemq_saga_halted{job="j",instance="a",saga="s"}', values: 0x30 }
+      - { series: 'acemq_saga_retrying{job="j",instance="a",saga="s"}', values: 0x30 }
       - { series: 'acemq_schedule_total{job="j",instance="a",outcome="delivered"}', values: 1+60x30 }
       - { series: 'acemq_schedule_lag_bucket{job="j",instance="a",le="1"}', values: 1+60x30 }
       - { series: 'acemq_schedule_lag_bucket{job="j",instance="a",le="+Inf"}', values: 1+60x30 }
@@ -116,6 +119,31 @@ tests:
           - { labels: '{alertname="AcemqConsumerWaitingForStore"}', value: 1 }
           - { labels: '{alertname="AcemqOutboxUnreadable"}', value: 1 }
           - { labels: '{alertname="AcemqSagaStoreUnreadable"}', value: 1 }
+
+  # A step first fails at 0. At the latest, it counts as retrying after 76 s, is sampled 15 s later,
+  # and is scraped after another 15 s.
+  - name: a failing step alerts before its default retries run out, and then halts
+    interval: 15s
+    input_series:
+      - { series: 'acemq_saga_retrying{job="j",instance="a",saga="s"}', values: 0x7 1x8 0x10 }
+      - { series: 'acemq_saga_retrying{job="j",instance="b",saga="s"}', values: 0x7 1x8 0x10 }
+      - { series: 'acemq_saga_halted{job="j",instance="a",saga="s"}', values: 0x16 1x10 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m30s
+        exp_samples:
+          - { labels: '{alertname="AcemqSagaRetrying"}', value: 1 }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="AcemqSagaHalted"}', value: 1 }
+
+  - name: a step that recovers at its next attempt
+    interval: 15s
+    input_series:
+      - { series: 'acemq_saga_retrying{job="j",instance="a",saga="s"}', values: 0x3 1 1 0x10 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[4m])', eval_time: 4m, exp_samples: [] }
 
   - name: the last relay stops
     interval: 1m
