@@ -8,6 +8,7 @@ use acemq_sql::search::Key;
 use super::{
     broker::Depth,
     inbox::Inbox,
+    state::State,
     story::{Place, Step, Tone},
 };
 use crate::output::elapsed;
@@ -50,12 +51,12 @@ pub(super) fn with_key(queue: &str, key: &Key, names: Option<(&str, &str)>) -> O
         Some((tag, (message_type, routing_key)))
             if !TypedKey::is_tag_of(tag, message_type, routing_key) =>
         {
-            Step::new("unknown", Tone::Unknown, place)
+            Step::new(State::Unknown, Tone::Unknown, place)
                 .detail(format!("another message was handled under the same id ({tag})"))
         }
-        _ if key.is_confirmed => Step::new("handled", Tone::Good, place),
+        _ if key.is_confirmed => Step::new(State::Handled, Tone::Good, place),
         _ if key.is_expired => return None,
-        _ => Step::new("claimed", Tone::Pending, place).detail("a handler holds its lease"),
+        _ => Step::new(State::Claimed, Tone::Pending, place).detail("a handler holds its lease"),
     };
     Some(step.at(key.recorded_at))
 }
@@ -64,7 +65,7 @@ pub(super) fn with_key(queue: &str, key: &Key, names: Option<(&str, &str)>) -> O
 pub(super) fn without_key(age: Duration, ordering_key: Option<&str>, evidence: &Evidence) -> Step {
     let Evidence { queue, unread, .. } = evidence;
     let place = Place::queue(&queue.queue);
-    let unknown = Step::new("unknown", Tone::Unknown, place.clone());
+    let unknown = Step::new(State::Unknown, Tone::Unknown, place.clone());
     if queue.is_missing {
         return unknown.detail("this virtual host has no such queue");
     }
@@ -80,9 +81,9 @@ pub(super) fn without_key(age: Duration, ordering_key: Option<&str>, evidence: &
             let unread = format!("it may be in {}, which was not read", unread.join(" or "));
             unknown.detail(unread).details(empty).details(doubt)
         }
-        Some(doubt) if is_empty => {
-            Step::new("unknown", Tone::Gone, place).detail("the queue appears empty").detail(doubt)
-        }
+        Some(doubt) if is_empty => Step::new(State::Unknown, Tone::Gone, place)
+            .detail("the queue appears empty")
+            .detail(doubt),
         Some(doubt) => unknown.detail(doubt),
         None if is_empty => unknown
             .detail("it has no idempotency key, and the queue appears empty")
@@ -90,7 +91,7 @@ pub(super) fn without_key(age: Duration, ordering_key: Option<&str>, evidence: &
         None if is_counted && busy.is_empty() => unknown
             .detail("it has no idempotency key, and the queue may or may not hold it")
             .detail("only the management API counts unacknowledged messages and retries"),
-        None => Step::new("not handled yet", Tone::Pending, place),
+        None => Step::new(State::NotHandledYet, Tone::Pending, place),
     };
     step.details(busy.into_iter().map(Depth::describe))
 }
@@ -144,7 +145,7 @@ mod tests {
             let queue = partitions.remove(0);
             let unread = Vec::from_iter(unread.map(str::to_owned));
             let step = without_key(age, None, &Evidence { inbox, queue, partitions, unread });
-            assert_eq!(step.state, state, "{detail}");
+            assert_eq!(step.state.as_str(), state, "{detail}");
             assert!(step.details.join("; ").contains(detail), "{:?}", step.details);
         }
     }
@@ -156,7 +157,7 @@ mod tests {
             let tag = tag.map(str::to_owned);
             let key =
                 Key { key, is_confirmed, is_expired, tag, recorded_at: None, expires_at: None };
-            with_key("q", &key, Some(("placed", "eu"))).map(|step| step.state)
+            with_key("q", &key, Some(("placed", "eu"))).map(|step| step.state.as_str())
         };
         for tag in [Some("type:placed"), Some("both:placed|eu"), None] {
             assert_eq!(state(true, true, tag), Some("handled"), "{tag:?}");

@@ -1,6 +1,9 @@
 //! Sums up a story in one line.
 
-use super::story::{Entry, Kind, Step, Tone};
+use super::{
+    state::State,
+    story::{Entry, Kind, Step, Tone},
+};
 use crate::{output::counted, search::Fit, store::age};
 
 /// How many bytes of a reason the line has. The timeline has the rest.
@@ -26,7 +29,7 @@ pub(super) fn headline(entries: &[Entry], best: Fit) -> Option<(Tone, String)> {
     let mut shown = Vec::from_iter(saga.into_iter().chain(message));
     shown.sort_by_key(|(entry, step)| (!entry.is_named_saga(), step.tone != Tone::Bad));
     let (_, worst) = shown.iter().max_by_key(|(_, step)| urgency(step))?;
-    let tone = if worst.state == "published" { Tone::Unknown } else { worst.tone };
+    let tone = if worst.state == State::Published { Tone::Unknown } else { worst.tone };
     if tone == Tone::Good && saga.is_none() && entries.len() > 1 {
         let last = worst.at.map(|at| format!(", the last {} ago", age(at))).unwrap_or_default();
         return Some((tone, format!("all {} messages are handled{last}", entries.len())));
@@ -52,9 +55,9 @@ enum Urgency {
 
 fn urgency(step: &Step) -> Urgency {
     match (step.state, step.tone) {
-        ("compensated" | "abandoned", _) | (_, Tone::Gone) => Urgency::Gone,
-        ("scheduled", _) => Urgency::Scheduled,
-        ("published", _) | (_, Tone::Unknown) => Urgency::Unknown,
+        (State::Compensated | State::Abandoned, _) | (_, Tone::Gone) => Urgency::Gone,
+        (State::Scheduled, _) => Urgency::Scheduled,
+        (State::Published, _) | (_, Tone::Unknown) => Urgency::Unknown,
         (_, Tone::Good) => Urgency::Done,
         (_, Tone::Pending) => Urgency::Pending,
         (_, Tone::Bad) => Urgency::Bad,
@@ -64,7 +67,7 @@ fn urgency(step: &Step) -> Urgency {
 /// An entry's steps, without a publish whose queues follow it.
 fn outcomes(entry: &Entry) -> &[Step] {
     match &*entry.steps {
-        [first, queues @ ..] if first.state == "published" && !queues.is_empty() => queues,
+        [first, queues @ ..] if first.state == State::Published && !queues.is_empty() => queues,
         steps => steps,
     }
 }
@@ -81,16 +84,20 @@ fn clause(entry: &Entry, step: &Step) -> String {
     let place = step.place.name();
     let state = step.state;
     let (subject, separator) = match (entry.kind, state) {
-        (Kind::Saga, "unknown") => (format!("the state of saga {} is unknown", entry.name()), ": "),
+        (Kind::Saga, State::Unknown) => {
+            (format!("the state of saga {} is unknown", entry.name()), ": ")
+        }
         (Kind::Saga, _) => (format!("saga {} is {state}", entry.name()), " "),
-        (_, "published") => return format!("{label} is published, but its queues are unknown"),
+        (_, State::Published) => {
+            return format!("{label} is published, but its queues are unknown");
+        }
         _ if step.tone == Tone::Gone => {
             return format!("{label} appears to have left its queues; nothing records the outcome");
         }
-        (_, "unknown") => (format!("the state of {label} in {place} is unknown"), ": "),
+        (_, State::Unknown) => (format!("the state of {label} in {place} is unknown"), ": "),
         _ => (format!("{label} is {state} in {place}"), ": "),
     };
-    let reason = if entry.kind == Kind::Saga || state == "unknown" {
+    let reason = if entry.kind == Kind::Saga || state == State::Unknown {
         step.details.join("; ")
     } else {
         step.details.first().cloned().unwrap_or_default()

@@ -9,6 +9,7 @@ use super::{
     message::Cause,
     ranking::Rank,
     sources::{Sources, Table},
+    state::State,
     story::{Entry, Kind, Link, Place, Step, Tone},
 };
 use crate::{
@@ -82,14 +83,14 @@ impl<'a> Instance<'a> {
     fn status(&self, sources: &Sources) -> Step {
         let Self { table, key, stored, .. } = self;
         let (state, tone) = match stored.status {
-            _ if stored.is_abandoned => ("abandoned", Tone::Unknown),
-            _ if stored.is_halted => ("halted", Tone::Bad),
-            SagaStatus::Completed => ("completed", Tone::Good),
-            SagaStatus::Compensated => ("compensated", Tone::Unknown),
-            SagaStatus::Compensating => ("compensating", Tone::Pending),
-            SagaStatus::Waiting => ("waiting", Tone::Pending),
-            SagaStatus::Unresolved => ("unresolved", Tone::Bad),
-            _ => ("running", Tone::Pending),
+            _ if stored.is_abandoned => (State::Abandoned, Tone::Unknown),
+            _ if stored.is_halted => (State::Halted, Tone::Bad),
+            SagaStatus::Completed => (State::Completed, Tone::Good),
+            SagaStatus::Compensated => (State::Compensated, Tone::Unknown),
+            SagaStatus::Compensating => (State::Compensating, Tone::Pending),
+            SagaStatus::Waiting => (State::Waiting, Tone::Pending),
+            SagaStatus::Unresolved => (State::Unresolved, Tone::Bad),
+            _ => (State::Running, Tone::Pending),
         };
         let mut step = Step::new(state, tone, sources.place(table))
             .at(Some(stored.updated_at))
@@ -160,34 +161,34 @@ fn next_event(instance: &SagaInstance) -> Option<String> {
 fn action(instance: &SagaInstance, step: &SagaStep) -> Option<Step> {
     let attempts = &step.attempts;
     let (state, tone) = match step.status {
-        _ if step.made.is_some() && step.has_timed_out => ("timed out", Tone::Unknown),
-        _ if step.made.is_some() => ("done", Tone::Good),
-        _ if is_halted(instance, step) => ("halted", Tone::Bad),
-        SagaStepStatus::Waiting => ("waiting", Tone::Pending),
+        _ if step.made.is_some() && step.has_timed_out => (State::TimedOut, Tone::Unknown),
+        _ if step.made.is_some() => (State::Done, Tone::Good),
+        _ if is_halted(instance, step) => (State::Halted, Tone::Bad),
+        SagaStepStatus::Waiting => (State::Waiting, Tone::Pending),
         SagaStepStatus::Pending if attempts.begun == 0 => return None,
         SagaStepStatus::Pending if attempts.is_under_way && instance.is_held => {
-            ("running", Tone::Pending)
+            (State::Running, Tone::Pending)
         }
-        SagaStepStatus::Pending => ("retrying", Tone::Unknown),
-        _ if is_cancelled(instance, step) => ("cancelled", Tone::Unknown),
-        _ => ("failed", Tone::Bad),
+        SagaStepStatus::Pending => (State::Retrying, Tone::Unknown),
+        _ if is_cancelled(instance, step) => (State::Cancelled, Tone::Unknown),
+        _ => (State::Failed, Tone::Bad),
     };
     let is_in_doubt = step.is_in_doubt && step.made.is_none();
     let row = with_attempts(state, tone, step, attempts);
     let row = row.details(step.is_pivot.then(|| "it is the pivot".to_owned()));
     let row = row.details(is_in_doubt.then(|| "it may have taken effect".to_owned()));
-    Some(row.details((state == "timed out").then(|| "the saga continued".to_owned())))
+    Some(row.details((state == State::TimedOut).then(|| "the saga continued".to_owned())))
 }
 
 /// `None` if the saga has no failure hook, or it has not started.
 fn hook(instance: &SagaInstance) -> Option<Step> {
     let hook = instance.on_failure.as_ref()?;
     let (state, tone) = match hook.status {
-        SagaStepStatus::Done => ("done", Tone::Good),
-        SagaStepStatus::Resolved if instance.is_abandoned => ("skipped", Tone::Unknown),
-        SagaStepStatus::Resolved => ("resolved", Tone::Good),
-        SagaStepStatus::Unresolved => ("unresolved", Tone::Bad),
-        _ if hook.compensation.failed > 0 => ("retrying", Tone::Unknown),
+        SagaStepStatus::Done => (State::Done, Tone::Good),
+        SagaStepStatus::Resolved if instance.is_abandoned => (State::Skipped, Tone::Unknown),
+        SagaStepStatus::Resolved => (State::Resolved, Tone::Good),
+        SagaStepStatus::Unresolved => (State::Unresolved, Tone::Bad),
+        _ if hook.compensation.failed > 0 => (State::Retrying, Tone::Unknown),
         _ => return None,
     };
     let note = hook.note.as_ref().map(|note| format!("by hand: {note}"));
@@ -198,30 +199,25 @@ fn hook(instance: &SagaInstance) -> Option<Step> {
 /// `None` if nothing has undone the step, or needs to.
 fn compensation(step: &SagaStep) -> Option<Step> {
     let (state, tone) = match step.status {
-        SagaStepStatus::Compensated => ("compensated", Tone::Good),
-        SagaStepStatus::Resolved => ("resolved", Tone::Good),
-        SagaStepStatus::Unresolved => ("unresolved", Tone::Bad),
-        _ if step.compensation.begun > 0 => ("compensating", Tone::Pending),
+        SagaStepStatus::Compensated => (State::Compensated, Tone::Good),
+        SagaStepStatus::Resolved => (State::Resolved, Tone::Good),
+        SagaStepStatus::Unresolved => (State::Unresolved, Tone::Bad),
+        _ if step.compensation.begun > 0 => (State::Compensating, Tone::Pending),
         _ => return None,
     };
     let note = step.note.as_ref().map(|note| format!("by hand: {note}"));
     Some(with_attempts(state, tone, step, &step.compensation).details(note))
 }
 
-fn with_attempts(
-    state: &'static str,
-    tone: Tone,
-    step: &SagaStep,
-    attempts: &StepAttempts,
-) -> Step {
+fn with_attempts(state: State, tone: Tone, step: &SagaStep, attempts: &StepAttempts) -> Step {
     let StepAttempts { begun, crashed, failure, ended_at, .. } = attempts;
-    let is_past = matches!(tone, Tone::Good) || matches!(state, "waiting" | "running");
+    let is_past = matches!(tone, Tone::Good) || matches!(state, State::Waiting | State::Running);
     // A reason that begins with the state would repeat it.
     let repeat = format!("{state}: ");
     let failure = failure.as_deref().map(|reason| reason.strip_prefix(&repeat).unwrap_or(reason));
     let label = if is_past { "last error: " } else { "" };
     Step::new(state, tone, Place::Step { step: step.name.clone() })
-        .at(ended_at.filter(|_| state != "waiting"))
+        .at(ended_at.filter(|_| state != State::Waiting))
         .details((*begun > 1).then(|| counted((*begun).into(), "attempt")))
         .details((*crashed > 0).then(|| format!("{crashed} crashed")))
         .details(failure.map(|failure| format!("{label}{failure}")))

@@ -12,6 +12,7 @@ use acemq::{
 use super::{
     ranking::Rank,
     sources::Sources,
+    state::State,
     story::{Gap, Link, Place, Step, Tone},
 };
 use crate::{
@@ -152,7 +153,7 @@ impl Letter {
 
     pub(super) fn step(&self, sources: &Sources) -> Step {
         let Self { queue, position, .. } = self;
-        let state = if self.is_parked() { "parked" } else { "dead-lettered" };
+        let state = if self.is_parked() { State::Parked } else { State::DeadLettered };
         let selector = match &self.id {
             Some(id) if id.starts_with('-') => vec![format!("--id={id}")],
             Some(id) => vec!["--id".to_owned(), id.clone()],

@@ -15,10 +15,11 @@ use super::{
     letters::Letter,
     ranking::Rank,
     sources::{Sources, Table},
+    state::State,
     story::{Link, Step, Tone},
 };
 use crate::{
-    commands::outbox::records::{destination, state_name},
+    commands::outbox::records::destination,
     output::{counted, elapsed},
     search::Match,
 };
@@ -192,23 +193,24 @@ impl<'a> Message<'a> {
         let command = |command, id| sources.on_table(table, command, &flags, id);
         let is_late = self.at.and_then(|at| at.elapsed().ok()).is_some_and(|age| age > LATE);
         let step = match state {
-            RecordState::Published => Step::new("published", Tone::Good, place),
-            RecordState::Exhausted => Step::new("stuck", Tone::Bad, place).fix(
+            RecordState::Published => Step::new(State::Published, Tone::Good, place),
+            RecordState::Exhausted => Step::new(State::Stuck, Tone::Bad, place).fix(
                 format!("fix the cause, then retry {id} in {database}"),
                 command("outbox retry", Some(id)),
             ),
-            _ if attempts > 0 => Step::new("failing", Tone::Bad, place).fix(
+            _ if attempts > 0 => Step::new(State::Failing, Tone::Bad, place).fix(
                 format!("fix the cause; the relay of {database} then retries {id}"),
                 command("outbox show", Some(id)),
             ),
-            RecordState::Waiting if is_late => Step::new("waiting", Tone::Pending, place).fix(
+            RecordState::Waiting if is_late => Step::new(State::Waiting, Tone::Pending, place).fix(
                 format!("check that {database} has a relay, and no stuck record ahead of {id}"),
                 command("outbox status", None),
             ),
             RecordState::Claimed => {
-                Step::new("waiting", Tone::Pending, place).detail("a relay has claimed it")
+                Step::new(State::Waiting, Tone::Pending, place).detail("a relay has claimed it")
             }
-            state => Step::new(state_name(state), Tone::Pending, place),
+            RecordState::Scheduled => Step::new(State::Scheduled, Tone::Pending, place),
+            _ => Step::new(State::Waiting, Tone::Pending, place),
         };
         let address = self.destination().map(|(exchange, key)| destination(exchange, key));
         let due = self.at.and_then(|at| at.duration_since(SystemTime::now()).ok());

@@ -20,6 +20,7 @@ pub(super) mod rows;
 mod sagas;
 mod scope;
 mod sources;
+mod state;
 pub(super) mod story;
 mod tracer;
 

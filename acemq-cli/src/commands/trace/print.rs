@@ -36,7 +36,8 @@ pub(super) fn print(story: &Story, took: Duration, show_searched: bool, output: 
     }
     output.line(toned(Line::new(), story.tone, &story.headline))?;
     let timelines = Vec::from_iter(timelines(&story.entries));
-    let states = timelines.iter().flat_map(|timeline| &timeline.rows).map(|row| row.state.len());
+    let states =
+        timelines.iter().flat_map(|timeline| &timeline.rows).map(|row| row.state.as_str().len());
     let state_width = states.max().unwrap_or_default();
     let mut printer = Printer { output, state_width, date: String::new(), matched: String::new() };
     timelines.iter().try_for_each(|timeline| printer.timeline(timeline))?;

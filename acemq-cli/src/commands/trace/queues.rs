@@ -10,6 +10,7 @@ use super::{
     inbox::Inbox,
     letters::{Letters, failure_queues},
     message::Message,
+    state::State,
     story::{Place, Step, Tone},
     tracer::Tracer,
 };
@@ -43,7 +44,7 @@ impl Tracer<'_> {
                     continue;
                 }
                 steps.push(if index < current && queues.len() == 1 {
-                    Step::new("handled", Tone::Good, Place::queue(queue))
+                    Step::new(State::Handled, Tone::Good, Place::queue(queue))
                         .detail("the run has reached a later step")
                 } else {
                     self.unproven(message, all, queue, index > current, letters).await
@@ -91,11 +92,11 @@ impl Tracer<'_> {
         let step = delivery::without_key(age, ordering_key, &evidence);
         let busy = evidence.busy(ordering_key);
         let unconsumed = busy.iter().find(|depth| depth.needs_consumer());
-        if step.state == "unknown"
+        if step.state == State::Unknown
             && unconsumed.is_none()
             && let Some(at) = self.used_as_reply(message, all)
         {
-            let step = Step::new("handled", Tone::Good, Place::queue(queue));
+            let step = Step::new(State::Handled, Tone::Good, Place::queue(queue));
             return step.at(Some(at)).detail("its saga has used it");
         }
         if evidence.queue.is_missing {

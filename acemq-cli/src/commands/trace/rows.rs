@@ -2,7 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::story::{Entry, Kind, Link, Place, Step, Tone};
+use super::{
+    state::State,
+    story::{Entry, Kind, Link, Place, Step, Tone},
+};
 use crate::search::Match;
 
 /// Deeper follow-ups are not indented further.
@@ -19,7 +22,7 @@ pub(crate) struct Timeline<'a> {
 pub(crate) struct Row<'a> {
     pub(crate) depth: usize,
     pub(crate) at: Option<SystemTime>,
-    pub(crate) state: &'static str,
+    pub(crate) state: State,
     pub(crate) tone: Tone,
     /// The message or saga that it names. Other rows belong to the one above them.
     pub(crate) entry: Option<&'a Entry>,
@@ -59,7 +62,7 @@ impl<'a> Row<'a> {
         Some(database)
     }
 
-    fn start(entry: &'a Entry, state: &'static str) -> Self {
+    fn start(entry: &'a Entry, state: State) -> Self {
         Self {
             depth: entry.depth.min(MAX_DEPTH),
             at: entry.at,
@@ -75,7 +78,7 @@ impl<'a> Row<'a> {
 
 /// Puts each message between the saga's steps.
 fn saga_rows<'a>(saga: &'a Entry, messages: &'a [Entry]) -> Vec<Row<'a>> {
-    let mut rows = vec![Row::start(saga, "begun")];
+    let mut rows = vec![Row::start(saga, State::Begun)];
     let mut shown = 0;
     for message in messages {
         if message.depth == 1 {
@@ -109,10 +112,10 @@ fn message_rows(entry: &Entry) -> Vec<Row<'_>> {
         [outbox, queues @ ..] if matches!(outbox.place, Place::Table { .. }) => {
             (Row { entry: Some(entry), ..Row::of(outbox, entry.depth) }, queues)
         }
-        queues => (Row::start(entry, "sent"), queues),
+        queues => (Row::start(entry, State::Sent), queues),
     };
     // The queues say more than the destination.
-    if first.state == "published" && !queues.is_empty() {
+    if first.state == State::Published && !queues.is_empty() {
         first.details.clear();
     }
     first.details.extend(entry.notes.iter().map(String::as_str));

@@ -4,6 +4,7 @@ use std::{fmt, time::SystemTime};
 
 use serde::{Serialize, Serializer};
 
+use super::state::State;
 use crate::{output::timestamp, search::Match};
 
 pub(crate) struct Story {
@@ -66,7 +67,7 @@ pub(crate) enum Kind {
 /// The state of an entry in one table, queue or saga step.
 #[derive(Serialize)]
 pub(crate) struct Step {
-    pub(crate) state: &'static str,
+    pub(crate) state: State,
     #[serde(flatten)]
     pub(crate) place: Place,
     #[serde(serialize_with = "time")]
@@ -164,7 +165,7 @@ impl Entry {
 }
 
 impl Step {
-    pub(super) fn new(state: &'static str, tone: Tone, place: Place) -> Self {
+    pub(super) fn new(state: State, tone: Tone, place: Place) -> Self {
         Self { state, place, at: None, details: Vec::new(), tone, link: None, fix: None }
     }
 
@@ -240,7 +241,9 @@ fn date_publishes_before_their_effects(entries: &mut [Entry]) {
         let follow_ups = later.iter().take_while(|other| other.depth > entry.depth);
         let steps = follow_ups.flat_map(|other| &other.steps).chain(&entry.steps);
         let earliest = steps.filter_map(|step| step.at).min();
-        if let Some(published) = entry.steps.first_mut().filter(|step| step.state == "published") {
+        if let Some(published) =
+            entry.steps.first_mut().filter(|step| step.state == State::Published)
+        {
             published.at = published.at.and(earliest);
         }
     }

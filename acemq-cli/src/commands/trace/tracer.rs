@@ -16,6 +16,7 @@ use super::{
     question::Question,
     ranking::Ranking,
     sources::Sources,
+    state::State,
     story::{Entry, Gap, Kind, Place, Step, Story, Tone, arranged},
 };
 use crate::{avro::Registry, output::timestamp, search::Fit};
@@ -270,7 +271,7 @@ impl<'a> Tracer<'a> {
             self.coverage.replicas.iter().any(|&index| self.sources.names[index] == *database);
         if lags && step.is_held_up() {
             step.details.insert(0, format!("a replica has it as {}", step.state));
-            (step.state, step.tone, step.fix) = ("unknown", Tone::Unknown, None);
+            (step.state, step.tone, step.fix) = (State::Unknown, Tone::Unknown, None);
         }
     }
 }

@@ -50,7 +50,7 @@ fn row(app: &App, row: &Row<'_>, is_first_mention: bool) -> Markup {
     let place = row.place.map(Place::name).unwrap_or_default();
     html! {
         li.(class(row.tone)).{ "depth-" (row.depth) } {
-            span.badge { (row.state) }
+            span.badge { (row.state.as_str()) }
             div {
                 @if let Some(entry) = row.entry {
                     strong { (one_line(entry.label())) } " "
