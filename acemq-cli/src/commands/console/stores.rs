@@ -100,7 +100,7 @@ impl Stores {
         status: SagaStatus,
         limit: usize,
     ) -> Result<Vec<SagaInstance>> {
-        self.instances(table, &[status], SagaFilter::new().status(status), limit).await
+        self.instances(table, &[status], SagaFilter::new(), limit).await
     }
 
     /// Up to `limit` instances of all sagas that have this trouble, the least recently updated first.
@@ -122,9 +122,13 @@ impl Stores {
     ) -> Result<Vec<SagaInstance>> {
         let place = named(&self.sagas, table)?;
         let filter = filter.limit(limit);
-        let mut found = on_database!(&self.database, pool => {
+        let mut found = Vec::new();
+        on_database!(&self.database, pool => {
             let store = at_table!(SqlSagaStore::new(pool.clone()), place);
-            bounded_call(trouble::of_all_sagas(&store, statuses, &filter)).await?
+            for &status in statuses {
+                let of_status = trouble::of_all_sagas(&store, status, filter.clone());
+                found.extend(bounded_call(of_status).await?);
+            }
         });
         trouble::by_urgency(&mut found);
         found.truncate(limit);

@@ -58,7 +58,7 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
         let (mut instances, mut gaps) = self.unmarked().await?;
         let mut cut = Vec::new();
         for trouble in [Trouble::Halted, Trouble::Stranded, Trouble::Retrying] {
-            let found = self.list(trouble.filter()).await?;
+            let found = self.list(trouble.statuses(), trouble.filter()).await?;
             if found.len() == READ {
                 cut.push(trouble);
                 let kind = trouble.name();
@@ -88,7 +88,14 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
         Ok(findings.into_iter().map(|finding| finding.about(self.name)).collect())
     }
 
-    async fn list(&self, filter: SagaFilter) -> Result<Vec<SagaInstance>> {
+    async fn list(&self, statuses: &[SagaStatus], filter: SagaFilter) -> Result<Vec<SagaInstance>> {
+        // A query for a status that this saga lacks would scan the instances of all others.
+        let present = self.tallies.iter().map(|tally| tally.status);
+        let present = Vec::from_iter(present.filter(|status| statuses.contains(status)));
+        if present.is_empty() {
+            return Ok(Vec::new());
+        }
+        let filter = present.into_iter().fold(filter, SagaFilter::status);
         SagaInstances::of(self.name, self.store).list(&filter.limit(READ)).await
     }
 
@@ -102,7 +109,7 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
         let mut instances = Vec::new();
         let mut gaps = Vec::new();
         for status in UNFINISHED {
-            instances.extend(self.list(SagaFilter::new().status(status)).await?);
+            instances.extend(self.list(&[status], SagaFilter::new()).await?);
             let count = self.sum(status, |tally| tally.count);
             if count > READ as u64 {
                 gaps.push(format!(
@@ -139,10 +146,10 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
                  ends the halt, whereas `acemq saga resume` sends them again under new ids",
             )
         } else {
-            let step = format!("--step={step}");
-            finding
-                .advise("nothing is undone; fix the cause, then resume the instances")
-                .command("acemq saga resume", &[self.flags, &[&step, "--", self.name]].concat())
+            finding.advise("nothing is undone; fix the cause, then resume the instances").command(
+                "acemq saga resume",
+                &[self.flags, &["--step", step, "--", self.name]].concat(),
+            )
         })
     }
 

@@ -2,13 +2,13 @@
 
 use std::{num::NonZeroUsize, time::Duration};
 
-use acemq::{SagaFilter, SagaInstance, SagaInstances, SagaStatus};
+use acemq::{SagaFilter, SagaInstance, SagaInstances, SagaStatus, SagaStep};
 use acemq_sql::{SqlDatabase, SqlSagaStore};
 use clap::Args;
 
 use super::{
     trouble::{self, Trouble, urgency},
-    view::{InstanceView, decisive, instance_status, name, reason, shortened},
+    view::{InstanceView, decisive, instance_status, is_hook, name, reason, shortened},
 };
 use crate::{
     exit::Exit,
@@ -112,7 +112,7 @@ impl List {
         for trouble in Trouble::ALL {
             if self.trouble().is_none_or(|only| only == trouble) {
                 let possible = statuses.iter().filter(|status| trouble.statuses().contains(status));
-                queries.extend(possible.map(|&status| (status, trouble.narrow(SagaFilter::new()))));
+                queries.extend(possible.map(|&status| (status, trouble.filter())));
             }
         }
         if self.trouble().is_none() {
@@ -121,15 +121,15 @@ impl List {
         let mut found = Vec::new();
         for (status, filter) in queries {
             // The extra row shows whether the list is truncated.
-            let filter = filter.status(status).limit(self.limit.get().saturating_add(1));
+            let filter = filter.limit(self.limit.get().saturating_add(1));
             let filter = filter.unchanged_for(self.unchanged_for.unwrap_or_default());
             found.extend(match &self.saga {
                 Some(saga) => {
-                    store.bounded_call(SagaInstances::of(saga, sagas).list(&filter)).await?
+                    store
+                        .bounded_call(SagaInstances::of(saga, sagas).list(&filter.status(status)))
+                        .await?
                 }
-                None => {
-                    store.bounded_call(trouble::of_all_sagas(sagas, &[status], &filter)).await?
-                }
+                None => store.bounded_call(trouble::of_all_sagas(sagas, status, filter)).await?,
             });
         }
         trouble::by_urgency(&mut found);
@@ -172,11 +172,15 @@ impl List {
         let mut table = Table::new(["instance", "status", "unchanged", "step", last]).keyed();
         for (instance, matched) in rows {
             let step = decisive(instance);
+            let label = |step: &SagaStep| match is_hook(instance, step) {
+                true => "(failure hook)".to_owned(),
+                false => step.name.clone(),
+            };
             table.row([
                 name(instance),
                 instance_status(instance),
                 age(instance.updated_at),
-                step.map(|step| step.name.clone()).unwrap_or_default(),
+                step.map(label).unwrap_or_default(),
                 match matched {
                     Some(matched) => matched.to_string(),
                     None => shortened(&reason(instance).unwrap_or_default()),

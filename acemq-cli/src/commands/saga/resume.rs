@@ -1,12 +1,11 @@
 //! `acemq saga resume`: continuing halted instances, and making a wait check again.
 
-use acemq::{SagaInstance, SagaInstances, SagaResolution, SagaStore};
+use acemq::{SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStore};
 use clap::Args;
 
 use super::{
     InstanceArguments,
     effects::{RESEND_WARNING, awaits_condition, would_resend},
-    trouble::Trouble,
     view::{instance_status, name},
 };
 use crate::{
@@ -26,7 +25,7 @@ pub(super) struct Resume {
     #[command(flatten)]
     instance: InstanceArguments,
     /// Resume every instance that has halted at this step; give only the saga's name
-    #[arg(long, value_name = "NAME", conflicts_with = "id")]
+    #[arg(long, value_name = "NAME", conflicts_with = "id", allow_hyphen_values = true)]
     step: Option<String>,
     /// Confirm that commands without a reply are sent again
     #[arg(long)]
@@ -99,7 +98,7 @@ pub(crate) async fn halted_at(
     instances: &SagaInstances<'_, impl SagaStore>,
     step: &str,
 ) -> acemq::Result<Vec<SagaInstance>> {
-    let mut halted = instances.list(&Trouble::Halted.filter().limit(usize::MAX)).await?;
+    let mut halted = instances.list(&SagaFilter::new().halted().limit(usize::MAX)).await?;
     halted.retain(|instance| instance.current_step().is_some_and(|current| current.name == step));
     Ok(halted)
 }

@@ -63,14 +63,10 @@ impl Trouble {
         }
     }
 
-    /// Matches all such instances.
+    /// Finds such instances, once one of its [statuses](Self::statuses) is added. The database
+    /// applies it before the limit, so healthy instances hide nothing.
     pub(crate) fn filter(self) -> SagaFilter {
-        self.narrow(self.statuses().iter().copied().fold(SagaFilter::new(), SagaFilter::status))
-    }
-
-    /// Narrows a filter on some of its statuses. The database applies this before the limit, so
-    /// healthy instances hide nothing.
-    pub(super) fn narrow(self, filter: SagaFilter) -> SagaFilter {
+        let filter = SagaFilter::new();
         match self {
             Self::Unresolved => filter,
             Self::Halted => filter.halted(),
@@ -80,19 +76,16 @@ impl Trouble {
     }
 }
 
-/// Lists the matching instances of every saga that has one of the statuses.
+/// Lists the instances of all sagas that have the status and match the filter, which has no status.
 pub(crate) async fn of_all_sagas(
     store: &SqlSagaStore<impl SqlDatabase>,
-    statuses: &[SagaStatus],
-    filter: &SagaFilter,
+    status: SagaStatus,
+    filter: SagaFilter,
 ) -> Result<Vec<SagaInstance>> {
-    let mut sagas = BTreeSet::new();
-    for &status in statuses {
-        sagas.extend(store.sagas_with(status).await?);
-    }
+    let filter = filter.status(status);
     let mut found = Vec::new();
-    for saga in sagas {
-        found.extend(SagaInstances::of(saga, store).list(filter).await?);
+    for saga in store.sagas_with(status).await? {
+        found.extend(SagaInstances::of(saga, store).list(&filter).await?);
     }
     Ok(found)
 }

@@ -60,12 +60,10 @@ async fn long_wait_is_healthy_and_cancel_is_offered_before_abandon() {
 
     let abandoned = saga.instances().find("t-2").await.unwrap().unwrap();
     assert_eq!(abandoned.status, SagaStatus::Compensated);
-    for page in
-        ["/sagas?status=compensated".to_owned(), format!("/sagas/instance?{}", which("t-2"))]
-    {
-        let page = console.until(&page, "badge abandoned").await;
-        assert!(!page.body.contains("badge compensated"));
-    }
+    let page = console.until(&format!("/sagas/instance?{}", which("t-2")), "badge abandoned").await;
+    assert!(!page.body.contains("badge compensated"));
+    let list = console.get("/sagas?status=compensated").await;
+    assert_eq!(list.attributes("class", "badge "), ["badge abandoned", "badge compensated"]);
     let story = run(&["trace", "trip/t-2"]);
     assert!(story.contains("abandoned") && !story.contains("compensated"), "{story}");
     scene.close().await;

@@ -1,6 +1,6 @@
 //! Sagas in trouble, as `acemq doctor` and `acemq trace` report them.
 
-use acemq::{Saga, SagaStatus, StepContext};
+use acemq::{HandlerError, Saga, SagaStatus, StepContext};
 use acemq_sql::{SqlDatabase, SqlSagaStore};
 use serde_json::{Value, json};
 use sqlx::{MySqlPool, PgPool, SqlitePool};
@@ -201,8 +201,9 @@ async fn trace_shows_halt_hook_and_cancellation() {
 async fn step_whose_error_begins_with_cancelled_is_traced_as_failed() {
     let Some(broker) = testkit::amqp4_url() else { return };
     let (checkout, database) = Checkout::on_sqlite().await;
-    let fly =
-        async |(): (), _: StepContext| Err::<(), _>(acemq::fatal("cancelled: by the airline"));
+    let fly = async |(): (), _: StepContext| {
+        Err::<(), _>(HandlerError::fatal("cancelled: by the airline"))
+    };
     let saga = Saga::durable("flight", SqlSagaStore::new(checkout.pool.clone())).step("fly", fly);
     _ = saga.build().unwrap().run("f-1", &()).await.unwrap();
     let (entries, _) = Operator { broker: &broker, database: &database }.trace("flight/f-1");

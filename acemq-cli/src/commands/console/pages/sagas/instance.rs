@@ -149,9 +149,11 @@ fn abandon(app: &App, table: &str, instance: &SagaInstance) -> Markup {
     html! {
         section.card {
             h2 { "Abandon" }
-            p.muted { "Ends the instance without compensating. Undo its steps yourself first." }
+            p.muted { @if instance.is_past_pivot() {
+                "Ends the instance without running anything. Do its remaining steps yourself first."
+            } @else { "Ends the instance without compensating. Undo its steps yourself first." } }
             div.toolbar.resolve { (post(app, &about("/sagas/resolve", table, instance), html! {
-                (text_input("note", "How it was undone"))
+                (text_input("note", "What you did instead"))
                 button.danger { "Abandon…" }
             })) }
         }
