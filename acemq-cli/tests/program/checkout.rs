@@ -135,14 +135,17 @@ impl<DB: SqlDatabase> Checkout<DB> {
     }
 }
 
-/// Adds `invoice/ID`, which has halted because the command of its pivot got no reply.
+/// Runs `invoice/ID` until it halts, because the command of its pivot gets no reply. After a resume,
+/// it halts because the command cannot be built.
 pub(crate) async fn halt_without_reply(pool: &Pool<Sqlite>, id: &str) {
     let outbox = SqlOutbox::new(pool.clone());
     outbox.create_table_if_absent().await.expect("the table");
-    let issue = async |_: u32, _: StepContext| {
+    let issue = async |_: u32, step: StepContext| {
+        if step.attempt() > 1 {
+            return Err(HandlerError::fatal("the address is invalid"));
+        }
         let envelope = Envelope::new("invoice.wanted");
-        OutboxRecord::new("", "invoices", "application/json", "700", &envelope)
-            .map(|record| [record])
+        Ok([OutboxRecord::new("", "invoices", "application/json", "700", &envelope)?])
     };
     let saga = Saga::durable("invoice", SqlSagaStore::new(pool.clone()).outbox(outbox))
         .message_action::<u32>("issue", issue)

@@ -1,6 +1,6 @@
 //! What an operator's change would do to an instance, for the previews of the CLI and the console.
 
-use acemq::{SagaInstance, SagaStatus, SagaStep, SagaStepStatus, saga::FailureCause};
+use acemq::{SagaInstance, SagaStatus, SagaStep, SagaStepStatus};
 
 /// Why a resume needs confirmation if [`would_resend`].
 pub(crate) const RESEND_WARNING: &str = "the first command may still take effect, and an inbox \
@@ -11,12 +11,11 @@ pub(crate) const RESEND_WARNING: &str = "the first command may still take effect
 pub(crate) const STILL_RUNNING: &str =
     "a worker is running the instance, or a call that its cancellation interrupted may still run";
 
-/// Whether a halted instance still accepts the reply to its command. Resuming it sends the command
-/// again under a new id.
+/// Whether an instance has halted at a message step whose command may still take effect. Resuming it
+/// sends the command again under a new id.
 pub(crate) fn would_resend(instance: &SagaInstance) -> bool {
     instance.is_halted
-        && instance.cause == Some(FailureCause::TimedOut)
-        && instance.current_step().is_some_and(|step| step.is_in_doubt)
+        && instance.current_step().is_some_and(|step| step.is_in_doubt && !step.is_call)
 }
 
 /// Whether an instance waits for a condition, which a resume checks again.

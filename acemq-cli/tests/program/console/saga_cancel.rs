@@ -63,7 +63,9 @@ async fn long_wait_is_healthy_and_cancel_is_offered_before_abandon() {
     let page = console.until(&format!("/sagas/instance?{}", which("t-2")), "badge abandoned").await;
     assert!(!page.body.contains("badge compensated"));
     let list = console.get("/sagas?status=compensated").await;
-    assert_eq!(list.attributes("class", "badge "), ["badge abandoned", "badge compensated"]);
+    let mut badges = list.attributes("class", "badge ");
+    badges.sort();
+    assert_eq!(badges, ["badge abandoned", "badge compensated"]);
     let story = run(&["trace", "trip/t-2"]);
     assert!(story.contains("abandoned") && !story.contains("compensated"), "{story}");
     scene.close().await;

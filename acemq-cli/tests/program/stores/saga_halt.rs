@@ -3,7 +3,10 @@
 use acemq::{SagaInstance, SagaStatus};
 
 use super::saga_cancel::without_times;
-use crate::checkout::{Checkout, halt_without_reply, is_halted, is_over, is_waiting};
+use crate::{
+    checkout::{Checkout, halt_without_reply, is_halted, is_over, is_waiting},
+    support::Run as _,
+};
 
 fn is_completed(instance: &SagaInstance) -> bool {
     instance.status == SagaStatus::Completed
@@ -63,6 +66,11 @@ async fn resume_that_resends_a_command_needs_confirmation() {
     ]);
     insta::assert_snapshot!("resending", without_times(&transcript));
     assert!(database.json("saga list --halted").is_empty());
+
+    // The first command may still take effect, whatever halts the instance next.
+    halt_without_reply(&checkout.pool, "i-a").await;
+    assert_eq!(database.json("saga show invoice/i-a")[0]["cause"], "refused");
+    assert_eq!(database.command("saga resume invoice/i-a").ended().code, Some(2));
 }
 
 #[tokio::test]
