@@ -13,7 +13,7 @@ use super::{
     context::StepContext,
     definition::Step,
     entry::{AttemptLog, from_micros, micros},
-    hook, input,
+    input,
     journal::{Journal, NextAction},
     lease::{Fencing, LeasedInstance},
     progress::Failure,
@@ -140,7 +140,7 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
             return Some((on_timeout.unwrap_or(action), journal.input_of(index)?.into()));
         }
         if self.step().is_hook {
-            return Some((self.step().compensation.as_ref()?, hook::input(journal)?.into()));
+            return Some((self.step().compensation.as_ref()?, journal.hook_input()?.into()));
         }
         // A compensation receives the step's output. An in-doubt handler or `undo` gets its input.
         let entry = &journal.steps[index];

@@ -5,9 +5,9 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use serde::de::DeserializeOwned;
 
 use super::{
+    default_retries,
     definition::{Definition, Settings, Step},
     engine::Engine,
-    pivot,
     saga::DurableSaga,
     step_fn::StepFn,
     store::SagaStore,
@@ -231,7 +231,7 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
             );
             return Err(build_error(&saga, &reason));
         }
-        pivot::lift_default_retries(&mut steps);
+        default_retries::lift_limit_from_pivot(&mut steps);
         let earlier = earlier.iter().flat_map(|earlier| earlier.definitions()).cloned().collect();
         let engine = Engine::new(saga, store, Definition::new(steps, settings), earlier);
         validation::validate(&engine)?;

@@ -3,15 +3,9 @@
 use serde::de::DeserializeOwned;
 
 use super::{
-    builder::DurableSagaBuilder,
-    cause::FailureCause,
-    context::StepContext,
-    definition::Step,
-    entry::HOOK,
-    journal::Journal,
-    presets::{TransactionalStep, compensation_retry},
-    step_fn,
-    transaction::TransactionalSagaStore,
+    builder::DurableSagaBuilder, cause::FailureCause, context::StepContext,
+    default_retries::compensation_retry, definition::Step, entry::HOOK, presets::TransactionalStep,
+    step_fn, transaction::TransactionalSagaStore,
 };
 use crate::error::HandlerError;
 
@@ -29,7 +23,7 @@ pub struct SagaFailure<In> {
     pub reason: String,
 }
 
-/// The cause, the step and the reason.
+/// The cause, the step and the reason, as `Journal::hook_input` encodes them.
 type HookInput = (FailureCause, String, String);
 
 impl<In, S, State> DurableSagaBuilder<In, S, State>
@@ -74,10 +68,4 @@ where
         self.draft.steps.push(hook);
         self
     }
-}
-
-/// The [`HookInput`] of a failed instance, as JSON.
-pub(super) fn input(journal: &Journal) -> Option<String> {
-    let failed = &journal.steps[journal.failed?];
-    serde_json::to_string(&(journal.cause()?, &failed.name, failed.action.reason())).ok()
 }

@@ -160,6 +160,12 @@ impl Journal {
         }
     }
 
+    /// The cause, the step and the reason of the instance's failure, as a JSON array.
+    pub(super) fn hook_input(&self) -> Option<String> {
+        let failed = &self.steps[self.failed?];
+        serde_json::to_string(&(self.cause()?, &failed.name, failed.action.reason())).ok()
+    }
+
     pub(super) fn attempts(&self, action: NextAction) -> &AttemptLog {
         let entry = &self.steps[action.step()];
         if action.is_compensation() { &entry.undo } else { &entry.action }

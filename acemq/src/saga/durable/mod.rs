@@ -12,6 +12,7 @@ mod cancellation;
 mod cause;
 mod claims;
 mod context;
+mod default_retries;
 mod definition;
 mod engine;
 mod entry;

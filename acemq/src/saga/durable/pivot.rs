@@ -5,9 +5,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     builder::{DurableSagaBuilder, DurableStepBuilder},
     context::StepContext,
-    definition::Step,
     message_step::{MessageStep, add_message_action},
-    presets::{external, unlimited_step_retry},
+    presets::external,
     store::SagaStore,
 };
 use crate::error::HandlerError;
@@ -125,13 +124,5 @@ impl<In, Cur, N: DeserializeOwned, S: SagaStore, State: Send + Sync + 'static>
         action: impl MessageStep<N, State>,
     ) -> DurableStepBuilder<In, N, Reply, S, State> {
         add_message_action(self.finish_step(), name.into(), action).without_undo()
-    }
-}
-
-/// Removes the limit from the default retries of the pivot and the later steps.
-pub(super) fn lift_default_retries<S>(steps: &mut [Step<S>]) {
-    let from_pivot = steps.iter_mut().skip_while(|step| !step.is_pivot);
-    for step in from_pivot.filter(|step| !step.is_retry_chosen) {
-        step.options.limits.set_retry(unlimited_step_retry());
     }
 }

@@ -1,36 +1,18 @@
 //! Steps that are safe without further options.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     builder::{DurableSagaBuilder, DurableStepBuilder},
     context::StepContext,
+    default_retries::{compensation_retry, step_retry},
     step_fn::{self, StepFn},
     store::SagaStore,
     transaction::TransactionalSagaStore,
 };
-use crate::{error::HandlerError, retry::RetryPolicy};
-
-const MIN_STEP_DELAY: Duration = Duration::from_secs(1);
-const MAX_STEP_DELAY: Duration = Duration::from_secs(60);
-
-/// Outlasts a restart or failover of a dependency.
-fn step_retry() -> RetryPolicy {
-    RetryPolicy::exponential(10, MIN_STEP_DELAY, MAX_STEP_DELAY)
-}
-
-/// For steps that must not give up, because nothing can be undone.
-pub(super) fn unlimited_step_retry() -> RetryPolicy {
-    RetryPolicy::exponential(u32::MAX, MIN_STEP_DELAY, MAX_STEP_DELAY)
-}
-
-/// Much longer, because it often starts during the outage that failed the step, and its failure
-/// needs an operator.
-pub(super) fn compensation_retry() -> RetryPolicy {
-    RetryPolicy::exponential(20, Duration::from_secs(1), Duration::from_secs(600))
-}
+use crate::error::HandlerError;
 
 /// An `async fn(In, StepContext, &mut Tx) -> Result<Out, E>`, or an async closure that states those
 /// types. It is implemented automatically. See [`DurableStepBuilder::transactional_step`].

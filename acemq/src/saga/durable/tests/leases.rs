@@ -5,7 +5,10 @@ use std::future::pending;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{store::Down, *};
-use crate::saga::durable::lease::{Fencing, LeasedInstance, RetryBudget, SaveError};
+use crate::saga::durable::{
+    lease::{Fencing, LeasedInstance, SaveError},
+    retry_budget::RetryBudget,
+};
 
 const KEY: &str = "order/o-1";
 
