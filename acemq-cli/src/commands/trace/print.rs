@@ -13,7 +13,6 @@ use super::{
 use crate::{
     failure::Result,
     output::{Line, Output, counted},
-    search::Fit,
     store::age,
 };
 
@@ -37,7 +36,8 @@ pub(super) fn print(story: &Story, took: Duration, show_searched: bool, output: 
     }
     output.line(toned(Line::new(), story.tone, &story.headline))?;
     let timelines = Vec::from_iter(timelines(&story.entries));
-    let states = timelines.iter().flat_map(|timeline| &timeline.rows).map(|row| row.state.len());
+    let states =
+        timelines.iter().flat_map(|timeline| &timeline.rows).map(|row| row.state.as_str().len());
     let state_width = states.max().unwrap_or_default();
     let mut printer = Printer { output, state_width, date: String::new(), matched: String::new() };
     timelines.iter().try_for_each(|timeline| printer.timeline(timeline))?;
@@ -84,8 +84,7 @@ impl Printer<'_> {
     fn timeline(&mut self, timeline: &Timeline<'_>) -> Result {
         self.output.line("")?;
         // The rows show an id anyway.
-        let matched =
-            timeline.matched.filter(|found| found.field != "id" || found.fit < Fit::Whole);
+        let matched = timeline.matched.filter(|found| !found.is_id());
         if let Some(matched) = matched.map(ToString::to_string).filter(|text| *text != self.matched)
         {
             self.output.line(Line::new().faint(format!("matches {matched}")))?;

@@ -4,6 +4,7 @@ use std::{fmt, time::SystemTime};
 
 use serde::{Serialize, Serializer};
 
+use super::state::State;
 use crate::{output::timestamp, search::Match};
 
 pub(crate) struct Story {
@@ -48,7 +49,7 @@ pub(crate) struct Entry {
     pub(crate) matched: Option<Match>,
     pub(crate) steps: Vec<Step>,
     pub(crate) notes: Vec<String>,
-    /// A saga's steps and compensations, in the order in which they ran.
+    /// A saga's steps, failure hook and compensations, in the order in which they ran.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) history: Vec<Step>,
     /// The saga step that has sent it.
@@ -66,7 +67,7 @@ pub(crate) enum Kind {
 /// The state of an entry in one table, queue or saga step.
 #[derive(Serialize)]
 pub(crate) struct Step {
-    pub(crate) state: &'static str,
+    pub(crate) state: State,
     #[serde(flatten)]
     pub(crate) place: Place,
     #[serde(serialize_with = "time")]
@@ -86,6 +87,7 @@ pub(crate) enum Place {
     Queue { queue: String },
     Table { database: String, table: String },
     Step { step: String },
+    Hook { hook: String },
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -150,6 +152,11 @@ impl Entry {
         self.id.as_deref().unwrap_or("(no id)")
     }
 
+    /// Whether it is a saga instance whose id is the term.
+    pub(super) fn is_named_saga(&self) -> bool {
+        self.kind == Kind::Saga && self.matched.as_ref().is_some_and(Match::is_id)
+    }
+
     /// The causation id, unless the entry is shown under its cause.
     pub(crate) fn unshown_cause(&self) -> Option<&str> {
         // A pipeline step forwards a message as its own cause.
@@ -158,7 +165,7 @@ impl Entry {
 }
 
 impl Step {
-    pub(super) fn new(state: &'static str, tone: Tone, place: Place) -> Self {
+    pub(super) fn new(state: State, tone: Tone, place: Place) -> Self {
         Self { state, place, at: None, details: Vec::new(), tone, link: None, fix: None }
     }
 
@@ -195,6 +202,7 @@ impl Place {
             Self::Queue { queue } => format!("queue {queue}"),
             Self::Table { database, table } => format!("{table} in {database}"),
             Self::Step { step } => format!("step {step}"),
+            Self::Hook { .. } => "failure hook".to_owned(),
         }
     }
 }
@@ -233,7 +241,9 @@ fn date_publishes_before_their_effects(entries: &mut [Entry]) {
         let follow_ups = later.iter().take_while(|other| other.depth > entry.depth);
         let steps = follow_ups.flat_map(|other| &other.steps).chain(&entry.steps);
         let earliest = steps.filter_map(|step| step.at).min();
-        if let Some(published) = entry.steps.first_mut().filter(|step| step.state == "published") {
+        if let Some(published) =
+            entry.steps.first_mut().filter(|step| step.state == State::Published)
+        {
             published.at = published.at.and(earliest);
         }
     }
