@@ -148,6 +148,14 @@ pub trait Catalog<DB: sqlx::Database> {
         table: &Table,
     ) -> impl Future<Output = sqlx::Result<Layout>> + Send;
 
+    /// Describes what setup accepts about an existing table, but its user may not intend.
+    fn setup_warnings(
+        _connection: &mut DB::Connection,
+        _table: &Table,
+    ) -> impl Future<Output = sqlx::Result<Vec<String>>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
     /// Describes a session setting under which a store cannot run statements outside a transaction.
     fn unsupported_setting(
         _connection: &mut DB::Connection,

@@ -15,6 +15,7 @@ mod notify;
 mod outbox;
 mod saga;
 mod schemas;
+mod setup;
 mod syntax;
 mod text;
 pub(crate) mod transaction;

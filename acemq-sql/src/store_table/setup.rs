@@ -64,7 +64,9 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             Err(error) if error.kind() == ErrorKind::NotFound => false,
             Err(error) => return Err(error),
         };
-        if !exists {
+        if exists {
+            self.warn_about_existing().await.map_err(failed(|| self.context(&operation)))?;
+        } else {
             // Without autocommit, the pool's other sessions might not see the new table.
             self.check_settings(&mut Session::new(&self.pool), &operation, false).await?;
         }
@@ -78,6 +80,16 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             tracing::warn!(%error, statement, "using the table as it is; complete it in a migration");
         }
         self.inspected(&operation).await.map(drop)
+    }
+
+    /// Only warns, because running replicas may depend on the table as it is.
+    async fn warn_about_existing(&self) -> sqlx::Result<()> {
+        let mut session = Session::new(&self.pool);
+        let connection = session.connection().await?;
+        for warning in DialectOf::<DB>::setup_warnings(connection, &self.table).await? {
+            tracing::warn!(table = %self.table, "{warning}");
+        }
+        Ok(())
     }
 
     async fn create_missing(&self, object: &Object, statement: &str) -> sqlx::Result<()> {

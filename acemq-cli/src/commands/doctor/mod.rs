@@ -8,6 +8,7 @@ mod pipelines;
 mod policies;
 mod queues;
 mod retries;
+mod search_path;
 mod settings;
 mod stores;
 mod stranded;

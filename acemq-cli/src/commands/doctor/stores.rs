@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use super::{
     CLOSE_TIMEOUT, clock,
     finding::{Finding, Status},
+    search_path,
     stranded::unreadable,
 };
 use crate::{
@@ -98,6 +99,11 @@ impl Stores {
         context: &Context,
     ) {
         findings.extend(clock::of_database(database).await);
+        if let Database::Postgres(pool) = database {
+            let tables = self.outbox_tables().into_iter().chain(self.saga_tables());
+            let names = Vec::from_iter(tables.map(|table| table.name));
+            findings.extend(search_path::check(pool, &names).await);
+        }
         let max_attempts = self.max_attempts(context);
         for table in self.outbox_tables() {
             let checked = on_database!(database, pool => outbox(pool, &table, max_attempts).await);

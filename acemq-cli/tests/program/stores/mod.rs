@@ -7,6 +7,7 @@ mod recovery;
 mod saga;
 mod saga_cancel;
 mod schemas;
+mod search_path;
 
 use std::{
     fmt::Write as _,

@@ -88,6 +88,13 @@ impl Catalog<Postgres> for PostgresDialect {
         }
         Ok(layout)
     }
+
+    async fn setup_warnings(
+        connection: &mut PgConnection,
+        table: &Table,
+    ) -> sqlx::Result<Vec<String>> {
+        super::setup::warnings(connection, table).await
+    }
 }
 
 /// Guesses the server's default zone. sqlx overrides it at startup, which hides it from the session.

@@ -1,0 +1,37 @@
+//! A second service whose `search_path` also reaches the first one's tables.
+
+use testkit::PostgresDatabase;
+
+use crate::{
+    database::{Database, Kind},
+    support::{Run as _, closed_port},
+};
+
+// promise: SU-5
+#[tokio::test]
+async fn table_of_later_schema_is_reported_until_schema_is_named() {
+    let Some(server) = PostgresDatabase::create().await else { return };
+    let mut database = Database { url: server.url().to_owned(), kind: Kind::Postgres(server) };
+    database.migrate("outbox").await;
+    database.run("CREATE SCHEMA billing").await;
+    database.url += "?options=-csearch_path%3Dbilling,public";
+    let names = ["public.acemq_outbox", "billing.acemq_outbox"];
+    let (port, _socket) = closed_port();
+    let reported = |flags: &str| {
+        let line = format!("doctor --json --no-management --url amqp://127.0.0.1:{port} {flags}");
+        let mut findings = database.command(&line).ended().objects();
+        findings.retain(|finding| finding["check"] == "search path");
+        findings
+    };
+
+    let applied = database.command("outbox schema --apply").ended().done();
+    assert!(names.iter().all(|name| applied.stderr.contains(name)), "{applied:?}");
+    let [finding] = &reported("")[..] else { panic!("one finding") };
+    assert_eq!(finding["status"], "warning");
+    assert!(names.iter().all(|name| finding.to_string().contains(name)), "{finding}");
+    assert!(reported("--outbox-table public.acemq_outbox").is_empty());
+
+    let applied = database.command("outbox schema --apply --schema billing").ended().done();
+    assert_eq!(applied.stderr, "");
+    assert!(reported("").is_empty());
+}
