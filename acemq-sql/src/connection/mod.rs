@@ -4,6 +4,8 @@
 pub(crate) mod bridge;
 pub(crate) mod failure;
 pub(crate) mod link;
+#[cfg(feature = "_postgres")]
+pub(crate) mod location;
 pub(crate) mod pool_state;
 pub(crate) mod pooled;
 pub(crate) mod rows;

@@ -13,6 +13,8 @@ use tokio::{
     time::timeout,
 };
 
+#[cfg(feature = "_postgres")]
+use super::location::Location;
 use crate::database::{DialectOf, SqlDatabase, limits::TransactionLimits as _};
 
 /// Shorter than the timeout of a store call, so that the error names the pool.
@@ -41,6 +43,9 @@ pub(crate) struct PoolState {
     /// The sessions' own values of the settings that transactions tighten.
     #[cfg(feature = "_postgres")]
     pub(crate) settings: tokio::sync::OnceCell<Vec<(String, u64)>>,
+    /// Where the pool led when it was last asked.
+    #[cfg(feature = "_postgres")]
+    pub(super) location: Mutex<Option<Location>>,
 }
 
 impl PoolState {
@@ -67,6 +72,8 @@ impl PoolState {
             extra_connection: Semaphore::new(1),
             #[cfg(feature = "_postgres")]
             settings: tokio::sync::OnceCell::new(),
+            #[cfg(feature = "_postgres")]
+            location: Mutex::default(),
         }
     }
 

@@ -9,7 +9,7 @@
 
 mod checkpoints;
 mod idempotency;
-mod introspect;
+pub(crate) mod introspect;
 mod leader_lock;
 mod notify;
 mod outbox;

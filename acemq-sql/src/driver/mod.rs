@@ -52,7 +52,7 @@ pub use self::{
     stores::{Idempotency, SagaStore, StreamCheckpoints},
     tx::{Tx, TxHold},
 };
-use crate::connection::failure::failed;
+use crate::connection::{failure::failed, location::Location};
 pub use crate::database::{
     driver::{Driver, Execute},
     query::{Query, Row},
@@ -81,5 +81,7 @@ pub async fn connect(url: &str) -> Result<PgPool> {
         Error::new(ErrorKind::Config, text).with_quoted_source(cause)
     })?;
     let pool = PgPoolOptions::new().max_connections(POOL_SIZE).connect_with(options).await;
-    pool.map_err(failed(|| "cannot connect to PostgreSQL".to_owned()))
+    let pool = pool.map_err(failed(|| "cannot connect to PostgreSQL".to_owned()))?;
+    Location::learn(&pool).await;
+    Ok(pool)
 }

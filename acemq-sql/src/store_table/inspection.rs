@@ -14,8 +14,10 @@ use acemq::{ErrorKind, Result};
 use tokio::{runtime::Handle, time::timeout};
 
 use super::{Inspected, StoreSql, StoreTable, on_all_tables};
+#[cfg(feature = "_postgres")]
+use crate::{connection::location::Location, dialects::postgres::introspect::read_layout};
 use crate::{
-    connection::{failure::failed, session::Session},
+    connection::{failure::failed, link::Link, session::Session},
     database::{Catalog, DialectOf, SqlDatabase},
     sql::{
         layout::Layout,
@@ -28,7 +30,7 @@ use crate::{
 /// How often a store that is in use reads its table's layout.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Longer than a pool's default wait for a connection.
-const RECHECK_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const RECHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     /// The statements, if the table has been validated.
@@ -37,12 +39,16 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         self.inspection.current.lock().as_ref().map(|inspected| Arc::clone(&inspected.sql))
     }
 
-    /// Returns the statements, validating the table on first use.
-    pub(crate) async fn sql(&self, connection: &mut DB::Connection) -> Result<Arc<S>> {
+    /// Like [`sql`](Self::sql), on any client's connection.
+    pub(crate) async fn sql_on(&self, link: &mut Link<'_, DB>) -> Result<Arc<S>> {
+        #[cfg(feature = "_postgres")]
+        if matches!(link, Link::Driver(_)) && !self.has_checked_driver() {
+            Box::pin(self.check_driver(link)).await?;
+        }
         if let Some(sql) = self.cached_sql() {
             return Ok(sql);
         }
-        let (layout, version) = self.read_layout(connection).await?;
+        let (layout, version) = Box::pin(self.read_layout(link)).await?;
         let inspected = self.build(&layout, version);
         Ok(Arc::clone(&self.inspection.current.lock().get_or_insert(inspected).sql))
     }
@@ -89,7 +95,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         let mut session = Session::new(&self.pool);
         // The store's own calls report an outage.
         let Ok(connection) = session.connection().await else { return };
-        match self.read_layout(connection).await {
+        match self.read_layout(&mut Link::Sqlx(connection)).await {
             Ok((layout, version)) => {
                 *logged = None;
                 self.follow(&layout, version);
@@ -126,24 +132,32 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     }
 
     /// Validates the store's tables. Returns the layout of the first, and a hash of all.
-    async fn read_layout(&self, connection: &mut DB::Connection) -> Result<(Layout, u64)> {
+    async fn read_layout(&self, link: &mut Link<'_, DB>) -> Result<(Layout, u64)> {
         let mut hasher = DefaultHasher::new();
-        let layout = self.validate(&mut *connection, &self.table, S::shape).await?;
+        let layout = self.validate(link, &self.table, S::shape).await?;
         layout.hash(&mut hasher);
         if let Some((suffix, shape)) = S::SECOND_TABLE {
             let table = self.table.with_suffix(suffix);
-            self.validate(connection, &table, |_| shape).await?.hash(&mut hasher);
+            self.validate(link, &table, |_| shape).await?.hash(&mut hasher);
         }
         Ok((layout, hasher.finish()))
     }
 
     async fn validate(
         &self,
-        connection: &mut DB::Connection,
+        link: &mut Link<'_, DB>,
         table: &Table,
         shape: impl FnOnce(&mut Layout) -> &'static Shape + Send,
     ) -> Result<Layout> {
-        let found = DialectOf::<DB>::introspect(connection, table).await;
+        let found = match link {
+            Link::Sqlx(connection) => DialectOf::<DB>::introspect(connection, table).await,
+            #[cfg(feature = "_postgres")]
+            Link::Driver(_) => {
+                // The store's own pool runs these statements too, and may have a pooler of its own.
+                let is_pooled = Location::remembered(&self.pool).is_none_or(|own| own.is_pooled);
+                read_layout(link, table).await.map(|layout| Layout { is_pooled, ..layout })
+            }
+        };
         let mut layout =
             found.map_err(failed(|| self.context(&on_all_tables::<DB, S>("inspect"))))?;
         shape(&mut layout).check(table, layout, &self.schema_statements())

@@ -19,8 +19,6 @@ use acemq::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use sqlx::Pool;
 
-#[cfg(feature = "_postgres")]
-use self::same_table::Location;
 use crate::{
     connection::{failure::failed, link::Link, rows::Rows, session::Session},
     database::{Catalog, Dialect, DialectOf, SqlDatabase},
@@ -203,38 +201,13 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         session.fetch(statement(&sql).inlined()).await.map_err(failed(|| self.context(operation)))
     }
 
-    /// Like [`sql`](Self::sql), in a transaction. The catalog is read through sqlx, so for a driver
-    /// the first use takes a connection from the store's pool.
-    pub(crate) async fn sql_on(&self, link: &mut Link<'_, DB>) -> Result<Arc<S>> {
-        match link {
-            Link::Sqlx(connection) => self.sql(connection).await,
-            #[cfg(feature = "_postgres")]
-            Link::Driver(_) => {
-                let sql = match self.cached_sql() {
-                    Some(sql) => sql,
-                    None => Box::pin(self.inspected("inspect the table")).await?,
-                };
-                if !self.has_checked_driver() {
-                    Box::pin(self.check_driver(link)).await?;
-                }
-                Ok(sql)
-            }
-        }
+    /// Returns the statements, validating the table on first use.
+    pub(crate) async fn sql(&self, connection: &mut DB::Connection) -> Result<Arc<S>> {
+        self.sql_on(&mut Link::Sqlx(connection)).await
     }
 
     pub(crate) fn has_checked_driver(&self) -> bool {
         self.is_driver_pooled.get().is_some()
-    }
-
-    #[cfg(feature = "_postgres")]
-    async fn check_driver(&self, driver: &mut Link<'_, DB>) -> Result<()> {
-        let context = || self.context("use your client's transaction");
-        let location = Location::find(driver, &self.table, context).await?;
-        let mut session = Session::new(&self.pool);
-        let own = &mut Link::<DB>::Sqlx(session.connection().await.map_err(failed(context))?);
-        location.check(&Location::find(own, &self.table, context).await?, context)?;
-        self.is_driver_pooled.get_or_init(|| location.is_pooled);
-        Ok(())
     }
 
     /// The statements for a write in the caller's transaction. If the database needs the write to

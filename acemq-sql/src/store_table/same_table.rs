@@ -1,79 +1,60 @@
 //! Checks that a driver's connection reaches the same table as the store's own pool.
 //!
 //! Otherwise handlers would write to an outbox that no relay reads, or to an inbox that nobody purges.
-
-use std::fmt;
+//!
+//! The caller holds the driver's connection, so a second one may never become free. The own pool is
+//! therefore asked only if its remembered location does not settle the question.
 
 use acemq::{Error, ErrorKind, Result};
+use tokio::time::timeout;
 
+use super::{StoreSql, StoreTable, inspection::RECHECK_TIMEOUT};
 use crate::{
-    connection::{failure::failed, link::Link},
+    connection::{
+        failure::failed,
+        link::Link,
+        location::{LOCATION_WAIT, Location},
+    },
     database::SqlDatabase,
-    sql::{columns::columns, statement::Statement, table::Table},
 };
 
-columns!(LocationColumns { name, server_started, is_pooled });
+const OPERATION: &str = "use your client's transaction";
 
-const LOCATION: LocationColumns<'_> = LocationColumns {
-    name: "quote_ident(current_database()) || '.' || \
-        (pg_identify_object('pg_class'::regclass, to_regclass($1), 0)).identity",
-    // It tells two servers apart. A standby has none, because a load balancer may send the query to one.
-    server_started: "CASE WHEN NOT pg_is_in_recovery() \
-        THEN to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US') END",
-    // A pooler shows as in `introspect`.
-    is_pooled: "(count(*) < 2)::int::bigint",
-};
-
-/// Where a connection finds a table.
-pub(crate) struct Location {
-    /// With its database and schema.
-    name: Option<String>,
-    server_started: Option<String>,
-    /// Whether the connection may lead through a pooler.
-    pub(crate) is_pooled: bool,
-}
-
-impl Location {
-    pub(crate) async fn find<DB: SqlDatabase>(
-        link: &mut Link<'_, DB>,
-        table: &Table,
-        context: impl FnOnce() -> String,
-    ) -> Result<Self> {
-        let locate = format!(
-            "SELECT {LOCATION} FROM pg_settings \
-             WHERE name IN ('DateStyle', 'client_encoding') AND source = 'client'"
+impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
+    pub(super) async fn check_driver(&self, driver: &mut Link<'_, DB>) -> Result<()> {
+        let location = Location::find(driver, Some(&self.table)).await;
+        let location = location.map_err(failed(|| self.context(OPERATION)))?;
+        let own = Location::remembered(&self.pool);
+        if own.is_some_and(|own| location.resolves_like(&own, &self.table)) {
+            self.is_driver_pooled.get_or_init(|| location.is_pooled);
+            return Ok(());
+        }
+        // It outlives this call, so that it can use the connection that the failed call frees.
+        let comparing = tokio::spawn(timeout(RECHECK_TIMEOUT, self.clone().compare(location)));
+        if let Ok(Ok(Ok(compared))) = timeout(LOCATION_WAIT, comparing).await {
+            return compared;
+        }
+        let text = format!(
+            "{}: its first use needs a second connection, and the store's own pool had none within \
+             {LOCATION_WAIT:?}; try again, and avoid this by opening that pool with \
+             `driver::connect` and your client's search_path",
+            self.context(OPERATION)
         );
-        let query = Statement::new(&locate.into()).inlined().text(table.quoted('"'));
-        let rows = link.fetch(query).await.map_err(failed(context))?;
-        let row = rows.first();
-        Ok(Self {
-            name: row.and_then(|row| row.text(LocationColumns::name)),
-            server_started: row.and_then(|row| row.text(LocationColumns::server_started)),
-            is_pooled: row.and_then(|row| row.integer(LocationColumns::is_pooled)) != Some(0),
-        })
+        Err(Error::new(ErrorKind::Store, text))
     }
 
-    /// Compares a driver's location with that of the store's `own` pool.
-    pub(crate) fn check(&self, own: &Self, context: impl FnOnce() -> String) -> Result<()> {
-        let starts = self.server_started.as_ref().zip(own.server_started.as_ref());
-        if self.name == own.name && starts.is_none_or(|(start, own)| start == own) {
+    async fn compare(self, driver: Location) -> Result<()> {
+        let own = Location::of_pool(&self.pool, Some(&self.table)).await;
+        let own = own.map_err(failed(|| self.context(OPERATION)))?;
+        if driver.has_table_of(&own) {
+            self.is_driver_pooled.get_or_init(|| driver.is_pooled);
             return Ok(());
         }
         let text = format!(
-            "{}: your client finds {self}, but the store's own pool finds {own}; give both the \
+            "{}: your client finds {driver}, but the store's own pool finds {own}; give both the \
              same server, database and search_path, or set the store's `schema`",
-            context()
+            self.context(OPERATION)
         );
         Err(Error::new(ErrorKind::Config, text))
-    }
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name.as_deref().unwrap_or("no such table"))?;
-        match &self.server_started {
-            Some(time) => write!(f, " on the server started at {time} UTC"),
-            None => Ok(()),
-        }
     }
 }

@@ -8,6 +8,8 @@ use std::fmt;
 use acemq::{Error, ErrorKind, Result};
 
 use super::{StoreSql, StoreTable, on_all_tables};
+#[cfg(feature = "_postgres")]
+use crate::connection::location::Location;
 use crate::{
     connection::{failure::failed, session::Session},
     database::{Catalog, Dialect, DialectOf, SqlDatabase, transaction::Fault},
@@ -79,6 +81,8 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             }
             tracing::warn!(%error, statement, "using the table as it is; complete it in a migration");
         }
+        #[cfg(feature = "_postgres")]
+        Location::learn(&self.pool).await;
         self.inspected(&operation).await.map(drop)
     }
 

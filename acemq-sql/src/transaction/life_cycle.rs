@@ -16,6 +16,8 @@ use sqlx::Pool;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{lending::lend, owned::OwnedTransaction as _, source::TransactionSource};
+#[cfg(feature = "_postgres")]
+use crate::connection::location::Location;
 use crate::{
     connection::failure::failed,
     database::{
@@ -64,6 +66,8 @@ impl<D> Transactions<D> {
         // Boxed, so that the future of every claim does not carry room for it.
         Box::pin(async {
             let context = || table.context("begin a transaction");
+            #[cfg(feature = "_postgres")]
+            Location::learn(table.pool()).await;
             let mut connection =
                 self.source.acquire(table.pool(), None).await.map_err(failed(context))?;
             connection.begin().await.map_err(failed(context))?;

@@ -1,6 +1,7 @@
 //! The same handlers on sqlx and on each adapter, with the errors that each client really returns.
 
 mod errors;
+mod first_use;
 mod pools;
 mod program;
 mod sharing;
