@@ -114,6 +114,18 @@ pub(crate) fn size<DB: SqlDatabase>(pool: &Pool<DB>) -> Option<usize> {
     DialectOf::<DB>::IS_REMOTE.then(|| pool.options().get_max_connections() as usize)
 }
 
+/// Whether a pool's timeout can be due to other users of this pool. An unreachable database and any
+/// other pool fail with the same error. A pool of one is filled by the handler's own transaction.
+pub(crate) fn is_contended(max_size: usize, open: usize, idle: usize) -> bool {
+    max_size > 1 && open >= max_size && idle == 0
+}
+
+/// [`is_contended`] for a sqlx pool.
+pub(crate) fn is_pool_contended<DB: SqlDatabase>(pool: &Pool<DB>) -> bool {
+    let max_size = pool.options().get_max_connections() as usize;
+    is_contended(max_size, pool.size() as usize, pool.num_idle())
+}
+
 /// Runs `work` on a connection outside the pool, all of whose connections may be blocked.
 #[cfg(any(feature = "_mysql", feature = "_postgres"))]
 pub(crate) async fn on_extra_connection<DB: SqlDatabase, T>(

@@ -113,8 +113,7 @@ impl<DB: SqlDatabase> TransactionSource<DB> for Sqlx {
     }
 
     fn is_exhausted(&self, pool: &Pool<DB>, error: &(dyn StdError + 'static)) -> bool {
-        // sqlx reports an unreachable database in the same way, and that may be another pool's.
-        pool.size() >= pool.options().get_max_connections()
+        pool_state::is_pool_contended(pool)
             && causes(error).any(|cause| displays_as(cause, &sqlx::Error::PoolTimedOut))
     }
 

@@ -3,7 +3,7 @@
 use std::{error::Error as StdError, fmt, ops::Deref, ptr};
 
 use acemq::BoxError;
-use deadpool_postgres::{Client, Pool, PoolError, TimeoutType, Transaction};
+use deadpool_postgres::{Client, Pool, Transaction};
 use tokio_postgres::{
     self as postgres,
     error::DbError,
@@ -11,10 +11,13 @@ use tokio_postgres::{
 };
 
 use super::DEADPOOL_TIMEOUT;
-use crate::database::{
-    driver::{Driver, Execute},
-    fault::displays_as,
-    query::{Query, Row},
+use crate::{
+    connection::pool_state::is_contended,
+    database::{
+        driver::{Driver, Execute},
+        fault::displays_as,
+        query::{Query, Row},
+    },
 };
 
 /// The client's errors that mean a lost connection. It exposes their kind only as text.
@@ -45,9 +48,8 @@ impl Driver for Pool {
 
     fn is_exhausted(&self, error: &(dyn StdError + 'static)) -> bool {
         let status = self.status();
-        let is_full = status.size >= status.max_size && status.available == 0;
-        matches!(error.downcast_ref(), Some(PoolError::Timeout(TimeoutType::Wait)))
-            || (is_full && displays_as(error, &DEADPOOL_TIMEOUT))
+        is_contended(status.max_size, status.size, status.available)
+            && displays_as(error, &DEADPOOL_TIMEOUT)
     }
 }
 

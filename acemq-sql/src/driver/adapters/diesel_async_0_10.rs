@@ -19,29 +19,34 @@ use diesel::{
 use diesel_async::{
     AnsiTransactionManager as Manager, AsyncPgConnection, RunQueryDsl, SimpleAsyncConnection as _,
     TransactionManager as _,
-    pooled_connection::deadpool::{Object, Pool, PoolError},
+    pooled_connection::deadpool::{Object, Pool},
 };
 
 use super::{DEADPOOL_TIMEOUT, last_debug};
-use crate::database::{
-    driver::{Driver, Execute},
-    fault::displays_as,
-    query::{Query, Row},
+use crate::{
+    connection::pool_state::is_contended,
+    database::{
+        driver::{Driver, Execute},
+        fault::displays_as,
+        query::{Query, Row},
+    },
 };
 
 const RELEASED: &str = "the connection is taken only on release";
 
 /// The fields of Diesel's `DatabaseError` in its `Debug` output, which lacks the SQLSTATE: the kind,
 /// and for other errors the server's message, which we know only in English.
-const HIDDEN: [(&str, &str); 8] = [
-    ("SerializationFailure, \"", "40001"),
-    ("ReadOnlyTransaction, \"", "25006"),
-    ("Unknown, \"deadlock detected", "40P01"),
-    ("Unknown, \"canceling statement due to lock timeout", "55P03"),
-    ("Unknown, \"could not obtain lock", "55P03"),
-    ("Unknown, \"could not extend file", "53100"),
-    ("Unknown, \"out of memory", "53200"),
-    ("Unknown, \"out of shared memory", "53200"),
+/// Each pattern runs up to a quote, so that an application's message with the same start is no match.
+const HIDDEN: [(&str, &str); 9] = [
+    (r#"SerializationFailure, ""#, "40001"),
+    (r#"ReadOnlyTransaction, ""#, "25006"),
+    (r#"Unknown, "deadlock detected""#, "40P01"),
+    (r#"Unknown, "canceling statement due to lock timeout""#, "55P03"),
+    (r#"Unknown, "could not obtain lock on relation \""#, "55P03"),
+    (r#"Unknown, "could not obtain lock on row in relation \""#, "55P03"),
+    (r#"Unknown, "could not extend file \""#, "53100"),
+    (r#"Unknown, "out of memory""#, "53200"),
+    (r#"Unknown, "out of shared memory""#, "53200"),
 ];
 
 impl Driver for Pool<AsyncPgConnection> {
@@ -72,10 +77,8 @@ impl Driver for Pool<AsyncPgConnection> {
 
     fn is_exhausted(&self, error: &(dyn StdError + 'static)) -> bool {
         let status = self.status();
-        // diesel-async does not export the type that tells a wait from a connect.
-        let is_timeout = matches!(error.downcast_ref(), Some(PoolError::Timeout(_)))
-            || (status.available == 0 && displays_as(error, &DEADPOOL_TIMEOUT));
-        is_timeout && status.size >= status.max_size
+        is_contended(status.max_size, status.size, status.available)
+            && displays_as(error, &DEADPOOL_TIMEOUT)
     }
 }
 

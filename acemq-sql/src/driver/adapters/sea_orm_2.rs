@@ -10,9 +10,12 @@ use sea_orm::{
 use sqlx::{PgPool, Row as _, ValueRef as _};
 
 use super::last_debug;
-use crate::database::{
-    driver::{Driver, Execute},
-    query::{Query, Row},
+use crate::{
+    connection::pool_state::is_pool_contended,
+    database::{
+        driver::{Driver, Execute},
+        query::{Query, Row},
+    },
 };
 
 const NOT_POSTGRES: &str = "the SeaORM connection does not lead to PostgreSQL";
@@ -41,9 +44,8 @@ impl Driver for DatabaseConnection {
     }
 
     fn is_exhausted(&self, error: &(dyn StdError + 'static)) -> bool {
-        // SeaORM reports an unreachable database in the same way.
         matches!(error.downcast_ref(), Some(ConnAcquireErr::Timeout))
-            && pool(self).is_some_and(|pool| pool.size() >= pool.options().get_max_connections())
+            && pool(self).is_some_and(is_pool_contended)
     }
 }
 

@@ -22,10 +22,13 @@ use sqlx_postgres_0_8::{
     Postgres,
 };
 
-use crate::database::{
-    driver::{Driver, Execute},
-    fault::displays_as,
-    query::{Query, Row},
+use crate::{
+    connection::pool_state::is_contended,
+    database::{
+        driver::{Driver, Execute},
+        fault::displays_as,
+        query::{Query, Row},
+    },
 };
 
 impl Driver for PgPool {
@@ -52,9 +55,8 @@ impl Driver for PgPool {
     }
 
     fn is_exhausted(&self, error: &(dyn StdError + 'static)) -> bool {
-        // sqlx reports an unreachable database in the same way.
-        displays_as(error, &Error::PoolTimedOut)
-            && self.size() >= self.options().get_max_connections()
+        is_contended(self.pool_size(), self.size() as usize, self.num_idle())
+            && displays_as(error, &Error::PoolTimedOut)
     }
 }
 

@@ -2,6 +2,9 @@
 
 use std::any::type_name;
 
+use acemq::TransactionalStore as _;
+use acemq_sql::PostgresIdempotency;
+use sqlx::postgres::PgPoolOptions;
 use testkit::PostgresDatabase;
 
 use super::{
@@ -21,7 +24,7 @@ const KILL: &str = "SELECT pg_terminate_backend(pg_backend_pid())";
 const GERMAN: &str = "Verklemmung (Deadlock) entdeckt";
 
 /// The SQLSTATE, the server's message, and the attempt that then succeeds.
-const REFUSALS: [(&str, &str, u32); 10] = [
+const REFUSALS: [(&str, &str, u32); 12] = [
     ("40P01", "deadlock detected", 1),
     ("40P01", GERMAN, 1),
     ("40001", "could not serialize access due to concurrent update", 1),
@@ -32,6 +35,8 @@ const REFUSALS: [(&str, &str, u32); 10] = [
     ("25006", "cannot execute INSERT in a read-only transaction", 1),
     ("23505", "duplicate key value violates unique constraint \"connection closed\"", 2),
     ("57014", "canceling statement due to statement timeout", 2),
+    ("P0001", "could not obtain lock: the cart is closed", 2),
+    ("P0001", "out of memory cards", 2),
 ];
 
 /// A name, what the handler does in its first run, and the attempt that then succeeds.
@@ -42,6 +47,7 @@ fn cases() -> Vec<Case> {
     let fails_with = |sql: &str| run(&format!("SET LOCAL test.failure = $sql${sql}$sql$"));
     let mut cases = vec![
         ("pool timeout".to_owned(), vec![Action::ExhaustPool], 1),
+        ("timeout of another pool".to_owned(), vec![Action::ExhaustOtherPool], 2),
         ("error of SQLite".to_owned(), vec![Action::FailInSqlite], 2),
     ];
     for text in ["connection closed", "deadlock detected", "DatabaseError(ClosedConnection, \"\")"]
@@ -91,4 +97,13 @@ pub(super) async fn check<C: Client>() {
     let wrong = Vec::from_iter(found.iter().filter(|row| !expected.contains(row)));
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert_eq!(found.len(), expected.len());
+}
+
+/// The handler's own transaction fills that pool, so waiting for others cannot help.
+#[tokio::test]
+async fn pool_timeout_in_pool_of_one_is_no_contention() {
+    let Some(database) = PostgresDatabase::create().await else { return };
+    let pool = PgPoolOptions::new().max_connections(1).connect(database.url()).await.unwrap();
+    let _handler = pool.begin().await.unwrap();
+    assert!(!PostgresIdempotency::new(pool).is_contention(&sqlx::Error::PoolTimedOut));
 }

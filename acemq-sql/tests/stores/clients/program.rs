@@ -33,6 +33,8 @@ pub(super) enum Action {
     SetTimer(String),
     CancelTimer(String),
     ExhaustPool,
+    /// Fails with the timeout of another pool, while ours is fully open but has idle connections.
+    ExhaustOtherPool,
     /// Fails with an error of another library that has this text.
     Fail(String),
     /// Fails with an error of another database.
@@ -50,6 +52,7 @@ pub(super) struct Program {
 
 pub(super) struct Service<C: Client> {
     pool: C,
+    other_pool: C,
     inbox: SqlIdempotency<Postgres, C::Source>,
     outbox: PostgresOutbox,
     direct: PgPool,
@@ -71,7 +74,8 @@ impl<C: Client> Service<C> {
         sql.push(tables.to_owned());
         sqlx::raw_sql(AssertSqlSafe(sql.join("; "))).execute(&direct).await.unwrap();
         let seen = Mutex::default();
-        Arc::new(Self { pool, inbox, outbox, direct, seen, held: Mutex::default() })
+        let other_pool = C::pool(client_url).await;
+        Arc::new(Self { pool, other_pool, inbox, outbox, direct, seen, held: Mutex::default() })
     }
 
     /// Delivers the programs at once to a new subscription. Returns the ids of its dead letters.
@@ -157,6 +161,10 @@ impl<C: Client> Service<C> {
                 let (held, error) = self.pool.exhaust(wrapper).await;
                 *self.held.lock().unwrap() = Some(held);
                 Err(error)
+            }
+            Action::ExhaustOtherPool => {
+                drop(self.pool.exhaust(wrapper).await);
+                Err(self.other_pool.exhaust(wrapper).await.1)
             }
             Action::Fail(text) => Err(wrapper.wrap(std::io::Error::other(text.clone()))),
             Action::FailInSqlite => {
