@@ -16,9 +16,7 @@ use tokio::time::timeout;
 use super::{retry_wait::HOLD, settings::Settings, shared::Shared, subscription::redeclare};
 use crate::{
     error::{ErrorKind, Result},
-    handler::{
-        COMMIT, Destination, HandlerContext, Received, Settle, Verdict, copies, count, priority,
-    },
+    handler::{Destination, HandlerContext, Received, Settle, Verdict, copies, count, priority},
     interceptor::Settlement,
     retry::Wait,
     runtime::GRACE,
@@ -75,10 +73,10 @@ impl<'t> AckToken<'t> {
             Verdict::Returned if self.is_suspect => Box::pin(self.requeue_copy(received, false)),
             Verdict::Returned => return Settle::Done(self.requeue()),
             Verdict::CommitUnknown => {
-                Box::pin(self.requeue_after(received, cx.pacing.failed(COMMIT)))
+                Box::pin(self.requeue_after(received, cx.pacing.commit_unknown()))
             }
             Verdict::ForwardFailed { target, reason } => {
-                let wait = cx.publish_failed(target);
+                let wait = cx.publish_failed(target, reason);
                 tracing::warn!(
                     queue = %cx.queue, message_id = received.envelope.id(), stop = target, reason,
                     "failed to publish a handler's output; requeueing the message within {wait:?}"
@@ -293,7 +291,7 @@ impl<'t> AckToken<'t> {
                 Ok(false) => return Settlement::Returned,
                 Err(error) => error,
             };
-            let wait = cx.publish_failed(target);
+            let wait = cx.publish_failed(target, format!("cannot copy one to {target:?}: {error}"));
             tracing::warn!(
                 queue = %cx.queue, target, %error,
                 "failed to publish a message's copy; trying again within {wait:?}"
@@ -369,7 +367,11 @@ impl<'t> AckToken<'t> {
     }
 
     async fn requeue_after(&self, received: &Received, wait: Duration) -> Settlement {
-        while self.keep_after(received, wait).await && self.settler.is_open() {}
+        while self.keep_after(received, wait).await && self.settler.is_open() {
+            let reason = "cannot move one to the tail of its queue; check for a broker alarm, and \
+                          for the permission to write to amq.default";
+            self.cx.pacing.failed(&self.cx.queue, reason);
+        }
         Settlement::Returned
     }
 

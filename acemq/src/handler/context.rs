@@ -105,9 +105,9 @@ impl HandlerContext {
     }
 
     /// Counts a failed publish and returns the backoff for its target.
-    pub(crate) fn publish_failed(&self, target: &str) -> Duration {
+    pub(crate) fn publish_failed(&self, target: &str, reason: impl Into<String>) -> Duration {
         count(&self.counters.copies_failed);
-        self.pacing.failed(target)
+        self.pacing.failed(target, reason)
     }
 
     /// Waits for the running handlers until the shutdown deadline, then cancels them.

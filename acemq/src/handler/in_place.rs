@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use super::{
-    job::Job, message::Received, on_failure::AfterFailure, pacing::COMMIT, verdict::Verdict,
-};
+use super::{job::Job, message::Received, on_failure::AfterFailure, verdict::Verdict};
 use crate::{envelope::Envelope, interceptor::Settlement, telemetry::SpanEvent};
 
 /// The decision to run another attempt without settling the delivery.
@@ -22,9 +20,9 @@ pub(super) fn retry(job: &Job<'_>, received: &Received, verdict: &Verdict) -> Op
     let (cx, message_id) = (job.cx, received.envelope.id());
     let (settlement, delay, envelope) = match verdict {
         Verdict::InProgress => (Settlement::InProgress, cx.in_progress_wait, None),
-        Verdict::CommitUnknown => (Settlement::Returned, cx.pacing.failed(COMMIT), None),
+        Verdict::CommitUnknown => (Settlement::Returned, cx.pacing.commit_unknown(), None),
         Verdict::ForwardFailed { target, reason } => {
-            let delay = cx.publish_failed(target);
+            let delay = cx.publish_failed(target, reason);
             tracing::warn!(
                 queue = %cx.queue, message_id, stop = target, reason,
                 "failed to publish a handler's output; retrying in {delay:?}"

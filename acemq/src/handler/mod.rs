@@ -69,7 +69,6 @@ pub(crate) use self::{
     message::{OnAccept, Received, stream_offset},
     middleware::Middleware,
     on_failure::AfterFailure,
-    pacing::COMMIT,
     plain::{Invoke, PlainStages},
     sharing::InTurn,
     stages::{KeyError, MakeOrderKey, Processor, TypedProcessor, handle},

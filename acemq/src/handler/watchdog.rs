@@ -86,7 +86,7 @@ impl HandlerContext {
         self.broker_timeouts.send_replace(timeout);
     }
 
-    /// The consumer's health, from its state, stalled handlers and deferred messages.
+    /// The consumer's health, from its state, stalled handlers, and held or deferred messages.
     pub(crate) fn condition(&self) -> Condition {
         match (self.state.borrow().condition(), self.stalled.load(Ordering::Relaxed)) {
             (Condition::Up(_), stalled @ 1..) => Condition::Degraded(format!(
@@ -95,7 +95,8 @@ impl HandlerContext {
                 self.handler_timeout.unwrap_or(STALLED_AFTER)
             )),
             (up @ Condition::Up(None), _) => {
-                self.deferrals.condition(self.in_progress_wait).unwrap_or(up)
+                let deferred = || self.deferrals.condition(self.in_progress_wait);
+                self.pacing.condition().or_else(deferred).unwrap_or(up)
             }
             (condition, _) => condition,
         }

@@ -100,6 +100,7 @@ impl<F, D> Replying<F, D> {
             let error = match publish(&job.cx.client, &mut reply).await {
                 Ok(()) => {
                     counted.keep();
+                    job.cx.pacing.succeeded(REPLY);
                     return Verdict::Accepted;
                 }
                 Err(error) => error,
@@ -114,6 +115,7 @@ impl<F, D> Replying<F, D> {
                 return Verdict::Rejected(text);
             }
             tracing::warn!(queue = %job.cx.queue, %error, "failed to send a reply; retrying");
+            job.cx.pacing.failed(REPLY, format!("cannot send a reply: {error}"));
             tokio::select! {
                 () = job.cx.lifecycle.closing.cancelled() => return Verdict::Returned,
                 () = backoff.pause() => {}

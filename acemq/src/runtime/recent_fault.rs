@@ -22,6 +22,10 @@ impl RecentFault {
         *self.latest.lock() = Some((Instant::now(), detail));
     }
 
+    pub(crate) fn clear(&self) {
+        *self.latest.lock() = None;
+    }
+
     pub(crate) fn condition(&self) -> Option<Condition> {
         let latest = self.latest.lock();
         let (_, detail) = latest.as_ref().filter(|(at, _)| at.elapsed() < self.lasts)?;

@@ -139,16 +139,24 @@ impl DueMover {
         let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
             let now = epoch_millis(self.client.clock().time_of_day());
-            let moved = match self.delay_queues.next(scheduled.due, now) {
+            let next = self.delay_queues.next(scheduled.due, now);
+            let target = next.map_or(DUE, |delay_queue| delay_queue.name);
+            let moved = match next {
                 Some(delay_queue) => self.postpone(received, delay_queue, job).await,
                 None => self.deliver(&scheduled, received, job).await,
             };
             match moved {
-                Ok(moved) => return moved,
-                Err(error) => tracing::warn!(
-                    message_id = received.envelope.id(), %error,
-                    "failed to forward a scheduled message; retrying"
-                ),
+                Ok(moved) => {
+                    job.cx.pacing.succeeded(target);
+                    return moved;
+                }
+                Err(error) => {
+                    tracing::warn!(
+                        message_id = received.envelope.id(), %error,
+                        "failed to forward a scheduled message; retrying"
+                    );
+                    job.cx.pacing.failed(target, format!("cannot forward one: {error}"));
+                }
             }
             // The failure affects all messages, so requeueing this one would not help.
             if !job.cx.sleep(backoff.next_delay()).await || !job.source.is_open() {

@@ -201,6 +201,10 @@ impl Relay {
                 RecordOutcome::Failed { failure, attempt, error } => {
                     let id = failure.claim.id();
                     tracing::warn!(id, attempt, %error, "an outbox record failed");
+                    if attempt > 1 {
+                        let detail = format!("record {id:?} has failed {attempt} times: {error}");
+                        self.status.refusal.raise(detail);
+                    }
                     self.notify_error(&error);
                     failed.push(failure);
                 }
@@ -210,6 +214,9 @@ impl Relay {
                 }
                 RecordOutcome::Skipped(claim) => released.push(claim),
             }
+        }
+        if !published.is_empty() {
+            self.status.refusal.clear();
         }
         let summary = BatchSummary { published: published.len(), failed: failed.len(), outage };
         self.marks.add(Mark::Published(published));

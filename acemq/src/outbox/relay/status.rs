@@ -10,12 +10,15 @@ use tokio::sync::watch;
 use crate::{
     error::{Error, ErrorKind},
     outbox::traits::StuckRecord,
-    runtime::{Backoff, Condition, Lifecycle},
+    runtime::{Backoff, Condition, Lifecycle, RecentFault},
     util::sync::Mutex,
 };
 
 /// A relay with a higher lag is degraded.
 const MAX_HEALTHY_LAG: Duration = Duration::from_secs(60);
+
+/// Longer than the retry delays of a record with the default number of attempts.
+const REFUSAL_REPORTED_FOR: Duration = Duration::from_secs(300);
 
 /// Health reports count stuck records up to this number.
 pub(super) const MAX_STUCK: usize = 100;
@@ -52,6 +55,8 @@ pub(super) struct Status {
     lag_millis: AtomicU64,
     /// Describes the stuck records that the last check found.
     stuck: Mutex<Option<String>>,
+    /// A record that has failed again, unless another was published since.
+    pub(super) refusal: RecentFault,
 }
 
 impl Status {
@@ -62,6 +67,7 @@ impl Status {
             failed: AtomicU64::new(0),
             lag_millis: AtomicU64::new(0),
             stuck: Mutex::default(),
+            refusal: RecentFault::lasting(REFUSAL_REPORTED_FOR),
         }
     }
 
@@ -117,7 +123,8 @@ impl Status {
                 Condition::Up(Some("standing by: another relay is active".to_owned()))
             }
             RelayState::Active | RelayState::Starting => {
-                self.stuck.lock().clone().map_or(Condition::Up(None), Condition::Degraded)
+                let stuck = self.stuck.lock().clone().map(Condition::Degraded);
+                stuck.or_else(|| self.refusal.condition()).unwrap_or(Condition::Up(None))
             }
         })
     }

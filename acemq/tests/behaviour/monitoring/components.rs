@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use acemq::{
-    ConnectionState, HandlerError, HealthStatus, Message, OnFailure, Queue, RetryPolicy,
-    testing::MemoryBroker,
+    ConnectionState, HandlerError, HealthStatus, MemoryOutboxStore, Message, OnFailure,
+    OutboxRelay, Queue, RetryPolicy, Topology, pipeline::Pipeline, testing::MemoryBroker,
+    topology::Overflow,
 };
 use serde_json::json;
 use tokio::{sync::watch, time::sleep};
@@ -135,4 +136,54 @@ async fn component_gauge_neither_connects_nor_outlives_a_client() {
     drop(dropped);
     sleep(SECOND).await;
     assert_eq!(counts(), [0.0, 0.0]);
+}
+
+// promise: HE-14
+#[tokio::test(start_paused = true)]
+async fn every_loop_on_a_refusal_fires_alert_until_it_ends() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    for queue in ["failing", "responding"] {
+        mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
+    }
+    let fail = async |_: Message<u32>| Err::<(), _>(HandlerError::transient("unavailable"));
+    let _consumer = mq.consumer("failing").start(fail).await.unwrap();
+    let _responder =
+        mq.consumer("responding").respond(async |_: Message<u32>| Ok(1)).await.unwrap();
+    let steps =
+        Pipeline::builder(&mq, "line").step("a", async |_: Message<u32>| anyhow::Ok(Some(1)));
+    let line = steps.last("b", async |_: Message<u32>| anyhow::Ok(())).start().await.unwrap();
+    let scheduler = mq.scheduler().await.unwrap();
+    let outbox = MemoryOutboxStore::new();
+    let _relay = OutboxRelay::builder(&mq, outbox.clone()).name("shop").start();
+
+    let delay_queue = "acemq.schedule.quorum.1m";
+    let redeclare = async |limit| {
+        let mut topology = Topology::new().bind("line.b", "line", "b");
+        topology = topology.bind(delay_queue, "acemq.schedule", delay_queue);
+        for name in ["failing.dlq", "full", "line.b", delay_queue] {
+            mq.delete_queue(name).await.unwrap();
+            let queue = Queue::new(name).classic().overflow(Overflow::RejectPublish);
+            topology = topology.queue(queue.max_length(limit));
+        }
+        mq.declare(&topology).await.unwrap();
+    };
+    redeclare(0).await;
+    // It waits for ten minutes in another delay queue first.
+    scheduler.after(19 * MINUTE, "", "full", &1).await.unwrap();
+    sleep(10 * MINUTE).await;
+    mq.send_to_queue("failing", &1).await.unwrap();
+    mq.send_to_queue("responding", &1).reply_to("full").await.unwrap();
+    line.send(&1).await.unwrap();
+    outbox.add(&mq.publisher::<u32>("", "full").record(&1).await.unwrap());
+
+    let mut recording = Recording::default();
+    recording.record(&metrics, 7).await;
+    let stuck = ["acemq.schedule.due", "failing", "line.a", "responding", "shop"];
+    recording.assert_firing(&stuck.map(|name| ("Degraded", name)));
+
+    redeclare(10).await;
+    recording.record(&metrics, 4).await;
+    assert_eq!(mq.health().await.status, HealthStatus::Up);
+    recording.assert_firing(&[]);
 }

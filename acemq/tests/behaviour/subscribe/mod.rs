@@ -6,6 +6,7 @@ mod failing_key;
 mod marked_errors;
 mod outages;
 mod partitions;
+mod rights;
 mod scaling;
 mod sharing;
 
