@@ -67,6 +67,7 @@ mod presets;
 mod rate;
 mod redeliveries;
 mod retry_wait;
+mod rivals;
 pub mod router;
 mod settings;
 mod settle;

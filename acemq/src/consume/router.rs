@@ -6,7 +6,13 @@
 
 mod route;
 
-use std::{collections::BTreeSet, fmt, future::ready, sync::Arc};
+use std::{
+    any::{Any, TypeId},
+    collections::BTreeSet,
+    fmt,
+    future::ready,
+    sync::Arc,
+};
 
 pub(crate) use self::route::Borrows;
 use self::route::Output;
@@ -63,7 +69,8 @@ pub struct Router<S = (), K: Kind = Plain, C = AnyFormat> {
     state: S,
     routes: ByType<Call<K>, C>,
     codecs: Vec<UseCodec<K, C>>,
-    types: Vec<String>,
+    /// Each message type, and the type of its handler.
+    handlers: Vec<(String, TypeId)>,
     /// The exchange and routing key of each event.
     bindings: Vec<(&'static str, &'static str)>,
 }
@@ -96,7 +103,7 @@ impl<S, K: Kind, C> Router<S, K, C> {
             state,
             routes: ByType::new(codec),
             codecs: Vec::new(),
-            types: Vec::new(),
+            handlers: Vec::new(),
             bindings: Vec::new(),
         }
     }
@@ -113,6 +120,7 @@ impl<S, K: Kind, C> Router<S, K, C> {
         C: Decode<T>,
     {
         let message_type = message_type.into();
+        self.handlers.push((message_type.clone(), Any::type_id(&handler)));
         let to_call = to_call(handler, self.state.clone());
         self.codecs.push(use_event_codec::<T, K, C>(message_type.clone(), to_call.clone()));
         self.add(message_type, to_call)
@@ -128,6 +136,7 @@ impl<S, K: Kind, C> Router<S, K, C> {
         C: Decode<E>,
     {
         self.bindings.push(event::names::<E>());
+        self.handlers.push((E::TYPE.to_owned(), Any::type_id(&handler)));
         let to_call = to_call(handler, self.state.clone());
         // The condition is a constant, so a JSON event does not compile a second decoder. That
         // would add half to the rebuild of a large service.
@@ -146,7 +155,6 @@ impl<S, K: Kind, C> Router<S, K, C> {
     where
         C: Decode<T>,
     {
-        self.types.push(message_type.clone());
         self.routes = self.routes.read_cloning(message_type, to_call);
         self
     }
@@ -158,7 +166,7 @@ impl<S, K: Kind, C> Router<S, K, C> {
         K::Output: Send,
     {
         let message_type = message_type.into();
-        self.types.push(message_type.clone());
+        self.handlers.push((message_type.clone(), TypeId::of::<()>()));
         let accept = || -> Call<K> {
             Box::new(|_, transaction| Box::pin(ready(Ok(K::accept(transaction)))))
         };
@@ -186,22 +194,29 @@ impl<S, K: Kind, C> Router<S, K, C> {
         topology
     }
 
+    fn types(&self) -> Vec<String> {
+        self.handlers.iter().map(|(message_type, _)| message_type.clone()).collect()
+    }
+
     fn attach<D>(
         mut self,
         mut builder: ConsumerBuilder<(), D>,
     ) -> ConsumerBuilder<Call<K>, ByType<Call<K>, C>> {
-        self.types.sort_unstable();
-        if self.types.is_empty() {
+        self.handlers.sort_unstable();
+        let types = self.types();
+        if types.is_empty() {
             builder.settings.fault = Some("the router has no handler; add one with `on`");
-        } else if self.types.windows(2).any(|pair| pair[0] == pair[1]) {
+        } else if types.windows(2).any(|pair| pair[0] == pair[1]) {
             builder.settings.fault =
                 Some("the router has two handlers for one type; remove an `on`");
         }
-        builder.settings.identity.events = self.types.into();
+        builder.settings.identity.events = types.into();
+        builder.settings.handlers = self.handlers.into();
         if builder.settings.waits_for_reader {
             self.routes = self.routes.advising(|message_type| {
                 format!(
-                    "; if its handler was removed, add `.ignore({message_type:?})` to the router"
+                    "; if another router on this queue handles it, give each router its own queue; \
+                     only if its handler was removed everywhere, add `.ignore({message_type:?})`"
                 )
             });
         }
@@ -321,6 +336,6 @@ fn metadata<T>(message: &Message<T>) -> Message<()> {
 
 impl<S, K: Kind, C> fmt::Debug for Router<S, K, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Router").field("types", &self.types).finish_non_exhaustive()
+        f.debug_struct("Router").field("types", &self.types()).finish_non_exhaustive()
     }
 }

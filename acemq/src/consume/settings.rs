@@ -1,6 +1,6 @@
 //! A consumer's settings and their checks.
 
-use std::{sync::Arc, time::Duration};
+use std::{any::TypeId, sync::Arc, time::Duration};
 
 use super::{
     breaker::Breaker,
@@ -51,6 +51,8 @@ pub(crate) struct Settings {
     /// release can handle it. Otherwise it is parked at once.
     pub(crate) waits_for_reader: bool,
     pub(crate) identity: IdentityChecks,
+    /// Identifies a router by its message types and their handlers, sorted. Empty without one.
+    pub(super) handlers: Arc<[(String, TypeId)]>,
     /// When a closing client stops it.
     pub(crate) phase: Phase,
     pub(super) crash_limit: Option<u32>,
@@ -98,6 +100,7 @@ impl Settings {
             priority: None,
             waits_for_reader: false,
             identity: IdentityChecks::default(),
+            handlers: Arc::default(),
             phase: Phase::Consumers,
             crash_limit: None,
             breaker: None,
@@ -120,6 +123,7 @@ impl Settings {
             ordered_by: self.ordered_by.clone(),
             // The partitions cannot tell that a forwarded copy's id was made up here.
             identity: self.identity.clone(),
+            handlers: Arc::clone(&self.handlers),
             on_failure: Some(OnFailure::retry_forever(MAX_FORWARDING_DELAY)),
             ..Self::new(self.client.clone(), Arc::clone(&self.queue))
         }

@@ -16,6 +16,7 @@ use super::{
     history::{Outcomes, TimedOut},
     redeliveries::Redeliveries,
     retry_wait::RetryWaits,
+    rivals,
     settings::Settings,
     shared::Shared,
     skip::SkipList,
@@ -208,6 +209,7 @@ impl StartConsumer {
             consumer.shared.cx.lifecycle.stop();
             return Err(settings.error(ErrorKind::Closed, "start", "the client is closed"));
         }
+        rivals::register(&consumer.shared);
         Ok(consumer)
     }
 }

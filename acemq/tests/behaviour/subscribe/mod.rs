@@ -7,6 +7,7 @@ mod marked_errors;
 mod outages;
 mod partitions;
 mod rights;
+mod rivals;
 mod scaling;
 mod sharing;
 
