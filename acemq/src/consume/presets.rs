@@ -43,6 +43,7 @@ impl Presets {
         let mut consumer = self.consumer.into_iter().fold(consumer, |it, change| change(it));
         let settings = &mut consumer.settings;
         settings.prefetch_for_concurrency();
+        settings.has_expiring_queue = queue.spec.arguments.contains_key("x-expires");
         if queue.spec.name != *settings.queue {
             settings.fault = Some("`queue` returned a queue with another name; keep the name");
         } else if settings.is_ordered() && !self.is_ordered {

@@ -40,6 +40,8 @@ pub(crate) struct Settings {
     pub(super) concurrency: usize,
     pub(super) exclusive: bool,
     pub(crate) declares: bool,
+    /// Whether the subscription declares its queue with an expiry.
+    pub(super) has_expiring_queue: bool,
     pub(crate) policy: RetryPolicy,
     pub(super) in_progress_wait: Duration,
     pub(super) handler_timeout: Option<Duration>,
@@ -92,6 +94,7 @@ impl Settings {
             concurrency: 1,
             exclusive: false,
             declares: true,
+            has_expiring_queue: false,
             policy: RetryPolicy::none(),
             in_progress_wait: HandlerContext::DEFAULT_IN_PROGRESS_WAIT,
             handler_timeout: None,

@@ -60,6 +60,7 @@ impl StartConsumer {
         self.warn_about_retention();
         self.warn_about_pool_size();
         self.warn_about_prefetch();
+        self.warn_about_temporary_queue();
         let delay_queues = policy.delay_queues(queue);
         if delay_queues.iter().any(|delay_queue| !delay_queue.is_quorum) {
             tracing::warn!(
@@ -121,6 +122,21 @@ impl StartConsumer {
                 %queue, concurrency, prefetch,
                 "the prefetch limits how many handlers run; raise `prefetch` to the concurrency, on \
                  every replica of an ordered queue"
+            );
+        }
+    }
+
+    fn warn_about_temporary_queue(&self) {
+        let Settings { client, queue, declares, has_expiring_queue, .. } = &self.settings;
+        let declared = client.recorded_topology().declared(queue);
+        let is_temporary =
+            *has_expiring_queue || declared.is_some_and(|spec| spec.exclusive || spec.auto_delete);
+        if is_temporary && *declares {
+            tracing::warn!(
+                %queue,
+                "this temporary queue gets permanent dead-letter, parking and delay queues, which \
+                 stay when it is deleted; declare its queues yourself and use `declare(false)`, as \
+                 in the manual's \"An event for every replica\""
             );
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! The guide's chapters have whole programs, which run as doctests.
 
+mod broadcast;
 mod clients;
 mod recipes;
 

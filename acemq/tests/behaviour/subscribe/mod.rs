@@ -10,6 +10,7 @@ mod rights;
 mod rivals;
 mod scaling;
 mod sharing;
+mod temporary;
 
 use std::{
     future::pending,

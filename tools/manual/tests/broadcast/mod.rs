@@ -1,0 +1,52 @@
+//! Runs the recipe for an event that every replica hears.
+
+use acemq::management::Management;
+use anyhow::ensure;
+use testkit::{BrokerVersion, Proxy, VirtualHost, eventually};
+
+use crate::DEADLINE;
+
+manual::block!("how_to_broadcast", 1);
+
+#[tokio::test]
+async fn every_replica_hears_and_no_queue_stays_on_rabbitmq_4() -> anyhow::Result<()> {
+    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return Ok(()) };
+    let mut network = Proxy::in_front_of(&host.url()).await;
+    let stopping = acemq::connect(host.url()).await?;
+    let vanishing = acemq::connect(network.url_for(&host.url())).await?;
+    let caches = [Cache::default(), Cache::default()];
+    let consumers =
+        [listen(&stopping, caches[0].clone()).await?, listen(&vanishing, caches[1].clone()).await?];
+    let change = async |parked| {
+        for cache in &caches {
+            cache.lock().await.insert(7, 100);
+        }
+        stopping.send(&PriceChanged { product: 7 }).await?;
+        let malformed = stopping.publisher::<Vec<u8>>(PriceChanged::EXCHANGE, PriceChanged::TYPE);
+        let malformed = malformed.codec(acemq::RawBytes::of_type("application/json"));
+        malformed.send(&b"{".to_vec()).await?;
+        for (cache, consumer) in caches.iter().zip(&consumers) {
+            eventually("both are handled", DEADLINE, async || {
+                cache.lock().await.is_empty() && consumer.counters().parked == parked
+            })
+            .await;
+        }
+        anyhow::Ok(())
+    };
+    change(1).await?;
+
+    network.cut().await;
+    network.restore().await;
+    let has_resumed = async || consumers[1].counters().losses > 0 && vanishing.is_ready();
+    eventually("it has reconnected", DEADLINE, has_resumed).await;
+    change(2).await?;
+
+    let management = Management::at(host.management_url()).build()?;
+    ensure!(management.queues().await?.len() == 6);
+    stopping.close().await?;
+    // The broker cannot tell this from a killed process.
+    network.cut().await;
+    let is_empty = async || management.queues().await.is_ok_and(|queues| queues.is_empty());
+    eventually("no queue is left", DEADLINE, is_empty).await;
+    Ok(())
+}
