@@ -217,6 +217,9 @@ impl<S, X: 'static, C: Send + Sync + 'static> Subscribe<S, InTransaction<X>, C> 
     /// with slower handlers run alone. MySQL and MariaDB share nothing: the start logs a warning,
     /// and each message gets its own transaction.
     ///
+    /// Handlers must use only the transaction. Another connection does not see the writes of the
+    /// batch's earlier messages, and waits for their locks.
+    ///
     /// These still span a batch:
     /// - An effect outside the transaction repeats when the batch fails.
     /// - `SET LOCAL`, `now()`, temporary tables, deferred constraints and locks apply to all its
