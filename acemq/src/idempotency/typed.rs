@@ -171,14 +171,17 @@ impl fmt::Display for Collision {
             true => write!(
                 f,
                 "its routing key names the event {arrived:?}, but the event {confirmed:?} has \
-                 already used its id; one publisher has probably copied the id of the message that \
-                 it answers, as Spring Integration and Spring Cloud Stream do; make it drop the id \
-                 and the `x-acemq-` headers, and publish this event again with a new id"
+                 already used its id; if both name one event, as in a rename, it was handled, so \
+                 discard this copy; otherwise the publisher of either has probably copied the id of \
+                 the message that it answers, as Spring Integration and Spring Cloud Stream do; make \
+                 it drop the id and the `x-acemq-` headers, and publish this event again with a new \
+                 id"
             ),
             false => write!(
                 f,
                 "its type is {arrived:?}, but a message of type {confirmed:?} has already used its \
-                 id; publish it again with an id of its own"
+                 id; if both name one event, as in a rename, it was handled, so discard this copy; \
+                 otherwise publish it again with an id of its own"
             ),
         }
     }
