@@ -12,6 +12,10 @@ const LATER_SCHEMA: &str = "SELECT nspname::text, current_schema()::text FROM pg
     JOIN pg_namespace ON pg_namespace.oid = relnamespace \
     WHERE pg_class.oid = to_regclass($1) AND nspname <> current_schema()";
 
+/// `IF NOT EXISTS` accepts such an index, but no query uses it.
+const INVALID_INDEXES: &str = "SELECT indexrelid::regclass::text FROM pg_index \
+    WHERE indrelid = to_regclass($1) AND NOT indisvalid";
+
 pub(super) async fn warnings(
     connection: &mut PgConnection,
     table: &Table,
@@ -27,6 +31,12 @@ pub(super) async fn warnings(
             "using {found}.{table}, which the search_path reaches, instead of creating \
              {first}.{table}; if it is another service's table, set the store's `schema` (or \
              --schema) to {first:?}, and otherwise to {found:?}"
+        ));
+    }
+    for index in link.fetch(query(INVALID_INDEXES)).await?.texts() {
+        warnings.push(format!(
+            "index {index} is invalid, so queries cannot use it; unless it is still being built, \
+             run: REINDEX INDEX CONCURRENTLY {index}"
         ));
     }
     Ok(warnings)

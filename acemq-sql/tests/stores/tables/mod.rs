@@ -1,6 +1,7 @@
 //! Setting up and changing the tables of all stores while a service runs.
 
 mod changes;
+mod invalid_index;
 mod search_path;
 
 #[cfg(feature = "_mysql")]
