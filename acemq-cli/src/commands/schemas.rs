@@ -158,20 +158,19 @@ impl Register {
         match format {
             SchemaFormat::Avro => self.avro_definition().await,
             _ if !self.with.is_empty() => Err(invalid(&self.file, "--with applies only to Avro")),
-            SchemaFormat::JsonSchema => read_json(&self.file).await,
+            SchemaFormat::JsonSchema => checked_json(&self.file, read(&self.file).await?),
             _ => read(&self.file).await,
         }
     }
 
     async fn avro_definition(&self) -> Result<String> {
-        let schema = read_json(&self.file).await?;
-        let mut others = Vec::new();
-        for file in &self.with {
-            others.push(read_json(file).await?);
+        let mut files = Vec::new();
+        for path in [&self.file].into_iter().chain(&self.with) {
+            let text = checked_json(path, Avro::without_comments(&read(path).await?))?;
+            files.push(AvroFile { path, text });
         }
-        let others = Vec::from_iter(others.iter().map(String::as_str));
-        Avro::combine(&schema, &others).map_err(|error| {
-            invalid(&self.file, &error.to_string())
+        files[0].combine(&files[1..]).map_err(|fault| {
+            invalid(at_fault(&files, &fault).unwrap_or(&self.file), &fault)
                 .help("if it uses types from other files, name those after --with")
         })
     }
@@ -193,14 +192,42 @@ impl Register {
     }
 }
 
+struct AvroFile<'a> {
+    path: &'a Path,
+    text: String,
+}
+
+impl AvroFile<'_> {
+    fn combine<'o>(
+        &self,
+        others: impl IntoIterator<Item = &'o Self>,
+    ) -> std::result::Result<String, String>
+    where
+        Self: 'o,
+    {
+        let others = Vec::from_iter(others.into_iter().map(|other| &*other.text));
+        Avro::combine(&self.text, &others).map_err(|error| error.to_string())
+    }
+}
+
+/// The file that contains a fault. Every file that uses its types fails in the same way, but only
+/// together with it.
+fn at_fault<'a>(files: &[AvroFile<'a>], fault: &str) -> Option<&'a Path> {
+    let (failing, sound): (Vec<_>, Vec<_>) =
+        files.iter().partition(|file| file.combine(files).is_err_and(|found| found == fault));
+    let fails_alone = |file: &&AvroFile<'a>| {
+        file.combine(sound.iter().copied()).is_err_and(|found| found == fault)
+    };
+    failing.into_iter().find(fails_alone).map(|file| file.path)
+}
+
 async fn read(file: &Path) -> Result<String> {
     let path = file.to_owned();
     let text = input::blocking(move || input::read_text(&path)).await?;
     if text.trim().is_empty() { Err(invalid(file, "it is empty")) } else { Ok(text) }
 }
 
-async fn read_json(file: &Path) -> Result<String> {
-    let text = read(file).await?;
+fn checked_json(file: &Path, text: String) -> Result<String> {
     match serde_json::from_str::<IgnoredAny>(&text) {
         Ok(_) => Ok(text),
         Err(error) => Err(invalid(file, &format!("invalid JSON: {error}"))),

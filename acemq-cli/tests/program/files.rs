@@ -371,6 +371,13 @@ fn avro_schema_is_registered_with_types_of_other_files() {
     refused(&register(&order, &[]), &["order.avsc", "\"shop.Size\"", "--with"]);
     let broken = folder.file("broken.avsc", "{\n,");
     refused(&register(&order, &[&broken]), &["broken.avsc", "line 2"]);
+    let record = |name: &str, field: &str| {
+        let fields = format!(r#"[{{"name": "a", "type": "{field}"}}]"#);
+        let text = format!(r#"{{"type": "record", "name": "shop.{name}", "fields": {fields}}}"#);
+        folder.file(&format!("{name}.avsc"), format!("/* licence */\n// {name}\n{text}"))
+    };
+    let misspelt = register(&order, &[&record("Size", "Unit"), &order, &record("Unit", "strng")]);
+    refused(&misspelt, &["Unit.avsc", "\"shop.strng\""]);
     let proto = folder.file("order.proto", "message Order {}");
     refused(&register(&proto, &[&order]), &["--with", "Avro"]);
     for bytes in saved(size) {

@@ -5,6 +5,7 @@ use serde_json::Value as Json;
 
 use super::{
     combine::{Fault, combine},
+    comments::without_comments,
     default,
     layout::Layout,
     lenient, mismatch,
@@ -14,7 +15,7 @@ use crate::error::{Error, ErrorKind, Result};
 
 #[derive(Debug)]
 pub(super) struct Definition {
-    /// The original text, which is registered unchanged.
+    /// The original text, which is registered. Its comments are blank, because other readers reject them.
     pub(super) text: String,
     pub(super) schema: Schema,
     pub(super) layout: Layout,
@@ -25,6 +26,7 @@ impl Definition {
     /// # Errors
     /// [`ErrorKind::Config`] if the schema is invalid.
     pub(super) fn parse(text: &str) -> Result<Self> {
+        let text = &without_comments(text);
         if let Ok(schema) = Schema::parse_str(text) {
             return Self::new(text, schema);
         }
@@ -90,7 +92,7 @@ impl Definition {
 }
 
 fn json_of(text: &str) -> Result<Json, String> {
-    serde_json::from_str(text).map_err(|cause| {
+    serde_json::from_str(&without_comments(text)).map_err(|cause| {
         format!("invalid JSON: {cause}; pass the schema text, with type names in double quotes")
     })
 }

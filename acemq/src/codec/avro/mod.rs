@@ -2,6 +2,7 @@
 
 mod any_value;
 mod combine;
+mod comments;
 mod data;
 mod default;
 mod definition;
@@ -209,7 +210,7 @@ impl Avro {
     /// schema. Pass that to any function that takes a schema. Readers then need only the registry.
     ///
     /// The order of `others` and their unused types do not affect the result. A schema that needs
-    /// none of them is returned unchanged.
+    /// none of them is returned unchanged, except that its comments become spaces.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] if a text is not JSON, if a type that is used has no definition or
@@ -227,6 +228,13 @@ impl Avro {
     /// ```
     pub fn combine(schema: &str, others: &[&str]) -> Result<String> {
         Ok(Definition::parse_with(schema, others)?.text)
+    }
+
+    /// Returns a schema's text with spaces in place of its comments. For the CLI.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_comments(schema: &str) -> String {
+        comments::without_comments(schema)
     }
 
     /// Sets a reader schema, as JSON, that every body is [resolved](Self#schema-resolution) to.

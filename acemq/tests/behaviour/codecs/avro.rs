@@ -195,3 +195,26 @@ fn missing_or_ambiguous_avro_type_is_named_with_fix() {
         assert!(parts.iter().all(|part| error.to_string().contains(part)), "{error}");
     }
 }
+
+#[tokio::test]
+async fn comments_are_accepted_and_not_registered() {
+    let schema = r#"/* Licence: "Apache" * 2.0 */
+        // An order. /*
+        {"type": "record", "name": "Order", "doc": "a \" // b /* c */ \\", /**/
+         "fields": [{"name": "id", "type": "long"}]} // the end"#;
+    let registry = MemorySchemaRegistry::new();
+    let avro = Avro::registered(schema, registry.clone()).unwrap();
+    let body = avro.encode(&Bare { id: 7 }).await.unwrap();
+    assert_eq!(Decode::<Bare>::decode(&avro, body, None).await.unwrap(), Bare { id: 7 });
+    // Earlier releases and other languages read the registry, and know no comments.
+    let stored = acemq::SchemaRegistry::latest(&registry, "Order").await.unwrap().unwrap();
+    let stored: serde_json::Value = serde_json::from_str(&stored.definition).unwrap();
+    assert_eq!(stored["doc"], r#"a " // b /* c */ \"#);
+
+    let size = r#"/* ä */ {"type": "enum", "name": "Size", "symbols": ["S"]}"#;
+    Avro::combine("[\"null\", /* of another file */ \"Size\"]", &[size]).unwrap();
+    for (broken, position) in [("/* a\n */ {,", "line 2 column 6"), ("\"int\" /*/", "column 7")] {
+        let error = Avro::fixed(broken).unwrap_err();
+        assert!(error.to_string().contains(position), "{error}");
+    }
+}
