@@ -210,3 +210,22 @@ fn unknown_topology_key_exits_2_with_line() {
     assert_eq!(ended.code, Some(2), "{ended:?}");
     assert!(ended.stderr.contains("NAME.toml"), "{ended:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn apply_exits_2_only_if_nothing_was_created() {
+    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let mq = acemq::connect(host.url()).await.unwrap();
+    // Only the broker knows that the second is invalid.
+    for (argument, code) in [("x-message-ttl", 2), ("x-overflow", 1)] {
+        let definitions = serde_json::json!({
+            "exchanges": [{ "name": "orders", "type": "topic" }],
+            "queues": [{ "name": "billing", "arguments": { argument: "60000" } }],
+        });
+        let (_folder, file) = file("definitions.json", &definitions.to_string());
+        let ended = acemq(["topology", "apply", &file]).env("ACEMQ_URL", host.url()).ended();
+        assert_eq!(ended.code, Some(code), "{ended:?}");
+        assert!(ended.stderr.contains(argument), "{ended:?}");
+        assert_eq!(mq.exchange_exists("orders").await.unwrap(), code != 2);
+    }
+    mq.close().await.unwrap();
+}

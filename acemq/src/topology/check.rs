@@ -12,6 +12,16 @@ use crate::{
     transport::{BindTarget, BindingSpec, ExchangeKind},
 };
 
+/// The queue arguments that the broker refuses as text.
+const NUMBERS: [&str; 6] = [
+    "x-delivery-limit",
+    "x-expires",
+    "x-max-length",
+    "x-max-length-bytes",
+    "x-max-priority",
+    "x-message-ttl",
+];
+
 impl Topology {
     /// Validates the topology without a broker. It rejects:
     ///
@@ -19,6 +29,7 @@ impl Topology {
     /// * empty names and names with control characters;
     /// * bindings of the default exchange or of an exchange to itself, and ineffective header matches;
     /// * exclusive, auto-delete or transient quorum queues;
+    /// * a TTL or limit given as text;
     /// * conflicting dead-letter targets and unusable alternate exchanges;
     /// * limits, strategies or expiry that the queue type rejects or ignores.
     ///
@@ -155,6 +166,14 @@ impl Queue {
         let spec = &self.spec;
         if spec.name.is_empty() {
             return refuse("a queue has no name; use `Client::declare_queue` for a generated name");
+        }
+        let is_text =
+            |name: &&str| spec.arguments.get(*name).and_then(HeaderValue::as_str).is_some();
+        if let Some(argument) = NUMBERS.into_iter().find(is_text) {
+            return refuse(&format!(
+                "queue \"{}\" has {argument} as text; use a number",
+                spec.name
+            ));
         }
         let kind = spec.arguments.get("x-queue-type").and_then(|kind| kind.as_str());
         let short_lived = spec.exclusive || spec.auto_delete || !spec.durable;

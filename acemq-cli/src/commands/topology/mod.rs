@@ -150,7 +150,7 @@ impl FileArguments {
             match operation {
                 Operation::Plan => {}
                 Operation::Apply => {
-                    client.apply(&topology).await.map_err(without_plan)?;
+                    client.apply(&topology).await.map_err(partly_applied)?;
                     let made = plan.changes().count();
                     context.output.note(Line::new().good(format!("{made} created or bound")));
                 }
@@ -180,6 +180,16 @@ fn warn_about_unchecked_bindings(plan: &TopologyPlan, context: &Context) {
     if plan.changes().any(|it| matches!(it.object, Binding { .. } | ExchangeBinding { .. })) {
         context.output.warn(format!("bindings were not checked; {HOW_TO_NAME}"));
     }
+}
+
+/// Exit code 2 would claim that nothing was done.
+fn partly_applied(error: acemq::Error) -> Failure {
+    let failure = without_plan(error);
+    if failure.exit() != Exit::Usage {
+        return failure;
+    }
+    let help = "the objects before this one were created; correct the file and apply it again";
+    failure.exit_as(Exit::Failed).help(help)
 }
 
 /// The library appends the plan to some errors, but it has been printed already.
