@@ -20,6 +20,17 @@ struct Outgoing {
     arguments: Headers,
 }
 
+impl Outgoing {
+    fn matches(&self, headers: &Headers) -> bool {
+        let mut arguments = self.arguments.clone();
+        // The management API writes a void value, which tests for presence, as this text.
+        for value in arguments.values_mut().filter(|value| value.as_str() == Some("undefined")) {
+            *value = HeaderValue::Null;
+        }
+        HeaderCondition::of(&arguments).is_ok_and(|condition| condition.matches(headers))
+    }
+}
+
 /// Where an exchange would route a message.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -66,9 +77,7 @@ impl Management {
                 "fanout" => {}
                 "direct" => bindings.retain(|it| it.routing_key == routing_key),
                 "topic" => bindings.retain(|it| topic_matches(&it.routing_key, routing_key)),
-                "headers" => bindings.retain(|it| {
-                    HeaderCondition::of(&it.arguments).is_ok_and(|it| it.matches(headers))
-                }),
+                "headers" => bindings.retain(|binding| binding.matches(headers)),
                 kind => {
                     doubts.push(format!("exchange {name} is of type {kind}"));
                     continue;

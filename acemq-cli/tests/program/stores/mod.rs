@@ -8,6 +8,7 @@ mod saga;
 mod saga_cancel;
 mod schemas;
 mod search_path;
+mod turkish;
 
 use std::{
     fmt::Write as _,

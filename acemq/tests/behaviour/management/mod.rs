@@ -3,6 +3,7 @@
 mod logins;
 mod planning;
 mod reading;
+mod routes;
 
 use acemq::management::Management;
 use testkit::{BrokerOptions, BrokerVersion, Node, OwnBroker};
