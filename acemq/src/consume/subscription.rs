@@ -9,7 +9,7 @@ use crate::{
     envelope::Headers,
     error::{Error, ErrorKind, Result},
     handler::Processor,
-    topology::declare_for_consumer,
+    topology::{dead_letter_queue, declare_for_consumer, parking_queue},
     transport::{ConsumeChannel, ConsumeEvent, Delivery, Link, Subscription},
 };
 
@@ -93,11 +93,24 @@ impl Subscribed {
 
 /// Declares the consumer's queues again after one was deleted. Returns whether that succeeded.
 pub(super) async fn redeclare(settings: &Settings, processor: &dyn Processor) -> bool {
-    if !settings.declares {
+    let Settings { client, queue, declares, .. } = settings;
+    let recorded = client.recorded_topology();
+    // At a reconnect, the broker may still have held these for the old connection.
+    let mut exclusive = vec![dead_letter_queue(queue), parking_queue(queue)];
+    exclusive.retain(|name| recorded.declared(name).is_some_and(|spec| spec.exclusive));
+    if !declares && exclusive.is_empty() {
         return false;
     }
-    let declared =
-        async { declare(settings, processor, &*settings.client.consuming_link().await?).await };
+    let declared = async {
+        let link = client.consuming_link().await?;
+        if *declares {
+            return declare(settings, processor, &*link).await;
+        }
+        for name in &exclusive {
+            recorded.restore(&*link, name).await?;
+        }
+        Ok(())
+    };
     let Err(error) = declared.await else { return true };
     tracing::warn!(queue = %settings.queue, %error, "failed to redeclare the consumer's queues");
     false
