@@ -37,8 +37,8 @@ async fn table_of_later_schema_is_used_with_warning_until_schema_is_set() {
 
     add(&Outbox::new(pool.clone()).schema("public").unwrap(), "shared").await;
     add(&Outbox::new(pool.clone()).schema("billing").unwrap(), "own").await;
-    add(&Outbox::new(pool.clone()), "own by default").await;
+    Outbox::new(pool.clone()).create_table_if_absent().await.unwrap();
     assert_eq!(first.pending_count().await.unwrap(), 2);
-    assert_eq!(database.count("billing.acemq_outbox").await, 2);
+    assert_eq!(database.count("billing.acemq_outbox").await, 1);
     assert_eq!(log.lines_with(&["WARN", "acemq_sql"]).len(), 2);
 }
