@@ -68,8 +68,8 @@ impl<T, C> ConsumerBuilder<T, C> {
         if !can_share {
             tracing::warn!(
                 queue = %settings.queue,
-                "this database cannot share transactions, so each message gets its own; use \
-                 `in_transaction`"
+                "this store or its database cannot share transactions, so each message gets its own; \
+                 use `in_transaction`"
             );
             return StartConsumer { settings, processor: Arc::new(processor) };
         }

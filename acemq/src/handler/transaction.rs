@@ -3,7 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use crate::{
-    error::{Error, Result},
+    error::{Error, ErrorKind, Result},
     idempotency::{TypedClaim, TypedKey},
 };
 
@@ -14,15 +14,21 @@ use crate::{
 /// another PostgreSQL client, use an adapter from `acemq_sql::driver`, or implement its `Driver`.
 ///
 /// If you implement this trait for another database, methods can be `async fn`, and must roll back
-/// if cancelled at any await. Two mistakes go unnoticed in simple tests:
+/// if cancelled at any await. Three mistakes go unnoticed in simple tests:
 ///
 /// - **`COMMIT` can succeed without committing.** PostgreSQL reports success after an SQL error that
 ///   the handler ignored, and after the handler's own `ROLLBACK`. The message would be acknowledged
-///   and lost. In [`commit`](Self::commit), first run a statement that needs a live transaction,
-///   such as `SAVEPOINT`.
+///   and lost. In [`commit`](Self::commit), first read back the key's row, with a token that only
+///   this transaction wrote. A `SAVEPOINT` proves nothing on ODBC or JDBC, which begin a new
+///   transaction for it.
+/// - **A collation can merge keys.** They must compare byte for byte. A plain `VARCHAR` on MariaDB
+///   ignores case, accents and trailing spaces, so new messages would be skipped as duplicates.
 /// - **A pool can reuse a connection whose transaction is open.** After a timeout or a panic, its
 ///   locks would stall the consumer, or its writes commit with another message. Close the
 ///   connection when the transaction and its hold are dropped.
+///
+/// A wrapper must forward every method, including the provided ones. Each says what its default
+/// loses.
 pub trait TransactionalStore: Send + Sync + 'static {
     /// The transaction passed to the handler. It should not expose commit or rollback: the handler
     /// returns it to commit and drops it to roll back.
@@ -43,8 +49,13 @@ pub trait TransactionalStore: Send + Sync + 'static {
         wait: Duration,
     ) -> impl Future<Output = Result<TransactionClaim<Self::Transaction, Self::Hold>>> + Send;
 
-    /// Like `begin`, for a store that records message types.
-    #[doc(hidden)]
+    /// Like [`begin`](Self::begin), and stores the key's [tag](TypedKey::tag). Consumers call this.
+    ///
+    /// The default ignores the tag, so another event with a known id is skipped as a duplicate
+    /// instead of parked.
+    ///
+    /// # Errors
+    /// See `begin`. The inner error is that of [`TypedKey::check`] for a confirmed key.
     fn begin_typed(
         &self,
         key: &TypedKey,
@@ -68,9 +79,9 @@ pub trait TransactionalStore: Send + Sync + 'static {
     /// one.
     fn roll_back(&self, hold: Self::Hold) -> impl Future<Output = ()> + Send;
 
-    /// Like `roll_back`, after a handler's error. Returns whether the connection was lost, which
-    /// the error may not show.
-    #[doc(hidden)]
+    /// Like [`roll_back`](Self::roll_back), after a handler's error. Returns whether the connection
+    /// was lost, which the error may not show. The default returns `false`, so such a loss can use
+    /// an attempt.
     fn recover(&self, hold: Self::Hold) -> impl Future<Output = bool> + Send {
         async move {
             self.roll_back(hold).await;
@@ -80,6 +91,9 @@ pub trait TransactionalStore: Send + Sync + 'static {
 
     /// Whether a handler or commit error is a deadlock, serialization failure or lost transaction.
     /// If so, the handler may rerun immediately without using an attempt.
+    ///
+    /// After a bare `?` into `anyhow`, the client's error cannot be downcast. Its sources can, so
+    /// look at the whole chain.
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
 
     /// Whether other transactions caused the error, as with a serialization failure, a deadlock or
@@ -162,8 +176,12 @@ pub trait BatchTransactionalStore: TransactionalStore {
         wait: Duration,
     ) -> impl Future<Output = Result<BatchClaim<Self::Transaction, Self::Hold>>> + Send;
 
-    /// Like `begin_batch`, for a store that records message types. A collision is undecided.
-    #[doc(hidden)]
+    /// Like [`begin_batch`](Self::begin_batch), with tags as in
+    /// [`begin_typed`](TransactionalStore::begin_typed). A collision is undecided. The default
+    /// stores no tags, so a later event with one of these ids is skipped as a duplicate.
+    ///
+    /// # Errors
+    /// See `begin_batch`.
     fn begin_batch_typed(
         &self,
         keys: &[TypedKey],
@@ -172,22 +190,29 @@ pub trait BatchTransactionalStore: TransactionalStore {
         async move { self.begin_batch(&Vec::from_iter(keys.iter().map(TypedKey::key)), wait).await }
     }
 
-    /// Whether several handlers can use one of its transactions in turn.
-    #[doc(hidden)]
+    /// Whether several handlers can use one of its transactions in turn. Default `false`: the
+    /// consumer warns, and gives each message its own transaction.
+    ///
+    /// Return `true` only if each handler reads the latest committed rows, and not a snapshot from
+    /// the first handler. Then implement or forward [`begin_shared`](Self::begin_shared),
+    /// [`check_shared`](Self::check_shared) and [`shared_lock_wait`](Self::shared_lock_wait) too.
     fn can_share(&self) -> bool {
-        true
+        false
     }
 
     /// The lock wait after which a statement in a shared transaction fails, if the store sets one.
     /// A handler can catch that error, so no batch commits in which one has taken this long.
-    #[doc(hidden)]
+    /// Default `None`, under which a handler's fallback for that error would commit.
     fn shared_lock_wait(&self) -> Option<Duration> {
         None
     }
 
     /// Like `begin_batch_typed`, for handlers that use the transaction in turn. It should refuse a
     /// handler's own commit, which would confirm the keys of messages that have not been handled.
-    #[doc(hidden)]
+    /// The default refuses nothing.
+    ///
+    /// # Errors
+    /// See [`begin_batch`](Self::begin_batch).
     fn begin_shared(
         &self,
         keys: &[TypedKey],
@@ -197,13 +222,17 @@ pub trait BatchTransactionalStore: TransactionalStore {
     }
 
     /// Follows each handler of a shared transaction. Returns `false` if the handler has ended it,
-    /// so that its later writes may have committed by themselves. After an error it is rolled back.
-    #[doc(hidden)]
+    /// so that its later writes may have committed by themselves.
+    ///
+    /// # Errors
+    /// After any error the transaction is rolled back, and each message runs alone. The default
+    /// returns [`ErrorKind::Unsupported`], so that nothing commits unchecked.
     fn check_shared(
         &self,
         _transaction: &mut Self::Transaction,
     ) -> impl Future<Output = Result<bool>> + Send {
-        async { Ok(true) }
+        let text = "cannot check a shared transaction: this store lacks `check_shared`";
+        async move { Err(Error::new(ErrorKind::Unsupported, text)) }
     }
 }
 

@@ -68,9 +68,11 @@ mod typed;
 
 use std::{future::Future, time::Duration};
 
-#[doc(hidden)]
-pub use self::typed::{Collision, TypedClaim, TypedKey};
-pub use self::{erased::SharedIdempotencyStore, memory::MemoryIdempotencyStore};
+pub use self::{
+    erased::SharedIdempotencyStore,
+    memory::MemoryIdempotencyStore,
+    typed::{Collision, TypedClaim, TypedKey},
+};
 use crate::error::{Error, ErrorKind, Result};
 
 /// The default time before another consumer may take over a claim.
@@ -108,14 +110,13 @@ impl Lease {
         Self::typed(TypedKey::untyped(key), token)
     }
 
-    /// A lease whose confirmation records the message type.
-    #[doc(hidden)]
+    /// Creates a lease whose confirmation stores the key's tag.
     #[must_use]
     pub fn typed(key: TypedKey, token: impl Into<String>) -> Self {
         Self { key, token: token.into() }
     }
 
-    #[doc(hidden)]
+    /// The claimed key with its tag.
     #[must_use]
     pub fn typed_key(&self) -> &TypedKey {
         &self.key
@@ -141,7 +142,11 @@ impl Lease {
 /// `async fn`.
 ///
 /// Report failures such as a lock timeout or a lost connection as errors, never as duplicates. The
-/// consumer then keeps the message and retries.
+/// consumer then keeps the message and retries. Compare keys byte for byte: under a collation that
+/// ignores case or trailing spaces, new messages would be skipped as duplicates.
+///
+/// A wrapper must forward every method, including the provided ones. Without [`lease`](Self::lease)
+/// and [`renew`](Self::renew), a slow handler's message runs a second time beside it.
 pub trait IdempotencyStore: Send + Sync + 'static {
     /// Claims a free key and returns `true`. Returns `false` if the key is confirmed or in
     /// progress; consumers call [`try_claim`](Self::try_claim) to distinguish the two.
@@ -197,14 +202,24 @@ pub trait IdempotencyStore: Send + Sync + 'static {
         async { Err(unsupported("claim several keys")) }
     }
 
-    /// Like `try_claim`, for a store that records message types.
-    #[doc(hidden)]
+    /// Like [`try_claim`](Self::try_claim), and returns a [typed lease](Lease::typed). Consumers
+    /// call this.
+    ///
+    /// The default ignores the key's [tag](TypedKey::tag), so another event with a known id is
+    /// skipped as a duplicate instead of parked.
+    ///
+    /// # Errors
+    /// If the store fails. The inner error is that of [`TypedKey::check`] for a confirmed key.
     fn try_claim_typed(&self, key: &TypedKey) -> impl Future<Output = TypedClaim<Claim>> + Send {
         async move { self.try_claim(key.key()).await.map(Ok) }
     }
 
-    /// Like `try_claim_batch`, for a store that records message types. A collision is undecided.
-    #[doc(hidden)]
+    /// Like [`try_claim_batch`](Self::try_claim_batch), with tags as in
+    /// [`try_claim_typed`](Self::try_claim_typed). A collision is undecided. The default ignores
+    /// the tags.
+    ///
+    /// # Errors
+    /// See `try_claim_batch`.
     fn try_claim_batch_typed(
         &self,
         keys: &[TypedKey],

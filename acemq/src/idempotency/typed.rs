@@ -16,7 +16,6 @@ const MAX_NAME: usize = 64 - TYPE.len();
 const MAX_SHORT_NAME: usize = (MAX_NAME - 1) / 2;
 
 /// An idempotency key, and a tag of the message's type that a store keeps with the confirmation.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TypedKey {
     key: String,
@@ -28,7 +27,6 @@ pub struct TypedKey {
 }
 
 /// A key that was confirmed for another message.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collision {
     confirmed: String,
@@ -37,7 +35,6 @@ pub struct Collision {
 }
 
 /// The result of claiming a [`TypedKey`].
-#[doc(hidden)]
 pub type TypedClaim<T> = Result<Result<T, Collision>>;
 
 impl TypedKey {
@@ -65,12 +62,14 @@ impl TypedKey {
     }
 
     /// Whether a stored text is a tag, and not another library's token.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_tag(text: &str) -> bool {
         Names::of(text).is_some()
     }
 
     /// Whether some consumer would write `tag` for a message with this type and routing key.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_tag_of(tag: &str, message_type: &str, routing_key: &str) -> bool {
         let routed = Self::routed(String::new(), Some(message_type), routing_key, Arc::default());
@@ -83,7 +82,8 @@ impl TypedKey {
         &self.key
     }
 
-    /// At most 64 ASCII characters.
+    /// What to store with the confirmation, and to pass to [`check`](Self::check) later. At most 64
+    /// ASCII characters.
     #[must_use]
     pub fn tag(&self) -> Option<&str> {
         self.tag.as_deref()

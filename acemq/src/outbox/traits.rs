@@ -101,6 +101,10 @@ pub enum Discard {
 /// own transaction type.
 ///
 /// A *fenced* method must ignore claims whose token no longer matches the record's.
+///
+/// A wrapper must forward every method, including the provided ones. Without [`renew`](Self::renew),
+/// another relay publishes a slow batch again. Without [`stuck`](Self::stuck) and
+/// [`sample`](Self::sample), health and the gauges miss stuck records.
 pub trait OutboxStore: Send + Sync + 'static {
     /// Claims up to `size` unpublished records, oldest first, for at least `lease`. Must skip
     /// exhausted records and records that another relay holds.

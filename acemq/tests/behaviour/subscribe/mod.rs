@@ -11,6 +11,7 @@ mod rivals;
 mod scaling;
 mod sharing;
 mod temporary;
+mod wrapped_store;
 
 use std::{
     future::pending,
