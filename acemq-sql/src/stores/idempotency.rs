@@ -162,6 +162,26 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         );
     }
 
+    /// The token that [`claim`](IdempotencyStore::claim) did not return; `None` if the key has no
+    /// live claim.
+    async fn own_token(
+        &self,
+        session: &mut Session<DB>,
+        sql: &IdempotencySql,
+        key: &str,
+    ) -> Result<Option<String>> {
+        let row = self.state_of(session, sql, key).await?;
+        let Some(KeyRow { confirmed: false, expired: false, tag: token }) = row else {
+            return Ok(None);
+        };
+        if token.as_deref().map(HolderName::of) == Some(self.name.as_str()) {
+            return Ok(token);
+        }
+        let context = self.table.context(&format!("release key {key:?}"));
+        let why = "another store instance holds it; release it there, or wait for its lease to end";
+        Err(Error::new(ErrorKind::Conflict, format!("{context}: {why}")))
+    }
+
     async fn state_of(
         &self,
         session: &mut Session<DB>,
@@ -248,7 +268,12 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> IdempotencyStore for SqlIdempote
 
     async fn release(&self, lease: &Lease) -> Result<()> {
         let (mut session, sql) = self.table.prepared("release a key").await?;
-        let release = self.table.statement(&sql.release).text(lease.key()).text(lease.token());
+        let token = match lease.token() {
+            "" => self.own_token(&mut session, &sql, lease.key()).await?,
+            token => Some(token.to_owned()),
+        };
+        let Some(token) = token else { return Ok(()) };
+        let release = self.table.statement(&sql.release).text(lease.key()).text(token);
         session
             .run(release)
             .await

@@ -154,7 +154,8 @@ impl IdempotencyStore for MemoryIdempotencyStore {
 
     async fn release(&self, lease: &Lease) -> Result<()> {
         let mut keys = self.keys.lock();
-        if keys.is_held_by(lease) {
+        let is_claimed = keys.entries.get(lease.key()).is_some_and(|entry| entry.token.is_some());
+        if keys.is_held_by(lease) || (is_claimed && lease.token().is_empty()) {
             keys.remove(lease.key());
         }
         Ok(())

@@ -150,6 +150,8 @@ impl Lease {
 pub trait IdempotencyStore: Send + Sync + 'static {
     /// Claims a free key and returns `true`. Returns `false` if the key is confirmed or in
     /// progress; consumers call [`try_claim`](Self::try_claim) to distinguish the two.
+    ///
+    /// To confirm or release this claim, pass `Lease::new(key, "")`.
     fn claim(&self, key: &str) -> impl Future<Output = Result<bool>> + Send;
 
     /// Returns whether the key is confirmed. Read-only.
@@ -172,6 +174,12 @@ pub trait IdempotencyStore: Send + Sync + 'static {
 
     /// Releases a claim so that the message can be handled again. Must not remove a confirmation or
     /// another consumer's claim.
+    ///
+    /// In the built-in stores, a lease without a token releases the claim that this store or a
+    /// clone of it has made.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Conflict`] if the lease has no token, and another store instance holds the key.
     fn release(&self, lease: &Lease) -> impl Future<Output = Result<()>> + Send;
 
     /// Claims a key, or reports why it is unavailable. The default calls [`claim`](Self::claim),

@@ -89,3 +89,15 @@ async fn long_deferred_message_degrades_health() {
     eventually("it is a duplicate", SOON, async || consumer.counters().duplicates == 1).await;
     assert_eq!(fixture.mq.health().await.status, HealthStatus::Up);
 }
+
+#[tokio::test]
+async fn memory_store_releases_claim_without_token() {
+    let store = acemq::idempotency::MemoryIdempotencyStore::new();
+    let lease = Lease::new("k", "");
+    assert!(store.claim("k").await.unwrap());
+    store.release(&lease).await.unwrap();
+    assert!(store.claim("k").await.unwrap());
+    store.confirm(&lease).await.unwrap();
+    store.release(&lease).await.unwrap();
+    assert!(store.is_confirmed("k").await.unwrap());
+}

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use acemq::{Claim, IdempotencyStore};
+use acemq::{Claim, ErrorKind, IdempotencyStore, Lease};
 
 use super::{
     database::{Database, FUTURE, Idempotency},
@@ -191,4 +191,21 @@ async fn confirm_batch_includes_purged_and_taken_over_keys() {
     store.confirm_batch(&[]).await.unwrap();
     let held = "acemq_idempotency WHERE claimed_by IS NOT NULL";
     assert_eq!(database.count(held).await, 1);
+}
+
+#[tokio::test]
+async fn release_without_token_frees_own_claim_and_refuses_another() {
+    let Some(database) = Database::create().await else { return };
+    let store = database.idempotency().await;
+    let other = Idempotency::new(database.another_pool().await);
+    let lease = Lease::new("k", "");
+    assert!(store.claim("k").await.unwrap());
+    store.release(&lease).await.unwrap();
+    assert!(other.claim("k").await.unwrap());
+
+    assert_eq!(store.release(&lease).await.unwrap_err().kind(), ErrorKind::Conflict);
+    assert!(!store.claim("k").await.unwrap());
+    other.confirm(&lease).await.unwrap();
+    other.release(&lease).await.unwrap();
+    assert!(store.is_confirmed("k").await.unwrap());
 }
