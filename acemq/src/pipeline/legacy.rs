@@ -257,7 +257,7 @@ impl<In, Cur, State: HasFormat, C> PipelineBuilder<In, Cur, State, C> {
 impl<In, Cur, State: HasStep, C> PipelineBuilder<In, Cur, State, C> {
     /// Sets a description for logs and display. It does not affect routing.
     pub fn described_as(self, description: impl Into<String>) -> Self {
-        self.map(|steps| steps.change(|options| options.description = Some(description.into())))
+        self.map(|steps| steps.described_as(description))
     }
 
     /// Sets the step's retry policy. Attempts are counted per step. The default,

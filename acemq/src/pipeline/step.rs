@@ -132,8 +132,7 @@ impl PipelineStep {
         self.core.name()
     }
 
-    /// The description set with [`described_as`](super::PipelineBuilder::described_as).
-    #[doc(hidden)]
+    /// The description set with [`described_as`](super::Steps::described_as).
     #[must_use]
     pub fn description(&self) -> Option<&str> {
         self.core.description.as_deref()

@@ -238,6 +238,12 @@ impl<In, Cur, Stage: HasFormat, C, S, D> Steps<In, Cur, Stage, C, S, D> {
 
 /// Options for the most recently added step.
 impl<In, Cur, Stage: HasStep, C, S, D> Steps<In, Cur, Stage, C, S, D> {
+    /// Describes the step for people, in the log line that lists the steps. Unlike the name, it does
+    /// not affect routing, so it can change at any time.
+    pub fn described_as(self, description: impl Into<String>) -> Self {
+        self.change(|options| options.description = Some(description.into()))
+    }
+
     /// Sets how many handlers run concurrently. Default 1.
     pub fn concurrency(self, handlers: usize) -> Self {
         self.consumer(move |consumer| consumer.concurrency(handlers))

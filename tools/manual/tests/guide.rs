@@ -311,3 +311,7 @@ example!(own_store, "how_to_own_store", 1, |mq| {
     ensure!(store.is_confirmed("k").await?);
     once(&store, "k", async { anyhow::bail!("it ran twice") }).await?;
 });
+
+example!(java_saga, "reference_acemq_libraries", 1, |mq| {
+    place(1).await?;
+});

@@ -220,3 +220,15 @@ async fn hidden_builder_prefetches_two_per_handler_but_at_least_twenty() {
         assert_eq!(step.stats().await.unwrap().waiting, RUNS - held);
     }
 }
+
+#[tokio::test]
+async fn description_is_logged_and_leaves_queue_name() {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let (fixture, seen) = in_memory().await;
+    let steps = Pipeline::builder(&fixture.mq, &*fixture.name).with_state(seen);
+    let line = steps.step("a", shout).described_as("for people").last("b", note).start();
+    let line = line.await.unwrap();
+    assert_eq!(line.step("a").unwrap().description(), Some("for people"));
+    assert_eq!(fixture.ready(&fixture.queue("a")).await, 0);
+    assert_eq!(log.lines_with(&["2 steps: a (for people) | b"]).len(), 1);
+}
