@@ -13,6 +13,8 @@ use tokio::{
     time::timeout,
 };
 
+#[cfg(feature = "_postgres")]
+use super::location::Location;
 use crate::database::{DialectOf, SqlDatabase, limits::TransactionLimits as _};
 
 /// Shorter than the timeout of a store call, so that the error names the pool.
@@ -41,6 +43,9 @@ pub(crate) struct PoolState {
     /// The sessions' own values of the settings that transactions tighten.
     #[cfg(feature = "_postgres")]
     pub(crate) settings: tokio::sync::OnceCell<Vec<(String, u64)>>,
+    /// Where the pool led when it was last asked.
+    #[cfg(feature = "_postgres")]
+    pub(super) location: Mutex<Option<Location>>,
 }
 
 impl PoolState {
@@ -67,6 +72,8 @@ impl PoolState {
             extra_connection: Semaphore::new(1),
             #[cfg(feature = "_postgres")]
             settings: tokio::sync::OnceCell::new(),
+            #[cfg(feature = "_postgres")]
+            location: Mutex::default(),
         }
     }
 
@@ -105,6 +112,18 @@ pub(crate) struct HandlerPermit {
 /// handler at a time anyway.
 pub(crate) fn size<DB: SqlDatabase>(pool: &Pool<DB>) -> Option<usize> {
     DialectOf::<DB>::IS_REMOTE.then(|| pool.options().get_max_connections() as usize)
+}
+
+/// Whether a pool's timeout can be due to other users of this pool. An unreachable database and any
+/// other pool fail with the same error. A pool of one is filled by the handler's own transaction.
+pub(crate) fn is_contended(max_size: usize, open: usize, idle: usize) -> bool {
+    max_size > 1 && open >= max_size && idle == 0
+}
+
+/// [`is_contended`] for a sqlx pool.
+pub(crate) fn is_pool_contended<DB: SqlDatabase>(pool: &Pool<DB>) -> bool {
+    let max_size = pool.options().get_max_connections() as usize;
+    is_contended(max_size, pool.size() as usize, pool.num_idle())
 }
 
 /// Runs `work` on a connection outside the pool, all of whose connections may be blocked.

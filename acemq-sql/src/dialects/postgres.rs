@@ -9,12 +9,13 @@
 
 mod checkpoints;
 mod idempotency;
-mod introspect;
+pub(crate) mod introspect;
 mod leader_lock;
 mod notify;
 mod outbox;
 mod saga;
 mod schemas;
+mod setup;
 mod syntax;
 mod text;
 pub(crate) mod transaction;

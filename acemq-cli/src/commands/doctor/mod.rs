@@ -9,6 +9,7 @@ mod policies;
 mod queues;
 mod retries;
 mod sagas;
+mod search_path;
 mod settings;
 mod stores;
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::{
     CLOSE_TIMEOUT, clock,
     finding::{Finding, Status},
-    sagas,
+    sagas, search_path,
 };
 use crate::{
     context::Context,
@@ -95,6 +95,11 @@ impl Stores {
         context: &Context,
     ) {
         findings.extend(clock::of_database(database).await);
+        if let Database::Postgres(pool) = database {
+            let tables = self.outbox_tables().into_iter().chain(self.saga_tables());
+            let names = Vec::from_iter(tables.map(|table| table.name));
+            findings.extend(search_path::check(pool, &names).await);
+        }
         let max_attempts = self.max_attempts(context);
         for table in self.outbox_tables() {
             let checked = on_database!(database, pool => outbox(pool, &table, max_attempts).await);

@@ -8,6 +8,8 @@ mod saga;
 mod saga_cancel;
 mod saga_halt;
 mod schemas;
+mod search_path;
+mod turkish;
 
 use std::{
     fmt::Write as _,
