@@ -182,7 +182,7 @@ fn with_gauges<T>(measure: impl Future<Output = Result<T>>) -> Result<T> {
         sleep(WARM_UP).await;
         let is_sampled =
             recorder.snapshotter().snapshot().into_vec().iter().any(|(key, .., value)| {
-                key.key().name() == "acemq_saga_halted" && *value == DebugValue::Gauge(0.0.into())
+                key.key().name() == "acemq.saga.halted" && *value == DebugValue::Gauge(0.0.into())
             });
         ensure!(is_sampled, "the workers have not sampled their gauges");
         Ok(())
