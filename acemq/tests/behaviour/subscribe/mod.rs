@@ -6,8 +6,12 @@ mod failing_key;
 mod marked_errors;
 mod outages;
 mod partitions;
+mod rights;
+mod rivals;
 mod scaling;
 mod sharing;
+mod temporary;
+mod wrapped_store;
 
 use std::{
     future::pending,
