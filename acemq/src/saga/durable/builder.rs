@@ -114,7 +114,9 @@ impl<In, S: SagaStore, State> DurableSagaBuilder<In, S, State> {
         mut self,
         earlier: DurableSaga<EarlierIn, EarlierOut, S>,
     ) -> Self {
-        self.draft.earlier.push(earlier.engine);
+        for definition in earlier.engine.definitions() {
+            self.draft.earlier.push((Arc::clone(&earlier.engine.saga), Arc::clone(definition)));
+        }
         self
     }
 
@@ -224,15 +226,14 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
     /// [`with_earlier`](DurableSagaBuilder::with_earlier).
     pub fn build(self) -> Result<DurableSaga<In, N, S>> {
         let Draft { saga, store, settings, mut steps, earlier, .. } = self.finish_step();
-        if let Some(other) = earlier.iter().find(|earlier| *earlier.saga != saga) {
+        if let Some((other, _)) = earlier.iter().find(|(name, _)| **name != saga) {
             let reason = format!(
-                "`with_earlier` got the saga \"{}\"; one with another name needs its own worker",
-                other.saga
+                "`with_earlier` got the saga \"{other}\"; one with another name needs its own worker"
             );
             return Err(build_error(&saga, &reason));
         }
         default_retries::lift_limit_from_pivot(&mut steps);
-        let earlier = earlier.iter().flat_map(|earlier| earlier.definitions()).cloned().collect();
+        let earlier = earlier.into_iter().map(|(_, definition)| definition).collect();
         let engine = Engine::new(saga, store, Definition::new(steps, settings), earlier);
         validation::validate(&engine)?;
         for step in &engine.newest.steps {
@@ -264,7 +265,8 @@ pub(super) struct Draft<S, State> {
     store: S,
     settings: Settings,
     pub(super) steps: Vec<Step<S>>,
-    earlier: Vec<Arc<Engine<S>>>,
+    /// Each earlier definition, with the name of its saga.
+    earlier: Vec<(Arc<str>, Arc<Definition<S>>)>,
     pub(super) state: Arc<State>,
 }
 

@@ -100,9 +100,9 @@ pub trait TransactionalSagaStore: SagaStore {
     /// Rolls back a transaction that the step did not return, and waits for completion.
     fn roll_back(&self, hold: Self::Hold) -> impl Future<Output = ()> + Send;
 
-    /// Like `roll_back`, after a step's error. Returns whether the connection was lost, which the
-    /// error may not show.
-    #[doc(hidden)]
+    /// Like [`roll_back`](Self::roll_back), after a step's error. Returns whether the connection was
+    /// lost, which the error may not show. The default returns `false`, so such a loss can use an
+    /// attempt.
     fn recover(&self, hold: Self::Hold) -> impl Future<Output = bool> + Send {
         async move {
             self.roll_back(hold).await;
