@@ -1,18 +1,12 @@
 //! Where a PostgreSQL connection leads.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
-use sqlx::Pool;
-use tokio::time::timeout;
-
-use super::{link::Link, pool_state::PoolState, session::Session};
+use super::link::Link;
 use crate::{
     database::SqlDatabase,
     sql::{columns::columns, statement::Statement, table::Table},
 };
-
-/// How long a call waits for a pool's location.
-pub(crate) const LOCATION_WAIT: Duration = Duration::from_secs(5);
 
 columns!(LocationColumns { table, database, search_path, server_started, is_pooled });
 
@@ -25,7 +19,7 @@ const LOCATION: LocationColumns<'_> = LocationColumns {
     // It tells two servers apart. A standby has none, because a load balancer may send the query to one.
     server_started: "CASE WHEN NOT pg_is_in_recovery() \
         THEN to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US') END",
-    // A pooler shows as in `introspect`.
+    // A pooler shows as in `postgres_layout`.
     is_pooled: "(count(*) < 2)::int::bigint",
 };
 
@@ -66,30 +60,6 @@ impl Location {
             server_started: row.text(LocationColumns::server_started),
             is_pooled: row.flag(LocationColumns::is_pooled),
         })
-    }
-
-    /// Asks a connection of the pool, and remembers the answer.
-    pub(crate) async fn of_pool<DB: SqlDatabase>(
-        pool: &Pool<DB>,
-        table: Option<&Table>,
-    ) -> sqlx::Result<Self> {
-        let mut session = Session::new(pool);
-        let link = &mut Link::<DB>::Sqlx(session.connection().await?);
-        let location = Self::find(link, table).await?;
-        *PoolState::of(pool).location.lock() = Some(location.clone());
-        Ok(location)
-    }
-
-    /// Remembers a PostgreSQL pool's location while the caller holds no connection. After a failure,
-    /// the call that needs it asks again.
-    pub(crate) async fn learn<DB: SqlDatabase>(pool: &Pool<DB>) {
-        if DB::NAME == "PostgreSQL" && Self::remembered(pool).is_none() {
-            let _ = timeout(LOCATION_WAIT, Box::pin(Self::of_pool(pool, None))).await;
-        }
-    }
-
-    pub(crate) fn remembered<DB: SqlDatabase>(pool: &Pool<DB>) -> Option<Self> {
-        PoolState::of(pool).location.lock().clone()
     }
 
     /// Whether both connections must find the same table under this name.

@@ -9,7 +9,7 @@
 
 mod checkpoints;
 mod idempotency;
-pub(crate) mod introspect;
+mod introspect;
 mod leader_lock;
 mod notify;
 mod outbox;

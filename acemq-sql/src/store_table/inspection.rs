@@ -15,7 +15,7 @@ use tokio::{runtime::Handle, time::timeout};
 
 use super::{Inspected, StoreSql, StoreTable, on_all_tables};
 #[cfg(feature = "_postgres")]
-use crate::{connection::location::Location, dialects::postgres::introspect::read_layout};
+use crate::connection::{location::Location, postgres_layout::read_layout};
 use crate::{
     connection::{failure::failed, link::Link, session::Session},
     database::{Catalog, DialectOf, SqlDatabase},

@@ -10,11 +10,7 @@ use tokio::time::timeout;
 
 use super::{StoreSql, StoreTable, inspection::RECHECK_TIMEOUT};
 use crate::{
-    connection::{
-        failure::failed,
-        link::Link,
-        location::{LOCATION_WAIT, Location},
-    },
+    connection::{failure::failed, link::Link, location::Location, pool_location::LOCATION_WAIT},
     database::SqlDatabase,
 };
 
