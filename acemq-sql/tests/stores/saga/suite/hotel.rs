@@ -166,6 +166,8 @@ pub(super) fn booking<S: TransactionalSagaStore<Transaction = Tx>>(
         .transactional_step("hold", hold)
         .transactional_compensation(release)
         .external_step("charge", charge, refund)
+        // The default for the default lease. The undo of a cancelled call waits for both.
+        .timeout(lease / 2)
         .wait_until("confirmed", TWO_DAYS, confirmed)
         .transactional_step("ticket", ticket)
         .build()
