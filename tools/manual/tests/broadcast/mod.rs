@@ -1,7 +1,6 @@
 //! Runs the recipe for an event that every replica hears.
 
 use acemq::management::Management;
-use anyhow::ensure;
 use testkit::{BrokerVersion, Proxy, VirtualHost, eventually};
 
 use crate::DEADLINE;
@@ -34,19 +33,30 @@ async fn every_replica_hears_and_no_queue_stays_on_rabbitmq_4() -> anyhow::Resul
         anyhow::Ok(())
     };
     change(1).await?;
+    let management = Management::at(host.management_url()).build()?;
+    let lists = async |count| management.queues().await.is_ok_and(|queues| queues.len() == count);
+    eventually("each replica has three queues", DEADLINE, async || lists(6).await).await;
 
+    // After a quick reconnect, the broker can still hold these for the old connection.
     network.cut().await;
+    eventually("its queues are gone", DEADLINE, async || lists(3).await).await;
+    let holder = acemq::connect(host.url()).await?;
+    for suffix in ["dlq", "parked"] {
+        let queue = Queue::new(format!("{}.{suffix}", consumers[1].queue())).exclusive();
+        eventually("it is held", DEADLINE, async || holder.declare_queue(&queue).await.is_ok())
+            .await;
+    }
     network.restore().await;
     let has_resumed = async || consumers[1].counters().losses > 0 && vanishing.is_ready();
     eventually("it has reconnected", DEADLINE, has_resumed).await;
+    holder.close().await?;
+    eventually("they are released", DEADLINE, async || lists(4).await).await;
     change(2).await?;
+    eventually("parking has restored them", DEADLINE, async || lists(6).await).await;
 
-    let management = Management::at(host.management_url()).build()?;
-    ensure!(management.queues().await?.len() == 6);
     stopping.close().await?;
     // The broker cannot tell this from a killed process.
     network.cut().await;
-    let is_empty = async || management.queues().await.is_ok_and(|queues| queues.is_empty());
-    eventually("no queue is left", DEADLINE, is_empty).await;
+    eventually("no queue is left", DEADLINE, async || lists(0).await).await;
     Ok(())
 }
