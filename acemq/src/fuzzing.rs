@@ -67,6 +67,26 @@ pub fn saga_journal(input: &[u8]) {
     saga::fuzzing::resume(&String::from_utf8_lossy(input));
 }
 
+/// Stores a body and a key as the portable stores do. Both must be recoverable, or the key hashed.
+#[cfg(feature = "portable")]
+pub fn portable_key(input: &[u8]) {
+    use crate::portable::encoding;
+
+    let text = encoding::text(input);
+    assert!(text.bytes().all(|byte| matches!(byte, b' '..=b'~') && !b"'?\\".contains(&byte)));
+    assert_eq!(encoding::to_bytes(&text), input);
+
+    let key = String::from_utf8_lossy(input);
+    assert!(encoding::to_bytes(&key).len() <= key.len());
+    let stored = encoding::key(&key);
+    assert!(stored.len() <= encoding::KEY_WIDTH);
+    assert!(stored.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase()));
+    match stored.strip_prefix("%h") {
+        Some(hash) => assert_eq!(hash, crate::util::sha256_hex(key.as_bytes())),
+        None => assert_eq!(encoding::to_bytes(&stored), key.as_bytes()),
+    }
+}
+
 fn received(table: &[u8]) -> Option<Received> {
     Some(Received::read(amqp::delivery(table)?, "queue".into(), Clock::start()))
 }

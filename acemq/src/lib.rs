@@ -86,12 +86,14 @@
 //! | `amqp-ring`, `management-ring` | `amqp` and `management` on ring instead of aws-lc, for applications whose rustls uses ring. Turn the default features off |
 //! | `actuator` | metrics, health and info endpoints, standalone or as an axum 0.8 router |
 //! | `avro` | Avro codecs, using apache-avro 0.22 |
+//! | `conformance` | a test suite for your own store or SQL client |
 //! | `cron` | [recurring] messages by cron expression and time zone |
 //! | `dev-certificates` | certificate generation for development and tests |
 //! | `encryption` | message body encryption |
 //! | `management` | a read-only client for RabbitMQ's management API |
 //! | `object-store` | claim checks in S3, Azure, Google Cloud and other object storage |
 //! | `opentelemetry` | W3C trace context propagation and messaging spans, for tracing-opentelemetry 0.34 |
+//! | `portable` | an inbox and an outbox on any SQL database, such as H2 |
 //! | `protobuf` | the Protobuf codec, for prost 0.14 |
 //! | `toml`, `xml`, `yaml` | those codecs. The default decoder, [`AnyFormat`], then accepts them too |
 
@@ -99,9 +101,9 @@
 
 // A module imports only from lower layers. `tests.rs` reads this list and checks every import.
 //
-// layer 11: fuzzing partition
+// layer 11: conformance fuzzing partition
 // layer 10: maintenance pipeline recurring replay request scheduler subscribe
-// layer  9: consume saga streams testing
+// layer  9: consume portable saga streams testing
 // layer  8: handler
 // layer  7: actuator publish
 // layer  6: claim_check encryption health outbox topology
@@ -118,6 +120,8 @@ extern crate self as acemq;
 pub mod actuator;
 pub mod claim_check;
 pub mod codec;
+#[cfg(feature = "conformance")]
+pub mod conformance;
 pub mod connection;
 pub mod consume;
 #[cfg(feature = "encryption")]
@@ -138,6 +142,8 @@ pub mod management;
 pub mod outbox;
 pub mod partition;
 pub mod pipeline;
+#[cfg(feature = "portable")]
+pub mod portable;
 pub mod publish;
 pub mod recurring;
 pub mod replay;

@@ -76,10 +76,10 @@ pub use self::{
 use crate::error::{Error, ErrorKind, Result};
 
 /// The default time before another consumer may take over a claim.
-const DEFAULT_LEASE: Duration = Duration::from_secs(5 * 60);
+pub(crate) const DEFAULT_LEASE: Duration = Duration::from_secs(5 * 60);
 
 /// The default time for which a confirmed key is kept.
-const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The result of [`IdempotencyStore::try_claim`].
 #[derive(Clone, Debug, PartialEq, Eq)]

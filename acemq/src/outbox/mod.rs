@@ -48,7 +48,7 @@ mod json;
 mod lock;
 mod memory;
 mod order;
-mod record;
+pub(crate) mod record;
 pub(crate) mod recurring;
 mod relay;
 mod sample;

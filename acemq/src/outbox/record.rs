@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The width of the id column, in bytes.
-const MAX_ID: usize = 64;
+pub(crate) const MAX_ID: usize = 64;
 /// The limit of an AMQP short string and of its column, in bytes.
 const MAX_SHORT: usize = 255;
 /// Stores `allow_unroutable` among the headers, because the table has no column for it. A relay
@@ -398,7 +398,7 @@ impl fmt::Display for Identity<'_> {
 }
 
 /// The current time in whole microseconds, as databases store it. Strictly increasing.
-fn next_created_at() -> SystemTime {
+pub(crate) fn next_created_at() -> SystemTime {
     // Process-wide, because two publishers may add records to one transaction.
     static LAST: AtomicI64 = AtomicI64::new(0);
     let now = SystemTime::now()

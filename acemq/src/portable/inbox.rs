@@ -1,0 +1,222 @@
+//! The inbox. A claim is an insert, and a failed insert is explained by looking for the row, so no
+//! result depends on an error code.
+
+mod lease;
+pub(super) mod transactional;
+
+use std::{fmt, time::Duration};
+
+use super::{
+    connection::{Connection, Control, Value},
+    database::Database,
+    encoding,
+    failure::Fault,
+    pool::{Rows, Session},
+    schema::{Column, Schema},
+    table::Table,
+};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    idempotency::{DEFAULT_LEASE, DEFAULT_RETENTION, TypedClaim, TypedKey},
+};
+
+const SCHEMA: Schema = Schema {
+    default_name: "acemq_portable_inbox",
+    columns: &[
+        ("state", Column::Text(16)),
+        ("token", Column::Text(64)),
+        ("type_tag", Column::Text(192)),
+        ("expires_at", Column::Integer),
+    ],
+    index: "expires_at",
+};
+const MIN_DURATION: Duration = Duration::from_millis(1);
+/// An insert is repeated if the row that refused it has expired or vanished.
+const MAX_INSERTS: usize = 3;
+
+/// An inbox on any SQL database, for [`in_transaction`](crate::Subscribe::in_transaction) and
+/// [`idempotent`](crate::ConsumerBuilder::idempotent). See the [module](super) for an example.
+///
+/// Before its first use, it tries its table with a throwaway row. It fails with
+/// [`ErrorKind::Config`] if the client or the table would give wrong results.
+#[must_use]
+pub struct PortableInbox<C> {
+    table: Table<C>,
+    lease: Duration,
+    retention: Duration,
+    /// Starts the tokens of this store and its clones.
+    name: String,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Mode {
+    Lease,
+    Transaction,
+}
+
+enum Taken<C> {
+    Owned { session: Session<C>, token: String },
+    Confirmed,
+    InProgress,
+}
+
+struct Row {
+    is_confirmed: bool,
+    has_expired: bool,
+    token: String,
+    tag: String,
+}
+
+impl Row {
+    fn read(mut rows: Rows) -> Result<Option<Self>> {
+        let Some(row) = rows.pop() else { return Ok(None) };
+        let [state, token, tag, expires_at] = encoding::to_columns(row)?;
+        Ok(Some(Self {
+            is_confirmed: state == "confirmed",
+            has_expired: encoding::to_number::<i64>(&expires_at)? <= encoding::now(),
+            token,
+            tag: encoding::to_string(&tag),
+        }))
+    }
+}
+
+impl<C: Connection> PortableInbox<C> {
+    /// Creates an inbox in the table `acemq_portable_inbox`. It does not connect yet.
+    pub fn new(database: Database<C>) -> Self {
+        Self {
+            table: Table::new(database, &SCHEMA),
+            lease: DEFAULT_LEASE,
+            retention: DEFAULT_RETENTION,
+            name: encoding::token(),
+        }
+    }
+
+    /// Sets the table, as `TABLE` or `SCHEMA.TABLE`.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] unless each part is a plain identifier of at most 50 characters.
+    pub fn table(self, name: &str) -> Result<Self> {
+        Ok(Self { table: self.table.named(name)?, ..self })
+    }
+
+    /// Sets how long a claim of `idempotent` lasts before another consumer may take it over. Default
+    /// 5 minutes, at least 1 ms.
+    pub fn lease(self, lease: Duration) -> Self {
+        Self { lease: lease.max(MIN_DURATION), ..self }
+    }
+
+    /// Sets how long confirmed keys are kept. Default 24 hours; at least 1 ms, at most 100 years.
+    pub fn retention(self, retention: Duration) -> Self {
+        Self { retention: retention.max(MIN_DURATION), ..self }
+    }
+
+    /// The statements that create the table and its index, for a migration.
+    #[must_use]
+    pub fn schema_statements(&self) -> Vec<String> {
+        self.table.statements()
+    }
+
+    /// Creates the table unless it exists, and tries it. Replicas may call this concurrently.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] if the table cannot be created or would give wrong results, and
+    /// [`ErrorKind::Store`] if the database is unavailable.
+    ///
+    /// # Cancellation
+    /// On a database without transactional DDL, dropping the future can leave out the index.
+    pub async fn create_table_if_absent(&self) -> Result<()> {
+        self.table.create_if_absent().await
+    }
+
+    fn insert_sql(&self) -> String {
+        format!("INSERT INTO {} ({}) VALUES (?, ?, ?, ?, ?)", self.table, SCHEMA.column_list())
+    }
+
+    fn select_sql(&self) -> String {
+        format!("SELECT state, token, type_tag, expires_at FROM {} WHERE id = ?", self.table)
+    }
+
+    /// A failed insert is alone in its transaction and is rolled back, so it does not matter whether
+    /// the database aborts the statement or the transaction.
+    async fn take(&self, key: &TypedKey, mode: Mode) -> TypedClaim<Taken<C>> {
+        let table = &self.table;
+        let failed = || table.failed("claim a key in");
+        let id = stored_id(key.key())?;
+        let token = self.name.clone() + &encoding::token();
+        let session = table.session().await?;
+        let mut outcome = Ok(Ok(Taken::InProgress));
+        for _ in 0..MAX_INSERTS {
+            let row = match mode {
+                Mode::Lease => new_row(key, "claimed", &token, self.lease)?,
+                Mode::Transaction => {
+                    session.control(Control::Begin).await.map_err(failed())?;
+                    new_row(key, "confirmed", &token, self.retention)?
+                }
+            };
+            let Err(refusal) = session.execute(&self.insert_sql(), &row).await else {
+                return Ok(Ok(Taken::Owned { session, token }));
+            };
+            // If the connection has not survived the insert, the insert's error is the cause.
+            let refused = || failed()(refusal.clone());
+            if mode == Mode::Transaction {
+                session.control(Control::Rollback).await.map_err(|_| refused())?;
+            }
+            outcome = Ok(Ok(Taken::InProgress));
+            if refusal.fault == Some(Fault::Contention) {
+                break;
+            }
+            let rows = session.query(&self.select_sql(), &row[..1]).await.map_err(|_| refused())?;
+            match Row::read(rows)? {
+                None => outcome = Err(refused()),
+                Some(row) if row.has_expired => {
+                    let delete = format!("DELETE FROM {table} WHERE id = ? AND expires_at <= ?");
+                    let values = [id.clone(), encoding::now().into()];
+                    let deleted = session.execute(&delete, &values).await.map_err(failed())?;
+                    if deleted > 0 && !row.is_confirmed {
+                        tracing::warn!(%table, key = key.key(), "taking over an expired claim");
+                    }
+                }
+                Some(row) if row.is_confirmed => {
+                    outcome = Ok(key.check(Some(&row.tag)).map(|()| Taken::Confirmed));
+                    break;
+                }
+                Some(_) => break,
+            }
+        }
+        session.release();
+        outcome
+    }
+}
+
+fn stored_id(key: &str) -> Result<Value> {
+    if key.is_empty() {
+        return Err(Error::new(ErrorKind::Config, "cannot use an empty idempotency key"));
+    }
+    Ok(encoding::key(key).into())
+}
+
+fn new_row(key: &TypedKey, state: &str, token: &str, lifetime: Duration) -> Result<[Value; 5]> {
+    Ok([
+        stored_id(key.key())?,
+        state.into(),
+        token.into(),
+        encoding::text(key.tag().unwrap_or_default()).into(),
+        encoding::after(lifetime).into(),
+    ])
+}
+
+impl<C> Clone for PortableInbox<C> {
+    fn clone(&self) -> Self {
+        Self { table: self.table.clone(), name: self.name.clone(), ..*self }
+    }
+}
+
+impl<C> fmt::Debug for PortableInbox<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PortableInbox")
+            .field("table", &self.table.to_string())
+            .field("lease", &self.lease)
+            .field("retention", &self.retention)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,111 @@
+//! The inbox as a lease, for effects outside the database.
+
+use std::time::Duration;
+
+use super::{Mode, PortableInbox, Row, Taken, new_row, stored_id};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    idempotency::{Claim, IdempotencyStore, Lease, TypedClaim, TypedKey},
+    portable::{connection::Connection, encoding},
+};
+
+const IS_HELD: &str = "id = ? AND state = 'claimed' AND token = ?";
+
+impl<C: Connection> IdempotencyStore for PortableInbox<C> {
+    async fn claim(&self, key: &str) -> Result<bool> {
+        Ok(matches!(self.try_claim(key).await?, Claim::Owned(_)))
+    }
+
+    async fn try_claim(&self, key: &str) -> Result<Claim> {
+        Ok(self.try_claim_typed(&TypedKey::untyped(key)).await?.unwrap_or(Claim::AlreadyConfirmed))
+    }
+
+    async fn try_claim_typed(&self, key: &TypedKey) -> TypedClaim<Claim> {
+        Ok(self.take(key, Mode::Lease).await?.map(|taken| match taken {
+            Taken::Owned { session, token } => {
+                session.release();
+                Claim::Owned(Lease::typed(key.clone(), token))
+            }
+            Taken::Confirmed => Claim::AlreadyConfirmed,
+            Taken::InProgress => Claim::InProgress,
+        }))
+    }
+
+    async fn is_confirmed(&self, key: &str) -> Result<bool> {
+        Ok(self.row(key).await?.is_some_and(|row| row.is_confirmed && !row.has_expired))
+    }
+
+    async fn confirm(&self, lease: &Lease) -> Result<()> {
+        let table = &self.table;
+        let row = new_row(lease.typed_key(), "confirmed", lease.token(), self.retention)?;
+        let [id, state, _, tag, expires_at] = row.clone();
+        let sql =
+            format!("UPDATE {table} SET state = ?, type_tag = ?, expires_at = ? WHERE id = ?");
+        if table.execute(&sql, &[state, tag, expires_at, id]).await? == 0 {
+            // The claim has expired and was purged.
+            table.execute(&self.insert_sql(), &row).await?;
+        }
+        Ok(())
+    }
+
+    async fn release(&self, lease: &Lease) -> Result<()> {
+        let Some(token) = self.token_of(lease).await? else { return Ok(()) };
+        let sql = format!("DELETE FROM {} WHERE {IS_HELD}", self.table);
+        self.table.execute(&sql, &[stored_id(lease.key())?, token.into()]).await.map(drop)
+    }
+
+    async fn renew(&self, lease: &Lease) -> Result<bool> {
+        let Some(token) = self.token_of(lease).await? else { return Ok(false) };
+        let sql = format!("UPDATE {} SET expires_at = ? WHERE {IS_HELD}", self.table);
+        let values = [encoding::after(self.lease).into(), stored_id(lease.key())?, token.into()];
+        Ok(self.table.execute(&sql, &values).await? > 0)
+    }
+
+    async fn check(&self) -> Result<()> {
+        self.table.check().await
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        Some(self.lease)
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        Some(self.retention)
+    }
+
+    async fn purge_expired(&self) -> Result<u64> {
+        self.table.purge("expires_at <= ?", &[encoding::now().into()]).await
+    }
+
+    async fn size(&self) -> Result<u64> {
+        let sql = format!("SELECT COUNT(*) FROM {}", self.table);
+        let [count] = self.table.query(&sql, &[]).await?.pop().unwrap_or_default();
+        encoding::to_number(&count)
+    }
+}
+
+impl<C: Connection> PortableInbox<C> {
+    async fn row(&self, key: &str) -> Result<Option<Row>> {
+        let rows = self.table.query::<4>(&self.select_sql(), &[stored_id(key)?]).await?;
+        Row::read(rows.into_iter().map(Vec::from).collect())
+    }
+
+    /// A lease without a token stands for this store's claim, if there is one.
+    async fn token_of(&self, lease: &Lease) -> Result<Option<String>> {
+        if !lease.token().is_empty() {
+            return Ok(Some(lease.token().to_owned()));
+        }
+        match self.row(lease.key()).await?.filter(|row| !row.is_confirmed) {
+            Some(row) if row.token.starts_with(&self.name) => Ok(Some(row.token)),
+            Some(row) if !row.has_expired => {
+                let text = format!(
+                    "cannot change the claim on key {:?}: another store holds it; pass the lease \
+                     that `try_claim` returned",
+                    lease.key()
+                );
+                Err(Error::new(ErrorKind::Conflict, text))
+            }
+            _ => Ok(None),
+        }
+    }
+}
