@@ -13,6 +13,10 @@ packages_for() {
         postgres) command -v pg_ctlcluster >/dev/null || echo postgresql ;;
         mariadb) [ -x /usr/sbin/mariadbd ] || echo mariadb-server ;;
         pgbouncer) [ -x /usr/sbin/pgbouncer ] || echo pgbouncer ;;
+        h2)
+            [ -e /usr/share/java/h2.jar ] || echo libh2-java
+            command -v java >/dev/null || echo default-jre-headless
+            ;;
         nginx) [ -x /usr/sbin/nginx ] || echo nginx ;;
         python) has_venv || echo python3-venv ;;
         node) command -v npm >/dev/null || echo npm ;;

@@ -181,7 +181,7 @@ start_servers() {
     prepare_node
     prepare_mysql
     prepare_promtool
-    if can_install; then install_packages_for pgbouncer; fi
+    if can_install; then install_packages_for pgbouncer h2; fi
     if can_install; then install_nginx; fi
     if runs_checks && can_install; then install_packages_for chromium; fi
     require_servers
@@ -234,6 +234,7 @@ require_servers() {
     fi
     [ -z "${ACEMQ_TEST_MYSQL_ROOT:-}" ] || require+=,own-mysql
     [ ! -x /usr/sbin/pgbouncer ] || require+=,pgbouncer
+    [ -n "$(packages_for h2)" ] || require+=,h2
     [ -z "${ACEMQ_TEST_PROMTOOL:-}" ] || require+=,promtool
     [ ! -x /usr/sbin/nginx ] || require+=,nginx
     if runs_checks; then require+=,chromium; fi
@@ -280,7 +281,7 @@ print_plan() {
     esac
     if [ "$tier" != lints ]; then
         find_missing
-        needs=("${missing[@]}" pgbouncer nginx)
+        needs=("${missing[@]}" pgbouncer h2 nginx)
         if python_is_missing || mysql_is_missing; then needs+=(python); fi
         if node_is_missing; then needs+=(node); fi
         if in_namespaces true; then needs+=(chaos); fi

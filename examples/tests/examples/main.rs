@@ -7,9 +7,11 @@
 )]
 
 mod booking;
+mod conformance;
 mod deploys;
 mod frameworks;
 mod fulfilment;
+mod portable;
 mod pricing;
 mod support;
 mod web_shop;
