@@ -14,6 +14,7 @@ mod ordered_latency;
 mod ordering_key;
 mod partitions;
 mod pipeline;
+mod portable;
 mod program_relay;
 mod publish_pipelined;
 mod publish_serial;
@@ -56,6 +57,7 @@ pub(crate) fn all() -> Vec<Row> {
         coalesced::rows(),
         transactional::rows(),
         driver::rows(),
+        portable::rows(),
         batch::rows(),
         sharing::rows(),
         ordering_key::rows(),
