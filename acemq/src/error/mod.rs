@@ -218,6 +218,17 @@ impl Error {
         Self(self.0.clone())
     }
 
+    /// Like [`with_quoted_source`](Self::with_quoted_source), for a cause of several errors.
+    #[cfg(feature = "portable")]
+    pub(crate) fn with_shared_source(
+        mut self,
+        source: Arc<dyn std::error::Error + Send + Sync>,
+    ) -> Self {
+        self.0.quotes_cause = true;
+        self.0.cause = Some(source);
+        self
+    }
+
     pub(crate) fn with_message_id(mut self, id: impl Into<String>) -> Self {
         self.0.message_id = Some(id.into());
         self

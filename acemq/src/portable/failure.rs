@@ -54,8 +54,9 @@ impl Failure {
 
     pub(super) fn during(self, operation: &str) -> Error {
         let error = Error::new(ErrorKind::Store, format!("cannot {operation}: {self}"));
+        let error = error.with_shared_source(self.cause);
         match self.fault {
-            Some(fault) => error.with_source(fault),
+            Some(fault) => error.with_hint(fault),
             None => error,
         }
     }

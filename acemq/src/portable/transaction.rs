@@ -55,7 +55,8 @@ impl<C: Connection> Tx<C> {
     ///
     /// # Errors
     /// [`ErrorKind::Store`] if this or an earlier call has failed, panicked or exceeded the
-    /// [timeout](super::Database::timeout). [`ErrorKind::Closed`] if the transaction has ended.
+    /// [timeout](super::Database::timeout); [`Error::get_ref`] has the client's error.
+    /// [`ErrorKind::Closed`] if the transaction has ended.
     pub async fn call<T: Send + 'static>(
         &mut self,
         call: impl AsyncFnOnce(&mut C) -> Result<T, C::Error> + Send + 'static,

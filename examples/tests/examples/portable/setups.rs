@@ -111,7 +111,9 @@ async fn refused_commit_fails_and_unanswered_one_is_in_doubt() -> Result<()> {
     let database = postgres::database(&network.url_for(server.url()));
     execute(&database, "CREATE TABLE effects (id BIGINT UNIQUE INITIALLY DEFERRED)").await?;
     let refused = execute(&database, "INSERT INTO effects VALUES (1), (1)").await;
-    ensure!(refused.map_err(|error| error.kind()) == Err(ErrorKind::Store));
+    let refused = refused.err().context("the ids repeat")?;
+    ensure!(refused.kind() == ErrorKind::Store);
+    ensure!(refused.get_ref().is_some_and(|cause| cause.is::<sqlx::Error>()));
 
     let mut tx = database.begin().await?;
     tx.execute("INSERT INTO effects VALUES (1)", &[]).await?;
