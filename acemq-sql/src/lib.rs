@@ -115,6 +115,8 @@ pub use crate::dialects::sqlite::{
     SqliteIdempotency, SqliteOutbox, SqliteSagaStore, SqliteSchemaRegistry,
     SqliteStreamCheckpoints, SqliteTx,
 };
+#[doc(hidden)]
+pub use crate::sql::table_fault::TableFault;
 pub use crate::{
     database::SqlDatabase,
     stores::{

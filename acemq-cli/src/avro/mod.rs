@@ -17,7 +17,7 @@ use crate::{
     database::{Database, on_database},
     failure::Result,
     search::unwrapped,
-    store::BEFORE_THE_SQL,
+    store::without_ddl,
 };
 
 pub(crate) const CONTENT_TYPE: &str = "application/vnd.acemq.avro";
@@ -136,9 +136,7 @@ impl Registry {
                 // Most services have no registry.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => {
-                    let text = error.to_string();
-                    let fault = BEFORE_THE_SQL.iter().find_map(|end| text.split_once(end));
-                    return Err(fault.map_or(&*text, |(fault, _sql)| fault).to_owned());
+                    return Err(without_ddl(&error));
                 }
             }
         }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use acemq::ErrorKind;
+use acemq_sql::TableFault;
 use clap::Args;
 use tokio::time::timeout;
 
@@ -23,9 +24,6 @@ use crate::{
 
 /// The timeout for closing the pool.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The phrases in library errors that precede a table's SQL, which the CLI leaves to `schema`.
-pub(crate) const BEFORE_THE_SQL: [&str; 2] =
-    ["; create it in a migration with", "; choose another table"];
 
 // Identifies a store.
 #[derive(Args, Debug)]
@@ -134,7 +132,7 @@ impl Store<'_> {
 
     fn explain(&self, error: acemq::Error) -> Failure {
         let (kind, text) = (error.kind(), error.to_string());
-        let Some((fault, _sql)) = BEFORE_THE_SQL.iter().find_map(|end| text.split_once(end)) else {
+        let Some(fault) = TableFault::of(&error) else {
             return match kind {
                 ErrorKind::TooLarge | ErrorKind::Encode => Failure::usage(text),
                 ErrorKind::Store => {
@@ -143,7 +141,7 @@ impl Store<'_> {
                 _ => error.into(),
             };
         };
-        let failure = Failure::new(Exit::of(kind), fault).help(format!(
+        let failure = Failure::new(Exit::of(kind), fault.to_string()).help(format!(
             "check the URL, --table and --schema; {} prints the SQL that creates the table",
             self.command("schema")
         ));
@@ -153,6 +151,11 @@ impl Store<'_> {
             _ => failure,
         }
     }
+}
+
+/// An error's text without a table's DDL, which the CLI leaves to `schema`.
+pub(crate) fn without_ddl(error: &acemq::Error) -> String {
+    TableFault::of(error).map_or_else(|| error.to_string(), ToString::to_string)
 }
 
 /// The failure of a command that needs `--yes`.

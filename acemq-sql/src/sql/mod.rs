@@ -12,4 +12,5 @@ pub(crate) mod shape;
 pub(crate) mod statement;
 pub(crate) mod syntax;
 pub(crate) mod table;
+pub(crate) mod table_fault;
 pub(crate) mod time;

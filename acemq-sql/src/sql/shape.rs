@@ -5,6 +5,7 @@ use acemq::{Error, ErrorKind, Result};
 use super::{
     layout::{Column, ColumnKind, Layout, Times},
     table::Table,
+    table_fault::TableFault,
 };
 
 /// The columns and keys that a table must have.
@@ -78,16 +79,18 @@ impl Shape {
         mut layout: Layout,
         create: &[String],
     ) -> Result<Layout> {
-        let refused = |kind, why: String| {
-            Err(Error::new(kind, format!("cannot use {} table {table}: {why}", self.role)))
-        };
+        let unusable = |why: &str| format!("cannot use {} table {table}: {why}", self.role);
         let create = create.join("; ");
         if let Some(why) = layout.unsupported {
-            return refused(ErrorKind::Config, why);
+            return Err(Error::new(ErrorKind::Config, unusable(&why)));
         }
         if layout.columns.is_empty() {
-            let why = format!("it does not exist; create it in a migration with: {create}");
-            return refused(ErrorKind::NotFound, why);
+            let fix = format!("create it in a migration with: {create}");
+            return Err(TableFault::error(
+                ErrorKind::NotFound,
+                unusable("it does not exist"),
+                &fix,
+            ));
         }
         let mut faults = std::mem::take(&mut layout.faults);
         faults.extend(self.faults(&layout));
@@ -99,11 +102,9 @@ impl Shape {
         if faults.is_empty() {
             return Ok(layout);
         }
-        let why = format!(
-            "its layout is incompatible: {}; choose another table name, or create it with: {create}",
-            faults.join("; ")
-        );
-        refused(ErrorKind::Config, why)
+        let fault = unusable(&format!("its layout is incompatible: {}", faults.join("; ")));
+        let fix = format!("choose another table name, or create it with: {create}");
+        Err(TableFault::error(ErrorKind::Config, fault, &fix))
     }
 
     /// Describes each problem with the columns.

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use acemq::{
     SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus, SharedOutboxStore,
 };
-use acemq_sql::{OutboxEntry, RecordState, SqlDatabase, SqlOutbox, SqlSagaStore};
+use acemq_sql::{OutboxEntry, RecordState, SqlDatabase, SqlOutbox, SqlSagaStore, TableFault};
 use sqlx::Pool;
 use tokio::time::timeout;
 
@@ -22,7 +22,6 @@ use crate::{
     database::{Database, TableArguments, at_table, on_database},
     exit::Exit,
     failure::{Failure, Result, is_lost},
-    store::BEFORE_THE_SQL,
 };
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -229,17 +228,13 @@ pub(super) async fn bounded_call<T>(call: impl Future<Output = acemq::Result<T>>
         )
         .help("check for a transaction that locks the table; a change may still take effect")
     })?;
-    answer.map_err(|error| {
-        let text = error.to_string();
-        match BEFORE_THE_SQL.iter().find_map(|end| text.split_once(end)) {
-            Some((fault, _sql)) => Failure::new(Exit::of(error.kind()), fault).help(
-                "check the database URL, or name the table with --outbox-table or --saga-table",
-            ),
-            None if is_lost(&error) => {
-                Failure::new(Exit::Unreachable, format!("the database is unavailable: {text}"))
-                    .help("check that it is running; the console reconnects automatically")
-            }
-            None => error.into(),
+    answer.map_err(|error| match TableFault::of(&error) {
+        Some(fault) => Failure::new(Exit::of(error.kind()), fault.to_string())
+            .help("check the database URL, or name the table with --outbox-table or --saga-table"),
+        None if is_lost(&error) => {
+            Failure::new(Exit::Unreachable, format!("the database is unavailable: {error}"))
+                .help("check that it is running; the console reconnects automatically")
         }
+        None => error.into(),
     })
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use acemq::{ErrorKind, OutboxStore as _};
-use acemq_sql::{SqlDatabase, SqlOutbox};
+use acemq_sql::{SqlDatabase, SqlOutbox, TableFault};
 use clap::Args;
 use sqlx::Pool;
 use tokio::time::timeout;
@@ -20,7 +20,6 @@ use crate::{
     failure::{Failure, Result},
     output::{counted, elapsed},
     rotation::Rotating,
-    store::BEFORE_THE_SQL,
 };
 
 /// A record that waits for longer than this is late.
@@ -151,9 +150,8 @@ impl Table<'_> {
             return Status::Unknown
                 .of(check, format!("table {} is missing or hidden from this user", self.name));
         }
-        let text = error.to_string();
-        let failure = match BEFORE_THE_SQL.iter().find_map(|end| text.split_once(end)) {
-            Some((fault, _sql)) => Failure::new(Exit::of(error.kind()), fault)
+        let failure = match TableFault::of(&error) {
+            Some(fault) => Failure::new(Exit::of(error.kind()), fault.to_string())
                 .help("check the URL and table name, and that the migrations have run"),
             None => error.into(),
         };

@@ -7,7 +7,7 @@ use acemq::{
     RelayState,
 };
 use acemq_sql::{
-    MySqlOutbox, OutboxInspection, PostgresOutbox, SqlDatabase, SqlOutbox, SqliteOutbox,
+    MySqlOutbox, OutboxInspection, PostgresOutbox, SqlDatabase, SqlOutbox, SqliteOutbox, TableFault,
 };
 use serde_json::json;
 use tokio::{
@@ -25,7 +25,6 @@ use crate::{
     exit::Exit,
     failure::{Failure, Result},
     rotation::Rotating,
-    store::BEFORE_THE_SQL,
 };
 
 /// The minimum and maximum time between purges.
@@ -123,10 +122,8 @@ impl Outbox {
                 "run the service's migration to create the table, or choose another with \
                  --table",
             ),
-            ErrorKind::Config if error.to_string().contains(BEFORE_THE_SQL[1]) => {
-                Failure::from(error)
-                    .help("`acemq outbox schema` prints the columns; --table selects another table")
-            }
+            ErrorKind::Config if TableFault::of(&error).is_some() => Failure::from(error)
+                .help("`acemq outbox schema` prints the columns; --table selects another table"),
             _ => Failure::from(error),
         })?;
         let mut text = format!(

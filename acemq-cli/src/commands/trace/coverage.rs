@@ -6,7 +6,7 @@ use acemq::ErrorKind;
 use tokio::time::timeout;
 
 use super::sources::{Sources, Table, may_lag};
-use crate::{failure::is_lost, store::BEFORE_THE_SQL};
+use crate::{failure::is_lost, store::without_ddl};
 
 /// Lets the server's statement timeout end a call first.
 const GRACE: Duration = Duration::from_secs(2);
@@ -76,11 +76,7 @@ impl<'a> Coverage<'a> {
                 self.gap(format!("database {name} is unavailable: {error}"));
                 return None;
             }
-            Ok(Err(error)) => {
-                let text = error.to_string();
-                let fault = BEFORE_THE_SQL.iter().find_map(|end| text.split_once(end));
-                fault.map_or(&*text, |(fault, _sql)| fault).to_owned()
-            }
+            Ok(Err(error)) => without_ddl(&error),
             Err(_elapsed) => format!("no response within {limit:?}"),
         };
         self.failed.insert(key(table));
