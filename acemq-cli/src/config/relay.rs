@@ -21,6 +21,7 @@ pub(crate) enum Order {
     /// In order per ordering key; one active relay per table
     PerOrderingKey,
     /// Per exchange and routing key, not ordering key; one active relay
+    #[value(hide = true)]
     PerKey,
     /// In order across the table; one active relay per table
     Strict,

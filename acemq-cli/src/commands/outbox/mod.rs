@@ -60,7 +60,7 @@ enum Action {
         #[command(flatten)]
         migration: Migration,
         /// Include the index for `relay --order per-key`
-        #[arg(long)]
+        #[arg(long, hide = true)]
         indexed_by_key: bool,
     },
 }
