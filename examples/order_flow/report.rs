@@ -71,6 +71,7 @@ pub struct Report {
     parked: u64,
     seconds: f64,
     handled_per_second: f64,
+    /// From commit to handled, which is mostly the wait in the demo's own backlog.
     p50_milliseconds: f64,
     p99_milliseconds: f64,
     /// The consistency checks that failed.
@@ -210,8 +211,19 @@ impl Report {
             println!("{what:<26}{number:>10}");
         }
         println!("{:<26}{:>10.0}", "handled per second", self.handled_per_second);
-        println!("{:<26}{:>10.1} ms", "commit to handled, p50", self.p50_milliseconds);
-        println!("{:<26}{:>10.1} ms", "commit to handled, p99", self.p99_milliseconds);
+        if !self.wrong.is_empty() {
+            return;
+        }
+        println!();
+        println!(
+            "Each order committed with its event, which a relay published and a consumer handled."
+        );
+        println!(
+            "Verified: {} orders were charged once, {} were dead-lettered or parked, and none was lost.",
+            self.handled,
+            self.dead_lettered + self.parked
+        );
+        println!("Next: build your own service with docs/guide/tutorial.md.");
     }
 
     /// Fails if a consistency check failed.

@@ -74,6 +74,7 @@ fn main_job_runs_embedded_without_arguments() {
             "no line says {name} {value}:\n{table}"
         );
     }
+    assert!(table.contains("none was lost") && table.ends_with("tutorial.md.\n"), "{table}");
 }
 
 #[test]
