@@ -172,7 +172,8 @@ impl WorkerSlot<'_> {
             if AssertUnwindSafe(handle).catch_unwind().await.is_ok() {
                 return;
             }
-            // A tracing layer, for example. Neither the worker nor the delivery may be lost.
+            // A tracing layer, for example. Neither the worker nor the delivery may be lost, so the
+            // handler may run twice.
             tracing::error!(queue = %cx.queue, "a settlement panicked");
             let is_held = self.token.is_unsettled() && self.halt.get().is_none();
             if !(is_held && self.token.keep_after(received, AFTER_PANIC).await && self.is_open()) {

@@ -80,7 +80,7 @@ pub(super) fn gauge(key: &Key) -> Gauge {
 }
 
 /// Whether a recorder is installed. `metrics` has no such query, but the recorder that it falls
-/// back to has no fields in which to keep a value.
+/// back to has no fields in which to keep a value. Any zero-sized recorder therefore counts as none.
 pub(crate) fn is_recording() -> bool {
     with_recorder(|recorder| size_of_val(recorder) > 0)
 }

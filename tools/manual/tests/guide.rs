@@ -333,3 +333,29 @@ example!(own_store, "how_to_own_store", 2, |mq| {
 example!(java_saga, "reference_acemq_libraries", 1, |mq| {
     place(1).await?;
 });
+
+#[expect(dead_code, reason = "its `main` takes a fixed port, and waits for a signal")]
+mod service_template {
+    use acemq::outbox::OutboxStore as _;
+
+    use super::{DEADLINE, MemoryBroker, database, ensure, eventually};
+
+    manual::block!("guide_shutdown", 1);
+
+    #[tokio::test]
+    async fn hourly_report_is_handled() -> anyhow::Result<()> {
+        let broker = MemoryBroker::new();
+        let mq = acemq::connect(broker.url()).await?;
+        let (_, outbox) = database().await?;
+        let (_jobs, (billing, relay)) = tokio::try_join!(
+            start_jobs(mq.clone(), outbox.clone()),
+            start_messaging(mq.clone(), outbox.clone())
+        )?;
+        let is_scheduled = async || outbox.counts().await.is_ok_and(|counts| counts.scheduled > 0);
+        eventually("a report is scheduled", DEADLINE, is_scheduled).await;
+        outbox.fast_forward(Duration::from_secs(3_600)).await?;
+        eventually("it is handled", DEADLINE, async || billing.counters().acknowledged > 0).await;
+        ensure!(relay.failed() == 0);
+        Ok(mq.close().await?)
+    }
+}

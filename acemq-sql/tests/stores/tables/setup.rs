@@ -59,7 +59,7 @@ async fn complete_tables_are_not_locked() {
 
 // promise: SU-3
 #[tokio::test]
-async fn missing_index_of_busy_table_is_named_and_blocks_no_writer() {
+async fn missing_index_of_busy_table_is_named_and_fails_no_writer() {
     let Some(database) = Database::create().await else { return };
     let running = database.outbox().await;
     let pool = match database.allows_concurrent_writers() {
