@@ -20,6 +20,7 @@ mod report;
 mod row;
 mod rows;
 mod stats;
+mod typed;
 mod usage;
 
 use std::{thread, time::Instant};

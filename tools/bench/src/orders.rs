@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use acemq::{ConsumerBuilder, Message, RawBytes};
+use acemq::{Client, ConsumerBuilder, Message, RawBytes, consume::Router};
 use acemq_sql::{HandlerTransaction, PostgresIdempotency};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
@@ -11,7 +11,8 @@ use sqlx::{AssertSqlSafe, Executor as _, PgPool, Postgres, SqlSafeStr as _, SqlS
 use crate::{
     bench::{Bench, table_name},
     countdown::Countdown,
-    rows::close,
+    rows::{PREFETCH, close},
+    typed::{OrderPlaced, predeclared},
 };
 
 pub(crate) const BATCH: u16 = 100;
@@ -75,7 +76,24 @@ impl Orders {
         shared(format!("INSERT INTO {} (id, item) SELECT unnest($1), 'a book'", self.orders))
     }
 
-    /// Consumes `messages` messages, with one transaction each.
+    /// Subscribes to `messages` events, with one transaction each.
+    pub(crate) async fn subscribe(
+        &self,
+        mq: &Client,
+        queue: &str,
+        handlers: usize,
+        messages: usize,
+    ) -> Result<()> {
+        let left = Countdown::new(messages);
+        let router = Router::with_state((self.insert_one(), Arc::clone(&left))).on_event(place);
+        let subscribe =
+            mq.subscribe(queue, router).concurrency(handlers).consumer(predeclared(PREFETCH));
+        let consumer = subscribe.in_transaction(self.store.clone()).await?;
+        left.ended().await;
+        close(&consumer, messages).await
+    }
+
+    /// Consumes `messages` messages of bytes, with one transaction each.
     pub(crate) async fn one_by_one(&self, builder: Builder, messages: usize) -> Result<()> {
         let left = Countdown::new(messages);
         let builder = builder.with_state((self.insert_one(), Arc::clone(&left)));
@@ -93,6 +111,16 @@ impl Orders {
         left.ended().await;
         close(&consumer, messages).await
     }
+}
+
+async fn place(
+    (insert, left): (SqlStr, Arc<Countdown>),
+    order: Message<OrderPlaced>,
+    tx: &mut Transaction,
+) -> Result<()> {
+    sqlx::query(insert).bind(order.id()).execute(&mut **tx).await?;
+    left.count();
+    Ok(())
 }
 
 async fn insert_one(

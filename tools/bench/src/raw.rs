@@ -119,24 +119,29 @@ pub(crate) async fn publish_many(
     Ok(())
 }
 
-/// Consumes messages, and acknowledges all that have arrived with one unawaited frame. The broker has
-/// every ack when this returns.
-pub(crate) async fn consume(
-    channel: Channel,
-    queue: String,
-    messages: usize,
-    prefetch: u16,
-) -> Result<()> {
-    consume_bodies(channel, queue, messages, prefetch, body().len()).await
-}
-
-/// Like [`consume`], for bodies of `size` bytes.
+/// Consumes bodies of `size` bytes, and acknowledges all that have arrived with one unawaited frame.
+/// The broker has every ack when this returns.
 pub(crate) async fn consume_bodies(
     channel: Channel,
     queue: String,
     messages: usize,
     prefetch: u16,
     size: usize,
+) -> Result<()> {
+    let check = |body: &[u8]| {
+        ensure!(body.len() == size, "a body of {} bytes", body.len());
+        Ok(())
+    };
+    consume_with(channel, queue, messages, prefetch, check).await
+}
+
+/// Like [`consume_bodies`], and passes each body to `read`.
+pub(crate) async fn consume_with(
+    channel: Channel,
+    queue: String,
+    messages: usize,
+    prefetch: u16,
+    read: impl Fn(&[u8]) -> Result<()>,
 ) -> Result<()> {
     channel.basic_qos(prefetch, BasicQosOptions::default()).await?;
     let options = BasicConsumeOptions::default();
@@ -147,7 +152,7 @@ pub(crate) async fn consume_bodies(
         let mut last_tag = 0;
         for delivery in deliveries {
             let delivery = delivery?;
-            ensure!(delivery.data.len() == size, "a body of {} bytes", delivery.data.len());
+            read(&delivery.data)?;
             last_tag = delivery.delivery_tag;
         }
         // The first poll queues the frame.

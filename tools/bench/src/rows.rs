@@ -23,13 +23,14 @@ mod relay;
 mod request;
 mod retry;
 mod saga;
+mod saga_commits;
 mod scheduler;
 mod sharing;
 mod timer;
 mod transactional;
 
 pub(crate) use self::{
-    consume::{close, consumer},
+    consume::{PREFETCH, close, consumer},
     relay::baseline::in_batches as baseline_relay,
 };
 use crate::row::Row;
@@ -49,6 +50,7 @@ pub(crate) fn all() -> Vec<Row> {
         add::rows(),
         timer::rows(),
         saga::rows(),
+        saga_commits::rows(),
         relay::rows(),
         commit_to_broker::rows(),
         program_relay::rows(),

@@ -2,38 +2,39 @@
 
 use std::sync::Arc;
 
-use acemq::{Client, Consumer, ConsumerBuilder, Decode, Message, RawBytes};
+use acemq::{Client, Consumer, ConsumerBuilder, Decode, Message, RawBytes, consume::Router};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 
 use crate::{
-    bench::{Bench, QueueKind, body},
+    bench::{Bench, QueueKind},
     countdown::Countdown,
     finding::Measure,
     pairs::{Pair, alternate},
     raw,
     row::Row,
+    typed::{OrderPlaced, predeclared, time_backlog},
 };
 
-const ABOUT: &str = "a consumer of bytes with prefetch 200 and 200 counting handlers, against \
-    lapin with prefetch 200 and merged, unawaited acks; from subscribing until the broker \
-    has every ack; both consume messages that acemq published";
+const ABOUT: &str = "`subscribe` to a typed event with prefetch 200 and 200 counting handlers, \
+    against lapin and serde_json with prefetch 200 and merged, unawaited acks; from subscribing \
+    until the broker has every ack; both consume events that acemq published";
 const IN_ORDER: &str = "as `consume/quorum`, with one handler at a time, which keeps the order";
 const DEFAULTS: &str = "as `consume/quorum`, with default settings (prefetch 20, one handler), \
     against lapin with the same prefetch";
 
 pub(super) const DEFAULT_PREFETCH: u16 = 20;
-pub(super) const PREFETCH: u16 = 200;
+pub(crate) const PREFETCH: u16 = 200;
 pub(super) const MANY_HANDLERS: usize = 200;
 const ONE_HANDLER: usize = 1;
 
 pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::throughput_at_least(0.95);
     let concurrent = QueueKind::BOTH.map(|kind| {
-        let pairs = async move |bench: &Bench| run(bench, kind, MANY_HANDLERS).await;
+        let pairs = async move |bench: &Bench| run(bench, kind, PREFETCH, MANY_HANDLERS).await;
         Row::compare(format!("consume/{kind}"), ABOUT, limit, pairs).rounds(9).messages(6_000)
     });
-    let in_order = async |bench: &Bench| run(bench, QueueKind::Quorum, ONE_HANDLER).await;
+    let in_order = async |bench: &Bench| run(bench, QueueKind::Quorum, PREFETCH, ONE_HANDLER).await;
     let others = [
         Row::compare("consume/in-order/quorum", IN_ORDER, Measure::FOR_INFORMATION, in_order)
             .messages(6_000),
@@ -47,43 +48,35 @@ pub(super) fn rows() -> Vec<Row> {
     concurrent.into_iter().chain(others).collect()
 }
 
-async fn run(bench: &Bench, kind: QueueKind, handlers: usize) -> Result<Vec<Pair>> {
-    let (mq, messages) = (&bench.mq, bench.messages);
+async fn run(bench: &Bench, kind: QueueKind, prefetch: u16, handlers: usize) -> Result<Vec<Pair>> {
+    let messages = bench.messages;
+    let decode = |body: &[u8]| Ok(serde_json::from_slice::<OrderPlaced>(body).map(drop)?);
+    let subscribe = |mq: Client, queue| async move {
+        let left = Countdown::new(messages);
+        let subscribe = mq.subscribe(queue, Router::with_state(Arc::clone(&left)).on_event(count));
+        let consumer = subscribe.concurrency(handlers).consumer(predeclared(prefetch)).await?;
+        left.ended().await;
+        close(&consumer, messages).await
+    };
     alternate(
         bench.rounds,
         async || {
             let channel = bench.raw.consuming().await?;
-            let work = |queue| raw::consume(channel, queue, messages, PREFETCH);
-            bench.time_consuming(mq, kind, work).await
+            let work = |_, queue| raw::consume_with(channel, queue, messages, prefetch, decode);
+            time_backlog(bench, kind, work).await
         },
-        async || {
-            let work = |queue| consume(mq.clone(), queue, messages, handlers);
-            bench.time_consuming(mq, kind, work).await
-        },
+        async || time_backlog(bench, kind, subscribe).await,
     )
     .await
 }
 
 async fn defaults(bench: &Bench) -> Result<Vec<Pair>> {
-    let (mq, messages) = (&bench.mq, bench.messages);
-    alternate(
-        bench.rounds,
-        async || {
-            let channel = bench.raw.consuming().await?;
-            let work = |queue| raw::consume(channel, queue, messages, DEFAULT_PREFETCH);
-            bench.time_consuming(mq, QueueKind::Quorum, work).await
-        },
-        async || {
-            let work =
-                |queue: String| handle_all(default_consumer(mq, &queue), messages, body().len());
-            bench.time_consuming(mq, QueueKind::Quorum, work).await
-        },
-    )
-    .await
+    run(bench, QueueKind::Quorum, DEFAULT_PREFETCH, ONE_HANDLER).await
 }
 
-async fn consume(mq: Client, queue: String, messages: usize, handlers: usize) -> Result<()> {
-    handle_all(consumer(&mq, &queue, handlers), messages, body().len()).await
+async fn count(left: Arc<Countdown>, _: Message<OrderPlaced>) -> Result<()> {
+    left.count();
+    Ok(())
 }
 
 pub(crate) fn consumer(

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use acemq::Message;
+use acemq::{Client, Message, consume::Router};
 use acemq_sql::driver::Tx;
 use anyhow::Result;
-use bytes::Bytes;
 use deadpool_postgres::{Manager, Pool, tokio_postgres::NoTls};
-use sqlx::SqlStr;
+use sqlx::{
+    PgPool, SqlStr,
+    postgres::{PgConnectOptions, PgSslMode},
+};
 
-use super::consume::{close, consumer};
+use super::consume::{PREFETCH, close};
 use crate::{
     bench::{Bench, QueueKind::Classic},
     countdown::Countdown,
@@ -17,11 +19,11 @@ use crate::{
     orders::Orders,
     pairs::{Pair, Side, alternate_sides},
     row::Row,
+    typed::{OrderPlaced, predeclared, time_backlog},
 };
 
-const ABOUT: &str = "`start_in_transaction` with a handler that inserts an order through the \
-    tokio-postgres adapter, against the same handler through sqlx; pools of equal size with their \
-    default settings, 8 handlers, PostgreSQL, a classic queue, prefetch 200";
+const ABOUT: &str = "as `exactly-once/8-handlers`, through the tokio-postgres adapter against \
+    sqlx; pools of equal size with their default settings, both without TLS";
 const HANDLERS: usize = 8;
 
 pub(super) fn rows() -> Vec<Row> {
@@ -33,28 +35,33 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 async fn run(bench: &Bench) -> Result<Vec<Pair>> {
-    let (tables, messages) = (Arc::new(Orders::create(bench).await?), bench.messages);
+    let messages = bench.messages;
+    let without_tls = bench.postgres.parse::<PgConnectOptions>()?.ssl_mode(PgSslMode::Disable);
+    let tables = Arc::new(Orders::create_in(PgPool::connect_with(without_tls).await?).await?);
     let pool = Pool::builder(Manager::new(bench.postgres.parse()?, NoTls));
     let pool = pool.max_size(tables.pool.options().get_max_connections().try_into()?).build()?;
     // Like the sqlx pool, it starts with its connections open.
     futures_util::future::try_join_all((0..pool.status().max_size).map(|_| pool.get())).await?;
     let inbox = tables.store.clone().driver(pool);
     let reading = async |side| {
-        let work = |queue: String| {
-            let (tables, inbox, mq) = (Arc::clone(&tables), inbox.clone(), bench.mq.clone());
+        let work = |mq: Client, queue: String| {
+            let tables = Arc::clone(&tables);
+            let inbox = inbox.clone();
             async move {
-                let builder = consumer(&mq, &queue, HANDLERS);
                 if matches!(side, Side::Reference) {
-                    return tables.one_by_one(builder, messages).await;
+                    return tables.subscribe(&mq, &queue, HANDLERS, messages).await;
                 }
                 let left = Countdown::new(messages);
-                let builder = builder.with_state((tables.insert_one(), Arc::clone(&left)));
-                let consumer = builder.start_in_transaction(inbox, insert_one).await?;
+                let router = Router::with_state((tables.insert_one(), Arc::clone(&left)));
+                let subscribe =
+                    mq.subscribe(queue, router.on_event(insert_one)).concurrency(HANDLERS);
+                let consumer =
+                    subscribe.consumer(predeclared(PREFETCH)).in_transaction(inbox).await?;
                 left.ended().await;
                 close(&consumer, messages).await
             }
         };
-        let took = bench.time_consuming(&bench.mq, Classic, work).await?;
+        let took = time_backlog(bench, Classic, work).await?;
         tables.check_and_clear(messages).await?;
         Ok(took)
     };
@@ -65,10 +72,10 @@ async fn run(bench: &Bench) -> Result<Vec<Pair>> {
 
 async fn insert_one(
     (insert, left): (SqlStr, Arc<Countdown>),
-    message: Message<Bytes>,
-    tx: Tx<Pool>,
-) -> Result<Tx<Pool>> {
+    message: Message<OrderPlaced>,
+    tx: &mut Tx<Pool>,
+) -> Result<()> {
     tx.execute(&tx.prepare_cached(insert.as_str()).await?, &[&message.id()]).await?;
     left.count();
-    Ok(tx)
+    Ok(())
 }

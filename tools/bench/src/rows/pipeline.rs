@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use acemq::{Client, HandlerError, Message, RawBytes};
+use acemq::{Client, ConsumerBuilder, Message, RawBytes, pipeline::Pipeline};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -11,15 +11,16 @@ use crate::{
     bench::{Bench, body, wait_for_depth},
     countdown::Countdown,
     finding::Measure,
+    ledger,
     pairs::{Pair, Reading, alternate, timed},
     raw,
     row::Row,
 };
 
-const ABOUT: &str = "three steps that forward bytes, each with one handler and prefetch 200, \
-    against three lapin loops with prefetch 200 that republish to the next queue with the route \
-    position incremented and acknowledge after the pipelined confirm; quorum queues; from \
-    subscribing until the broker has every ack; both forward messages that acemq published";
+const ABOUT: &str = "`Pipeline::builder` with three steps that forward bytes, each with one handler \
+    and prefetch 200, against three lapin loops with prefetch 200 that republish to the next queue \
+    with the route position incremented and acknowledge after the pipelined confirm; quorum queues; \
+    from the start until the broker has every ack; both forward messages that acemq published";
 
 const STEPS: [&str; 3] = ["validate", "reserve", "dispatch"];
 const PREFETCH: u16 = 200;
@@ -66,7 +67,7 @@ async fn time_pipeline(
     let mq = &bench.mq;
     let name = format!("acemq-bench-{}", uuid::Uuid::new_v4());
     // Started once to declare the exchange and queues.
-    let entry = start(mq, &name, true, |_| std::future::ready(Ok(()))).await?;
+    let entry = start(mq, &name, true, Countdown::new(1)).await?;
     entry.close().await?;
     let body = body();
     let sent = stream::iter(0..bench.messages)
@@ -78,11 +79,7 @@ async fn time_pipeline(
     wait_for_depth(mq, &format!("{name}.{}", STEPS[0]), bench.messages).await?;
     let reading = measure(name.clone()).await?;
     for step in STEPS {
-        let queue = format!("{name}.{step}");
-        wait_for_depth(mq, &queue, 0).await?;
-        for suffix in ["", ".dlq", ".parked"] {
-            mq.delete_queue(&format!("{queue}{suffix}")).await?;
-        }
+        ledger::delete_queues(mq, &format!("{name}.{step}")).await?;
     }
     mq.delete_exchange(&name).await?;
     Ok(reading)
@@ -90,14 +87,7 @@ async fn time_pipeline(
 
 async fn move_through(mq: Client, name: String, messages: usize) -> Result<()> {
     let left = Countdown::new(messages);
-    let counted = Arc::clone(&left);
-    let pipeline = start(&mq, &name, false, move |message| {
-        if message.payload().len() == body().len() {
-            counted.count();
-        }
-        std::future::ready(Ok(()))
-    })
-    .await?;
+    let pipeline = start(&mq, &name, false, Arc::clone(&left)).await?;
     left.ended().await;
     pipeline.close().await?;
     let counters = pipeline.counters();
@@ -108,29 +98,34 @@ async fn move_through(mq: Client, name: String, messages: usize) -> Result<()> {
     Ok(())
 }
 
-async fn start<Fut>(
+async fn start(
     mq: &Client,
     name: &str,
-    declare: bool,
-    last: impl Fn(Message<Bytes>) -> Fut + Send + Sync + 'static,
-) -> acemq::Result<acemq::Pipeline<Bytes>>
-where
-    Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
-{
+    declares: bool,
+    left: Arc<Countdown>,
+) -> acemq::Result<Pipeline<Bytes>> {
     let [first, second, third] = STEPS;
-    mq.pipeline(name)
-        .declare(declare)
+    let tune = move |consumer: ConsumerBuilder<()>| consumer.declare(declares).prefetch(PREFETCH);
+    Pipeline::builder(mq, name)
+        .with_state(left)
         .codec(RawBytes::default())
         .step(first, forward)
-        .prefetch(PREFETCH)
+        .consumer(tune)
         .step(second, forward)
-        .prefetch(PREFETCH)
-        .last(third, last)
-        .prefetch(PREFETCH)
+        .consumer(tune)
+        .last(third, count)
+        .consumer(tune)
         .start()
         .await
 }
 
-async fn forward(message: Message<Bytes>) -> Result<Option<Bytes>, HandlerError> {
+async fn count(left: Arc<Countdown>, message: Message<Bytes>) -> Result<()> {
+    if message.payload().len() == body().len() {
+        left.count();
+    }
+    Ok(())
+}
+
+async fn forward(_: Arc<Countdown>, message: Message<Bytes>) -> Result<Option<Bytes>> {
     Ok(Some(message.into_payload()))
 }

@@ -6,7 +6,7 @@ mod client;
 use std::sync::Arc;
 
 use acemq::{
-    Consumer, Event, Message, OutboxRelay,
+    Client, ConsumerBuilder, Message, OutboxRelay,
     consume::Router,
     idempotency::SharedIdempotencyStore,
     outbox::{OutboxStore as _, SharedOutboxStore},
@@ -17,13 +17,12 @@ use anyhow::{Result, ensure};
 use sqlx::{AssertSqlSafe, Executor as _};
 
 use crate::{
-    bench::{
-        Bench, QueueKind::Quorum, body, declare, publisher, queue_name, table_name, wait_for_depth,
-    },
+    bench::{Bench, QueueKind::Quorum, body, declare, publisher, table_name, wait_for_depth},
     finding::Measure,
     ledger, outbox,
-    pairs::{Pair, Reading, Side, alternate_sides, timed},
+    pairs::{Pair, Side, alternate_sides, timed},
     row::Row,
+    typed::{OrderPlaced, ignore, time_backlog},
 };
 
 const TRANSACTION: &str = "`subscribe` with `in_transaction` on `PortableInbox`, against \
@@ -40,14 +39,6 @@ enum Mode {
     Lease,
 }
 
-#[derive(serde::Serialize, serde::Deserialize)]
-struct Posted(i64);
-
-impl Event for Posted {
-    const EXCHANGE: &str = "acemq-bench-portable";
-    const TYPE: &str = "entry.posted";
-}
-
 pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::throughput_at_least(0.5);
     let row = |name, about, mode| {
@@ -60,23 +51,27 @@ pub(super) fn rows() -> Vec<Row> {
     ]
 }
 
-async fn insert_native(table: Arc<str>, entry: Message<Posted>, tx: &mut PostgresTx) -> Result<()> {
+async fn insert_native(
+    table: Arc<str>,
+    order: Message<OrderPlaced>,
+    tx: &mut PostgresTx,
+) -> Result<()> {
     let insert = sqlx::query(AssertSqlSafe(format!("INSERT INTO {table} VALUES ($1)")));
-    insert.bind(entry.payload().0).execute(&mut **tx).await?;
+    insert.bind(order.payload().id).execute(&mut **tx).await?;
     Ok(())
 }
 
 async fn insert_portable(
     table: Arc<str>,
-    entry: Message<Posted>,
+    order: Message<OrderPlaced>,
     tx: &mut Tx<client::Postgres>,
 ) -> Result<()> {
-    tx.execute(&format!("INSERT INTO {table} VALUES (?)"), &[entry.payload().0.into()]).await?;
+    tx.execute(&format!("INSERT INTO {table} VALUES (?)"), &[order.payload().id.into()]).await?;
     Ok(())
 }
 
 async fn inbox(bench: &Bench, mode: Mode) -> Result<Vec<Pair>> {
-    let mq = &bench.mq;
+    let messages = bench.messages;
     let pool = bench.postgres_pool().await?;
     let tables = [(); 3].map(|()| table_name());
     let [native_keys, portable_keys, effects] = &tables;
@@ -87,34 +82,35 @@ async fn inbox(bench: &Bench, mode: Mode) -> Result<Vec<Pair>> {
     pool.execute(AssertSqlSafe(format!("CREATE TABLE {effects} (id BIGINT PRIMARY KEY)"))).await?;
 
     let reading = async |side| {
-        let queue = queue_name();
         let state = Arc::<str>::from(effects.as_str());
+        let native = native.clone();
+        let portable = portable.clone();
         let (store, keys) = match side {
             Side::Reference => (SharedIdempotencyStore::new(native.clone()), native_keys),
             Side::Acemq => (SharedIdempotencyStore::new(portable.clone()), portable_keys),
         };
-        let consumer = match (mode, side) {
-            (Mode::Transaction, Side::Reference) => {
-                let router = Router::with_state(state).on_event(insert_native);
-                mq.subscribe(&queue, router)
-                    .concurrency(HANDLERS)
-                    .in_transaction(native.clone())
-                    .await?
-            }
-            (Mode::Transaction, Side::Acemq) => {
-                let router = Router::with_state(state).on_event(insert_portable);
-                mq.subscribe(&queue, router)
-                    .concurrency(HANDLERS)
-                    .in_transaction(portable.clone())
-                    .await?
-            }
-            (Mode::Lease, _) => {
-                let router = Router::new().on_event(async |_: Message<Posted>| anyhow::Ok(()));
-                let subscribe = mq.subscribe(&queue, router).concurrency(HANDLERS);
-                subscribe.consumer(|consumer| consumer.idempotent(store)).await?
-            }
+        let consume = |mq: Client, queue: String| async move {
+            let tune =
+                |consumer: ConsumerBuilder<()>| consumer.declare(false).concurrency(HANDLERS);
+            let consumer = match (mode, side) {
+                (Mode::Transaction, Side::Reference) => {
+                    let router = Router::with_state(state).on_event(insert_native);
+                    mq.subscribe(queue, router).consumer(tune).in_transaction(native).await?
+                }
+                (Mode::Transaction, Side::Acemq) => {
+                    let router = Router::with_state(state).on_event(insert_portable);
+                    mq.subscribe(queue, router).consumer(tune).in_transaction(portable).await?
+                }
+                (Mode::Lease, _) => {
+                    let subscribe =
+                        mq.subscribe(queue, Router::new().on_event(ignore)).consumer(tune);
+                    subscribe.consumer(|consumer| consumer.idempotent(store)).await?
+                }
+            };
+            ledger::settled(&consumer, messages).await;
+            Ok(consumer.close().await?)
         };
-        let took = time_backlog(bench, &queue, consumer).await?;
+        let took = time_backlog(bench, Quorum, consume).await?;
         let written = if mode == Mode::Lease { keys } else { effects };
         let count = sqlx::query_scalar(AssertSqlSafe(format!("SELECT count(*) FROM {written}")));
         let rows: i64 = count.fetch_one(&pool).await?;
@@ -124,24 +120,7 @@ async fn inbox(bench: &Bench, mode: Mode) -> Result<Vec<Pair>> {
     };
     let pairs = alternate_sides(bench.rounds, reading).await;
     pool.execute(AssertSqlSafe(format!("DROP TABLE {}", tables.join(", ")))).await?;
-    mq.delete_exchange(Posted::EXCHANGE).await?;
     pairs
-}
-
-async fn time_backlog(bench: &Bench, queue: &str, consumer: Consumer) -> Result<Reading> {
-    let messages = bench.messages;
-    consumer.pause().await?;
-    let events = Vec::from_iter((0..).take(messages).map(Posted));
-    bench.mq.publisher::<Posted>("", queue).message_type(Posted::TYPE).send_all(&events).await?;
-    wait_for_depth(&bench.mq, queue, messages).await?;
-    let took = timed(async move {
-        consumer.resume().await?;
-        ledger::settled(&consumer, messages).await;
-        Ok(consumer.close().await?)
-    })
-    .await?;
-    ledger::delete_queues(&bench.mq, queue).await?;
-    Ok(took)
 }
 
 async fn relay(bench: &Bench) -> Result<Vec<Pair>> {

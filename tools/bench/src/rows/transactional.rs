@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use sqlx::{Executor as _, SqlStr};
 
-use super::consume::{PREFETCH, consumer};
+use super::consume::PREFETCH;
 use crate::{
     bench::{Bench, QueueKind::Classic},
     finding::Measure,
@@ -13,12 +13,13 @@ use crate::{
     pairs::{Pair, Reading, Side, alternate_sides},
     raw::{self, Raw},
     row::Row,
+    typed::{OrderPlaced, time_backlog},
 };
 
-const ABOUT: &str = "`start_in_transaction` with a handler that inserts an order, against the same \
-    guarantees on lapin and sqlx: the pool's ping, begin, the key with a bounded wait for its \
-    lock, the order, a savepoint that shows the transaction to be alive, commit, then the ack; \
-    PostgreSQL, a classic queue, prefetch 200";
+const ABOUT: &str = "`subscribe` to a typed event with `in_transaction` and a handler that inserts \
+    an order, against the same guarantees on lapin and sqlx: the pool's ping, begin, the key with a \
+    bounded wait for its lock, the order, a savepoint that shows the transaction to be alive, \
+    commit, then the ack; PostgreSQL, a classic queue, prefetch 200";
 const UNGUARDED: &str = "as `exactly-once/8-handlers`, against a reference that neither bounds its \
     wait for the lock nor checks that the transaction is alive";
 
@@ -68,19 +69,18 @@ async fn run(bench: &Bench, handlers: usize, statements: Statements) -> Result<V
 }
 
 async fn reading(bench: &Bench, shop: &Arc<Shop>, side: Side) -> Result<Reading> {
-    let (mq, messages) = (&bench.mq, bench.messages);
-    let work = |queue: String| {
-        let (shop, mq, raw) = (Arc::clone(shop), mq.clone(), bench.raw.clone());
+    let messages = bench.messages;
+    let work = |mq, queue: String| {
+        let shop = Arc::clone(shop);
+        let raw = bench.raw.clone();
         async move {
             match side {
-                Side::Acemq => {
-                    shop.tables.one_by_one(consumer(&mq, &queue, shop.handlers), messages).await
-                }
+                Side::Acemq => shop.tables.subscribe(&mq, &queue, shop.handlers, messages).await,
                 Side::Reference => shop.baseline(&raw, &queue, messages).await,
             }
         }
     };
-    let took = bench.time_consuming(mq, Classic, work).await?;
+    let took = time_backlog(bench, Classic, work).await?;
     shop.tables.check_and_clear(messages).await?;
     Ok(took)
 }
@@ -90,6 +90,7 @@ impl Shop {
         let (claim, order, channel) =
             (&self.claim(), &self.tables.insert_one(), raw.consuming().await?);
         raw::handle(channel, queue, messages, PREFETCH, self.handlers, |delivery| async move {
+            serde_json::from_slice::<OrderPlaced>(&delivery.data)?;
             let id = delivery.properties.message_id().as_ref().context("no id")?.as_str();
             let mut transaction = self.tables.pool.begin().await?;
             let claim = sqlx::query_scalar(claim.clone()).bind(format!("{queue}/{id}"));

@@ -1,0 +1,76 @@
+//! What a saga costs beyond the commits of its steps.
+
+use acemq::{Saga, saga::StepContext};
+use acemq_sql::{PostgresSagaStore, PostgresTx};
+use anyhow::{Result, ensure};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool, SqlStr};
+use uuid::Uuid;
+
+use crate::{
+    bench::{Bench, table_name},
+    finding::Measure,
+    orders::shared,
+    pairs::{Pair, Side, alternate_sides, timed},
+    row::Row,
+};
+
+const ABOUT: &str = "`run` of a saga with three transactional steps that each insert a row, against \
+    four plain sqlx transactions with one insert each; one instance at a time, PostgreSQL";
+const STEPS: usize = 3;
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![Row::compare("saga/3-steps", ABOUT, Measure::FOR_INFORMATION, run).rounds(9).messages(100)]
+}
+
+async fn insert((): (), step: StepContext<SqlStr>, tx: &mut PostgresTx) -> Result<()> {
+    sqlx::query(step.state().clone()).bind(step.id()).execute(&mut **tx).await?;
+    Ok(())
+}
+
+async fn commit_plainly(pool: &PgPool, insert: &SqlStr, id: &str) -> Result<()> {
+    for _ in 0..=STEPS {
+        let mut transaction = pool.begin().await?;
+        sqlx::query(insert.clone()).bind(id).execute(&mut *transaction).await?;
+        transaction.commit().await?;
+    }
+    Ok(())
+}
+
+async fn run(bench: &Bench) -> Result<Vec<Pair>> {
+    let pool = bench.postgres_pool().await?;
+    let [sagas, effects] = [table_name(), table_name()];
+    let store = PostgresSagaStore::new(pool.clone()).table(&sagas)?;
+    store.create_table_if_absent().await?;
+    pool.execute(AssertSqlSafe(format!("CREATE TABLE {effects} (id TEXT)"))).await?;
+    let statement = shared(format!("INSERT INTO {effects} VALUES ($1)"));
+    let saga = Saga::durable("order", store)
+        .with_state(statement.clone())
+        .transactional_step("reserve", insert)
+        .transactional_step("charge", insert)
+        .transactional_step("ship", insert)
+        .build()?;
+
+    let instances = bench.messages;
+    let reading = async |side| {
+        let saga = saga.clone();
+        let statement = statement.clone();
+        let plain = pool.clone();
+        let took = timed(async move {
+            for id in (0..instances).map(|_| Uuid::new_v4().to_string()) {
+                match side {
+                    Side::Acemq => ensure!(saga.run(&id, &()).await?.output().is_some()),
+                    Side::Reference => commit_plainly(&plain, &statement, &id).await?,
+                }
+            }
+            Ok(())
+        })
+        .await?;
+        let rows = pool.execute(AssertSqlSafe(format!("DELETE FROM {effects}"))).await?;
+        let expected = instances * if side == Side::Acemq { STEPS } else { STEPS + 1 };
+        ensure!(rows.rows_affected() == expected as u64, "{rows:?} instead of {expected}");
+        Ok(took)
+    };
+    let pairs = alternate_sides(bench.rounds, reading).await;
+    pool.execute(AssertSqlSafe(format!("DROP TABLE {sagas}, {effects}"))).await?;
+    pairs
+}
