@@ -115,5 +115,7 @@ mod tests {
         replay("routing_slip", |input| routing_slip(&client, input));
         replay("scheduled", scheduled);
         replay("saga_journal", saga_journal);
+        #[cfg(feature = "portable")]
+        replay("portable_key", portable_key);
     }
 }

@@ -6,10 +6,10 @@ use acemq::{OutboxRecord, StoredRecord};
 use libfuzzer_sys::fuzz_target;
 
 // Included by path, because these modules are private. They do not need sqlx.
-#[path = "../../acemq-sql/src/sql/body.rs"]
+#[path = "../../../acemq-sql/src/sql/body.rs"]
 mod body;
 #[expect(dead_code, reason = "only times as text are parsed")]
-#[path = "../../acemq-sql/src/sql/time.rs"]
+#[path = "../../../acemq-sql/src/sql/time.rs"]
 mod timestamp;
 
 fn with_headers(headers: String) -> Option<OutboxRecord> {
