@@ -191,7 +191,7 @@ impl<'a> Reader<'a> {
         Some(match self.u8()? {
             b'S' => Scalar::Text(str::from_utf8(self.long()?).ok()?.into()),
             b'I' => Scalar::I32(self.array().map(i32::from_be_bytes)?),
-            b'l' => Scalar::I64(self.array().map(i64::from_be_bytes)?),
+            b'l' | b'L' => Scalar::I64(self.array().map(i64::from_be_bytes)?),
             _ => return None,
         })
     }

@@ -152,6 +152,18 @@ fn non_utf8_properties_stay_distinct_and_short() {
 }
 
 #[test]
+fn slot_header_of_any_type_tag_reads_as_it_does_without_a_slot() {
+    for tag in 0..=u8::MAX {
+        let field = [tag, 0, 0, 0, 4, b'a', b'b', b'c', b'd'];
+        let slot = Reader(&field).scalar().map(HeaderValue::from);
+        let plain = Reader(&field).value(1).filter(|value| {
+            matches!(value, HeaderValue::Text(_) | HeaderValue::I32(_) | HeaderValue::I64(_))
+        });
+        assert_eq!(slot, plain, "type {}", char::from(tag));
+    }
+}
+
+#[test]
 fn overly_nested_header_is_kept_as_bytes() {
     let nested = |depth: usize| {
         let mut value = Vec::new();
