@@ -21,6 +21,12 @@ impl Event for OrderPlaced {
     const TYPE: &str = "order.placed";
 }
 
+/// With ids of seven digits, each event is 256 bytes of JSON.
+pub(crate) fn backlog(messages: usize) -> impl Iterator<Item = OrderPlaced> {
+    let event = |id| OrderPlaced { id, cents: 4_250, note: ".".repeat(219) };
+    (1_000_000..).take(messages).map(event)
+}
+
 pub(crate) async fn ignore(_: Message<OrderPlaced>) -> Result<()> {
     Ok(())
 }
@@ -50,10 +56,7 @@ where
     });
     declaring.await?.close().await?;
 
-    // With seven digits, each is 256 bytes of JSON.
-    let event = |id| OrderPlaced { id, cents: 4_250, note: ".".repeat(219) };
-    let events = Vec::from_iter((1_000_000..).take(bench.messages).map(event));
-    mq.event_publisher().send_all(&events).await?;
+    mq.event_publisher().send_all(&Vec::from_iter(backlog(bench.messages))).await?;
     wait_for_depth(mq, &queue, bench.messages).await?;
 
     let took = timed(consume(mq.clone(), queue.clone())).await?;

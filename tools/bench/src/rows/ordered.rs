@@ -1,60 +1,86 @@
-//! Per-key ordering compared with unordered handling.
+//! An ordered subscription compared with an unordered one.
 
-use acemq::Client;
+use std::sync::Arc;
+
+use acemq::{Event, Message, consume::Router};
 use anyhow::Result;
 
-use super::consume::{MANY_HANDLERS, consumer, handle_all};
+use super::consume::{DEFAULT_PREFETCH, MANY_HANDLERS, PREFETCH, close};
 use crate::{
-    bench::{Bench, QueueKind::Quorum, body, declare, publisher, wait_for_depth},
+    bench::{Bench, queue_name, wait_for_depth},
+    countdown::Countdown,
     finding::Measure,
-    pairs::{Pair, Reading, alternate, timed},
+    ledger,
+    pairs::{Pair, Reading, Side, alternate_sides, timed},
     row::Row,
+    typed::{OrderPlaced, backlog, predeclared},
 };
 
-const ABOUT: &str = "a consumer ordered by a header with 1,000 round-robin values, against an \
-    unordered one; both with prefetch 200 and 200 counting handlers; from subscribing until the \
-    broker has every ack";
+const ABOUT: &str = "`subscribe` with `ordered` to a typed event with 1,000 round-robin keys, \
+    against the same without order; 8 counting handlers, the default prefetch, a quorum queue; from \
+    subscribing until the broker has every ack";
+const MANY: &str = "as `consume/ordered`, with prefetch 200 and 200 handlers";
 
-const KEYS: usize = 1_000;
-const KEY: &str = "x-key";
-/// The number of concurrent sends.
-const CONCURRENT_SENDS: usize = 500;
+const KEYS: i64 = 1_000;
+const HANDLERS: usize = 8;
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Keyed(OrderPlaced);
+
+impl Event for Keyed {
+    const EXCHANGE: &str = OrderPlaced::EXCHANGE;
+    const TYPE: &str = OrderPlaced::TYPE;
+
+    fn ordering_key(&self) -> Option<String> {
+        Some((self.0.id % KEYS).to_string())
+    }
+}
 
 pub(super) fn rows() -> Vec<Row> {
+    let row = |name, about, prefetch, handlers| {
+        let pairs = async move |bench: &Bench| run(bench, prefetch, handlers).await;
+        Row::compare(name, about, Measure::FOR_INFORMATION, pairs).messages(4_000)
+    };
     vec![
-        Row::compare("consume/by-key/quorum", ABOUT, Measure::FOR_INFORMATION, run).messages(4_000),
+        row("consume/ordered", ABOUT, DEFAULT_PREFETCH, HANDLERS),
+        row("consume/by-key/quorum", MANY, PREFETCH, MANY_HANDLERS),
     ]
 }
 
-async fn run(bench: &Bench) -> Result<Vec<Pair>> {
-    alternate(
-        bench.rounds,
-        async || reading(bench, false).await,
-        async || reading(bench, true).await,
-    )
-    .await
+async fn run(bench: &Bench, prefetch: u16, handlers: usize) -> Result<Vec<Pair>> {
+    alternate_sides(bench.rounds, async |side| reading(bench, side, prefetch, handlers).await).await
 }
 
-async fn reading(bench: &Bench, ordered: bool) -> Result<Reading> {
-    let (mq, messages) = (&bench.mq, bench.messages);
-    let queue = declare(mq, Quorum).await?;
-    send_keyed(mq, &queue, messages).await?;
-    let consumer = consumer(mq, &queue, MANY_HANDLERS);
-    let consumer = if ordered { consumer.ordered_by_header(KEY) } else { consumer };
-    let took = timed(handle_all(consumer, messages, body().len())).await?;
-    wait_for_depth(mq, &queue, 0).await?;
-    mq.delete_queue(&queue).await?;
+async fn reading(bench: &Bench, side: Side, prefetch: u16, handlers: usize) -> Result<Reading> {
+    let mq = &bench.mq;
+    let messages = bench.messages;
+    let queue = queue_name();
+    let left = Countdown::new(messages);
+    let subscription = || {
+        let router = Router::with_state(Arc::clone(&left)).on_event(count);
+        let subscribe = mq.subscribe(&queue, router);
+        match side {
+            Side::Acemq => subscribe.ordered(),
+            Side::Reference => subscribe,
+        }
+    };
+    subscription().await?.close().await?;
+    mq.event_publisher().send_all(&Vec::from_iter(backlog(messages).map(Keyed))).await?;
+    wait_for_depth(mq, &queue, messages).await?;
+
+    let subscribe = subscription().concurrency(handlers).consumer(predeclared(prefetch));
+    let took = timed(async move {
+        let consumer = subscribe.await?;
+        left.ended().await;
+        close(&consumer, messages).await
+    })
+    .await?;
+    ledger::delete_queues(mq, &queue).await?;
+    mq.delete_exchange(Keyed::EXCHANGE).await?;
     Ok(took)
 }
 
-async fn send_keyed(mq: &Client, queue: &str, messages: usize) -> Result<()> {
-    let (publisher, body) = (publisher(mq, queue.to_owned()), body());
-    for first in (0..messages).step_by(CONCURRENT_SENDS) {
-        let numbers = first..messages.min(first + CONCURRENT_SENDS);
-        let sends = numbers.map(|number| {
-            publisher.send(&body).header(KEY, (number % KEYS).to_string()).into_future()
-        });
-        futures_util::future::try_join_all(sends).await?;
-    }
+async fn count(left: Arc<Countdown>, _: Message<Keyed>) -> Result<()> {
+    left.count();
     Ok(())
 }
