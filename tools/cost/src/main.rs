@@ -1,7 +1,7 @@
 //! The work whose instructions and allocations `scripts/cost` counts.
 //!
-//! The payloads are bytes and the handler only counts, so that all that grows with the number of
-//! messages is the library's. One thread does it, whose counts repeat.
+//! It uses the calls of the guide. The event owns no heap memory and the handler only counts, so
+//! every allocation is the library's. It runs on one thread, whose counts are repeatable.
 
 use std::{
     iter::repeat_n,
@@ -11,15 +11,31 @@ use std::{
     },
 };
 
-use acemq::{Client, Message, Queue, RawBytes};
+use acemq::{Client, Event, Message, consume::Router};
 use anyhow::{Result, bail, ensure};
-use bytes::Bytes;
 use tokio::sync::Notify;
 
 const USAGE: &str = "usage: cost BROKER QUEUE send|send-all|consume MESSAGES";
 
 /// Below the bound on outstanding publishes: how often that is met depends on the broker's pace.
 const BATCH: usize = 500;
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct OrderPlaced {
+    id: u64,
+    cents: u64,
+}
+
+impl Event for OrderPlaced {
+    const EXCHANGE: &str = "acemq-cost-orders";
+    const TYPE: &str = "order.placed";
+}
+
+#[derive(Default)]
+struct Progress {
+    left: AtomicUsize,
+    done: Notify,
+}
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -28,43 +44,57 @@ async fn main() -> Result<()> {
     let messages: usize = messages.parse()?;
     // A short name: with that of the host it is on every message.
     let mq = acemq::connect(broker).client_name("c").await?;
-    mq.declare_queue(&Queue::new(queue).classic()).await?;
-    let publisher = mq.publisher::<Bytes>("", queue).codec(RawBytes::default());
-    let body = Bytes::from_static(&[b'.'; 256]);
+    let order = OrderPlaced { id: 1_000_000, cents: 4_250 };
     match work.as_str() {
         "send" => {
+            declare(&mq, queue).await?;
             for _ in 0..messages {
-                publisher.send(&body).await?;
+                mq.send(&order).await?;
             }
         }
         "send-all" => {
+            declare(&mq, queue).await?;
+            let publisher = mq.event_publisher();
             for sent in (0..messages).step_by(BATCH) {
-                publisher.send_all(repeat_n(&body, BATCH.min(messages - sent))).await?;
+                publisher.send_all(repeat_n(&order, BATCH.min(messages - sent))).await?;
             }
         }
         "consume" => {
             consume(&mq, queue, messages).await?;
-            mq.delete_queue(queue).await?;
+            delete(&mq, queue).await?;
         }
         _ => bail!(USAGE),
     }
     Ok(mq.close().await?)
 }
 
+async fn declare(mq: &Client, queue: &str) -> Result<()> {
+    let router = Router::with_state(Arc::<Progress>::default()).on_event(count);
+    Ok(mq.subscribe(queue, router).await?.close().await?)
+}
+
 async fn consume(mq: &Client, queue: &str, messages: usize) -> Result<()> {
-    let (handled, all) = (AtomicUsize::new(0), Arc::new(Notify::new()));
-    let done = Arc::clone(&all);
-    let consumer = mq.consumer::<Bytes>(queue).codec(RawBytes::default());
-    let consumer = consumer.prefetch(200).declare(false).start(move |_: Message<Bytes>| {
-        if handled.fetch_add(1, Ordering::Relaxed) + 1 == messages {
-            all.notify_one();
-        }
-        async { Ok(()) }
-    });
-    let consumer = consumer.await?;
-    done.notified().await;
+    let progress = Arc::new(Progress { left: messages.into(), done: Notify::new() });
+    let router = Router::with_state(Arc::clone(&progress)).on_event(count);
+    let consumer = mq.subscribe(queue, router).await?;
+    progress.done.notified().await;
     consumer.close().await?;
     let acknowledged = consumer.counters().acknowledged;
     ensure!(acknowledged == messages as u64, "{acknowledged} of {messages} were acknowledged");
     Ok(())
+}
+
+async fn count(progress: Arc<Progress>, _: Message<OrderPlaced>) -> Result<()> {
+    if progress.left.fetch_sub(1, Ordering::Relaxed) == 1 {
+        progress.done.notify_one();
+    }
+    Ok(())
+}
+
+/// Deletes what the subscription declared.
+async fn delete(mq: &Client, queue: &str) -> Result<()> {
+    for suffix in ["", ".dlq", ".parked", ".retry.quorum.2m"] {
+        mq.delete_queue(&format!("{queue}{suffix}")).await?;
+    }
+    Ok(mq.delete_exchange(OrderPlaced::EXCHANGE).await?)
 }
