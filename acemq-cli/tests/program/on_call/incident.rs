@@ -156,10 +156,13 @@ pub(super) async fn assert_documented_resolution(site: &mut Site, python: &str) 
     transcript.run(0, "doctor --strict");
     transcript.check(UNIX_EPOCH + Duration::from_secs(first));
 
-    let stalled =
-        "UPDATE acemq_saga SET status = 'RUNNING', updated_at = '2020-01-01 00:00:00.000000'";
+    // A running instance has a due time, unless it has halted.
+    let stalled = "UPDATE acemq_saga SET status = 'RUNNING', \
+                   updated_at = '2020-01-01 00:00:00.000000', due_at = '2020-01-01 00:00:30.000000'";
     database.run(stalled).await;
-    site.follow(finding(&site.json(0, "doctor"), "sagas", "warning"));
+    let mut findings = site.json(0, "doctor");
+    findings.retain(|it| it["message"] == "booking has 1 running instance unchanged for over 1h");
+    site.follow(finding(&findings, "sagas", "warning"));
     site.fails(2, "dlq discard events --exact --yes --force", "stream");
     consumer.close().await.expect("closed");
     site.database.clear();
