@@ -33,8 +33,6 @@ mod postgres;
 mod process;
 mod proxy;
 mod run;
-#[cfg(feature = "s3")]
-mod s3;
 mod shared;
 #[cfg(feature = "traces")]
 pub mod traces;
@@ -56,8 +54,6 @@ pub use postgres::OwnPostgres;
 pub use process::signal;
 pub use proxy::{Direction, Proxy};
 pub use rustix::process::Signal;
-#[cfg(feature = "s3")]
-pub use s3::S3Server;
 pub use shared::{
     amqp_url, amqp4_url, brokers, mariadb_url, node_modules, postgres_url, promtool, python,
 };

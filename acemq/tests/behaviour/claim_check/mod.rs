@@ -1,9 +1,23 @@
 //! Claim checks: the stores and the codec.
 
+macro_rules! test_each_store {
+    ($behaviour:ident) => {
+        #[tokio::test]
+        async fn in_memory() {
+            $behaviour(Kept::new(acemq::MemoryClaimCheckStore::new(), ())).await;
+        }
+
+        #[tokio::test]
+        async fn in_files() {
+            let folder = tempfile::tempdir().unwrap();
+            let store = acemq::FileClaimCheckStore::new(folder.path().join("made/when/needed"));
+            $behaviour(Kept::new(store, folder)).await;
+        }
+    };
+}
+
 mod files;
 mod integrity;
 mod messages;
 mod mounts;
-#[cfg(feature = "object-store")]
-mod objects;
 mod stores;

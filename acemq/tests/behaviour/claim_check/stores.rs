@@ -1,9 +1,12 @@
-//! The contract of every claim-check store.
+//! The contract of every claim-check store. `tools/object-stores` includes this file too.
+//!
+//! The parent module's `test_each_store!` lists the stores.
 
-use std::any::Any;
+use std::{any::Any, fs, path::Path};
 
 use acemq::{
-    ClaimCheckStore, ErrorKind, FileClaimCheckStore, MemoryClaimCheckStore, SharedClaimCheckStore,
+    ClaimCheck, ClaimCheckStore, Decode as _, Encode as _, ErrorKind, RawBytes,
+    SharedClaimCheckStore,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -19,15 +22,6 @@ impl Kept {
     pub(super) fn new(store: impl ClaimCheckStore, below: impl Any + Send) -> Self {
         Self { store: SharedClaimCheckStore::new(store), _below: Box::new(below) }
     }
-
-    fn in_memory() -> Self {
-        Self::new(MemoryClaimCheckStore::new(), ())
-    }
-
-    fn in_files() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        Self::new(FileClaimCheckStore::new(folder.path().join("made/when/needed")), folder)
-    }
 }
 
 macro_rules! on_every_store {
@@ -41,33 +35,7 @@ macro_rules! on_every_store {
                 $body
             }
 
-            #[tokio::test]
-            async fn in_memory() {
-                behaviour(Kept::in_memory()).await;
-            }
-
-            #[tokio::test]
-            async fn in_files() {
-                behaviour(Kept::in_files()).await;
-            }
-
-            #[cfg(feature = "object-store")]
-            #[tokio::test]
-            async fn in_object_memory() {
-                behaviour(crate::claim_check::objects::in_object_memory()).await;
-            }
-
-            #[cfg(feature = "object-store")]
-            #[tokio::test]
-            async fn in_object_files() {
-                behaviour(crate::claim_check::objects::in_object_files()).await;
-            }
-
-            #[cfg(feature = "object-store")]
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn in_s3() {
-                behaviour(crate::claim_check::objects::in_s3().await).await;
-            }
+            test_each_store!(behaviour);
         }
     )*};
 }
@@ -75,6 +43,35 @@ macro_rules! on_every_store {
 /// A payload that reveals a lost, duplicated or reordered part.
 pub(super) fn payload(bytes: usize) -> Bytes {
     (0..bytes).map(|at| (at % 251) as u8).collect()
+}
+
+/// The key of "a scan", computed with Python's hashlib.
+const WITH_CHECKSUM: &str = "0d9c7b52-8d42-8c55-b931-6caa80edbaaa";
+pub(super) const WITHOUT_CHECKSUM: &str = "0d9c7b52-8d42-4c55-9a86-0f8e3a7c2b11";
+
+/// Checks a store that keeps its payloads as files in `directory`.
+pub(super) async fn detects_damage(store: impl ClaimCheckStore, directory: &Path) {
+    for key in [WITH_CHECKSUM, WITHOUT_CHECKSUM] {
+        fs::write(directory.join(key), "a scan").unwrap();
+        assert_eq!(store.get(key).await.unwrap(), "a scan");
+    }
+    for partial in ["a.partial", "b.PARTIAL", "c.partial."] {
+        fs::write(directory.join(partial), "a sc").unwrap();
+        assert_eq!(store.get(partial).await.unwrap_err().kind(), ErrorKind::Decode);
+    }
+    let codec = ClaimCheck::new(RawBytes::default(), store).threshold(0);
+    let body = codec.encode(&payload(1_000)).await.unwrap();
+    let file = directory.join(ClaimCheck::key_of(&body).unwrap());
+    let mut flipped = payload(1_000).to_vec();
+    flipped[500] ^= 1;
+    for damaged in [payload(0), payload(999), payload(1_001), flipped.into()] {
+        fs::write(&file, damaged).unwrap();
+        let error = codec.decode(body.clone(), None).await.unwrap_err();
+        assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Decode, false));
+        assert!(error.to_string().contains("checksum mismatch"), "{error}");
+    }
+    fs::write(&file, payload(1_000)).unwrap();
+    assert_eq!(codec.decode(body, None).await.unwrap(), payload(1_000));
 }
 
 on_every_store! {

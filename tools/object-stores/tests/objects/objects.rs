@@ -1,6 +1,6 @@
 //! Behaviour specific to the object store.
 
-use std::{sync::Arc, time::Duration};
+use std::{fs, sync::Arc, time::Duration};
 
 use acemq::{
     ClaimCheck, ClaimCheckStore as _, Decode as _, Encode as _, ErrorKind, ObjectClaimCheckStore,
@@ -11,10 +11,14 @@ use acemq::{
     },
 };
 use bytes::Bytes;
-use testkit::{Proxy, S3Server, eventually};
+use testkit::{Proxy, eventually};
 
-use super::stores::{Kept, payload};
-use crate::consumer::fixture::SOON;
+use crate::{
+    s3::S3Server,
+    stores::{Kept, detects_damage, payload},
+};
+
+const SOON: Duration = Duration::from_secs(30);
 
 pub(super) fn in_object_memory() -> Kept {
     let store = ObjectClaimCheckStore::new(Arc::new(InMemory::new()));
@@ -150,4 +154,17 @@ async fn broken_multipart_upload_leaves_no_object() {
     let error = put.await.unwrap_err();
     assert!(error.is_transient(), "{error}");
     assert_eq!(server.objects(), Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn object_store_detects_damage_and_stays_under_its_root() {
+    let outer = tempfile::tempdir().unwrap();
+    let directory = outer.path().join("claims");
+    fs::create_dir(&directory).unwrap();
+    let objects = LocalFileSystem::new_with_prefix(&directory).unwrap();
+    let store = ObjectClaimCheckStore::new(Arc::new(objects));
+    detects_damage(store.clone(), &directory).await;
+
+    fs::write(outer.path().join("outside"), "not a payload").unwrap();
+    assert_eq!(store.prefix("..").get("outside").await.unwrap_err().kind(), ErrorKind::NotFound);
 }

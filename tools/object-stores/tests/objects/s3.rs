@@ -22,7 +22,7 @@ use tokio::{
 /// It checks signatures, supports multipart uploads and stores objects in a temporary directory.
 /// Dropping it closes every connection.
 #[derive(Debug)]
-pub struct S3Server {
+pub(crate) struct S3Server {
     address: SocketAddr,
     folder: TempDir,
     serving: JoinHandle<()>,
@@ -30,18 +30,18 @@ pub struct S3Server {
 
 impl S3Server {
     /// The name of its bucket.
-    pub const BUCKET: &str = "claims";
+    pub(crate) const BUCKET: &str = "claims";
     /// The only access key it knows.
-    pub const ACCESS_KEY: &str = "testkit";
+    pub(crate) const ACCESS_KEY: &str = "testkit";
     /// The secret that belongs to it.
-    pub const SECRET_KEY: &str = "testkit-secret";
+    pub(crate) const SECRET_KEY: &str = "testkit-secret";
 
     /// Starts one.
     ///
     /// # Panics
     ///
     /// Outside of a tokio runtime, and when it cannot start.
-    pub async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let folder = TempDir::new().expect("a folder");
         std::fs::create_dir(folder.path().join(Self::BUCKET)).expect("a bucket");
         let objects = FileSystem::new(folder.path()).expect("a store in that folder");
@@ -54,7 +54,7 @@ impl S3Server {
     }
 
     /// Its address, without a path.
-    pub fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
@@ -63,7 +63,7 @@ impl S3Server {
     /// # Panics
     ///
     /// When its folder cannot be read.
-    pub fn objects(&self) -> Vec<String> {
+    pub(crate) fn objects(&self) -> Vec<String> {
         let bucket = self.folder.path().join(Self::BUCKET);
         let (mut names, mut folders) = (Vec::new(), vec![bucket.clone()]);
         while let Some(folder) = folders.pop() {
