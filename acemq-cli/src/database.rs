@@ -327,12 +327,13 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL and MariaDB"]
     async fn database_open_failure_maps_to_exit_code() {
         let end = async |url: &str| opened(url).await.map_err(|failure| failure.exit());
         assert_eq!(end("sqlite:/nonexistent/shop.db").await, Err(Exit::NotFound));
         assert_eq!(end("postgres://ada@127.0.0.1:1/shop").await, Err(Exit::Unreachable));
         assert_eq!(end("mysql://ada@127.0.0.1:1/shop").await, Err(Exit::Unreachable));
-        for url in [testkit::postgres_url(), testkit::mariadb_url()].into_iter().flatten() {
+        for url in [testkit::postgres_url(), testkit::mariadb_url()] {
             assert_eq!(end(&url).await, Ok(()));
             let mut other = url::Url::parse(&url).unwrap();
             other.set_path("acemq_test_no_such_database");

@@ -14,7 +14,7 @@
 //! | `partners.rs` | a simulated bank, ticket office and loyalty programme |
 //!
 //! ```text
-//! cargo run --example booking -- --loyalty-points
+//! cargo run -p acemq-examples --example booking -- --loyalty-points
 //! curl -X PUT localhost:3000/bookings/b-1 --json '{"guest": "Ada", "rooms": 1, "cents": 120000}'
 //! curl localhost:3000/bookings/b-1
 //! curl -X POST localhost:3000/bookings/b-1/approval

@@ -11,7 +11,7 @@
 //!
 //! ```text
 //! export FULFILMENT_KEY=$(openssl rand -hex 16)
-//! cargo run --example fulfilment -- --data /tmp/documents --remind-after 5s
+//! cargo run -p acemq-examples --example fulfilment -- --data /tmp/documents --remind-after 5s
 //! upload README.md
 //! review CONTRIBUTING.md
 //! lookup README.md

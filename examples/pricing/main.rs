@@ -1,8 +1,8 @@
 //! Request/reply (RPC): a shop requests prices from a pricing service.
 //!
 //! ```text
-//! cargo run --example pricing
-//! cargo run --example pricing -- --broker amqp://guest:guest@localhost book dragon
+//! cargo run -p acemq-examples --example pricing
+//! cargo run -p acemq-examples --example pricing -- --broker amqp://guest:guest@localhost book dragon
 //! ```
 //!
 //! It prints the price or the error for each article.

@@ -1,7 +1,7 @@
 //! An application that uses SeaORM, with the outbox and an exactly-once handler in its transactions.
 //!
 //! ```text
-//! SHOP_DATABASE=postgres://user:password@localhost/empty_database cargo run --example sea_orm_shop
+//! SHOP_DATABASE=postgres://user:password@localhost/empty_database cargo run -p acemq-examples --example sea_orm_shop
 //! ```
 //!
 //! It needs the feature `sea-orm-2` of `acemq-sql`, and never names sqlx.

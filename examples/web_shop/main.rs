@@ -11,7 +11,7 @@
 //! | `settings.rs`, `database.rs` | flags, the pool and the tables |
 //!
 //! ```text
-//! cargo run --example web_shop -- --pay-within 30s
+//! cargo run -p acemq-examples --example web_shop -- --pay-within 30s
 //! curl -i localhost:3000/orders -H 'content-type: application/json' -d '{"id": "o-1", "item": "a book"}'
 //! curl -i -X POST localhost:3000/orders/o-1/payment
 //! curl localhost:3000/orders/o-1

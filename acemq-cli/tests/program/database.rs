@@ -25,17 +25,18 @@ pub(crate) enum Kind {
 
 impl Database {
     pub(crate) async fn all() -> Vec<Self> {
-        let mut all = vec![Self::sqlite()];
-        if let Some(database) = PostgresDatabase::create().await {
-            all.push(Self { url: database.url().to_owned(), kind: Kind::Postgres(database) });
-        }
-        if let Some(database) = MariaDbDatabase::create().await {
-            all.push(Self { url: database.url().to_owned(), kind: Kind::MariaDb(database) });
-        }
-        if let Some(database) = MySqlDatabase::create().await {
-            all.push(Self { url: database.url().to_owned(), kind: Kind::MySql(database) });
-        }
-        all
+        let (mariadb, mysql) = (MariaDbDatabase::create().await, MySqlDatabase::create().await);
+        vec![
+            Self::sqlite(),
+            Self::postgres().await,
+            Self { url: mariadb.url().to_owned(), kind: Kind::MariaDb(mariadb) },
+            Self { url: mysql.url().to_owned(), kind: Kind::MySql(mysql) },
+        ]
+    }
+
+    pub(crate) async fn postgres() -> Self {
+        let database = PostgresDatabase::create().await;
+        Self { url: database.url().to_owned(), kind: Kind::Postgres(database) }
     }
 
     pub(crate) fn sqlite() -> Self {

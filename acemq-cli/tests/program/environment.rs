@@ -30,8 +30,9 @@ async fn database_and_config_variables_are_read() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn broker_url_password_and_log_filter_are_read() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     let mut url = url::Url::parse(&url).unwrap();
     let password = url.password().unwrap().to_owned();
     url.set_password(Some("wrong")).unwrap();
@@ -42,8 +43,9 @@ fn broker_url_password_and_log_filter_are_read() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn no_color_is_read() {
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     let mut inspect = acemq(["inspect", "Cargo.toml"]);
     assert!(on_terminal(&python, 80, &inspect).contains('\x1b'));
     assert!(!on_terminal(&python, 80, inspect.env("NO_COLOR", "1")).contains('\x1b'));

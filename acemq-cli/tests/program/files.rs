@@ -75,6 +75,7 @@ fn text_file_decodes_by_line_and_names_bad_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn message_files_are_read_in_any_encoding() {
     on_every_broker("files", async |broker: Arc<Broker>| {
         let folder = Folder::new();
@@ -139,6 +140,7 @@ async fn message_files_are_read_in_any_encoding() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn config_and_credentials_are_read_in_any_encoding() {
     on_every_broker("settings", async |broker: Arc<Broker>| {
         let (folder, url) = (Folder::new(), url::Url::parse(broker.url()).unwrap());
@@ -217,8 +219,9 @@ fn schema_and_outbox_files_use_same_reader() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn input_over_the_limit_is_refused() {
-    let Some((_, url)) = testkit::brokers().into_iter().next() else { return };
+    let url = testkit::amqp_url();
     let huge = Folder::new();
     let huge = huge.file("huge.toml", "");
     File::options().write(true).open(&huge).unwrap().set_len(3 << 30).unwrap();
@@ -235,8 +238,9 @@ fn input_over_the_limit_is_refused() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn topology_file_is_read_in_any_encoding() {
-    let Some((_, url)) = testkit::brokers().into_iter().next() else { return };
+    let url = testkit::amqp_url();
     let folder = Folder::new();
     let plan = |name: &str, contents: &[u8]| {
         let mut command = acemq(["topology", "plan", "--json"]);
@@ -290,8 +294,9 @@ fn topology_file_is_read_in_any_encoding() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn definitions_file_reports_skipped_objects() {
-    let Some((_, url)) = testkit::brokers().into_iter().next() else { return };
+    let url = testkit::amqp_url();
     let own = Management::beside(&url).build().unwrap().virtual_host().to_owned();
     let folder = Folder::new();
     let plan = |vhosts: [&str; 2]| {
@@ -322,8 +327,9 @@ fn definitions_file_reports_skipped_objects() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn definitions_file_with_keys_that_rabbitmq_ignores_is_applied_with_warning() {
-    let Some((_, url)) = testkit::brokers().into_iter().next() else { return };
+    let url = testkit::amqp_url();
     let folder = Folder::new();
     let definitions = serde_json::json!({
         "exchanges": [

@@ -13,6 +13,7 @@ use crate::{
 const THREADS: &str = "a runtime that goes on while the program is waited for";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn publish_and_consume_keep_every_envelope_field() {
     on_every_broker("fields", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -66,6 +67,7 @@ async fn publish_and_consume_keep_every_envelope_field() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn properties_and_compression_survive_pipe() {
     on_every_broker("properties", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -107,6 +109,7 @@ async fn properties_and_compression_survive_pipe() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn publish_reads_files_stdin_and_lines() {
     on_every_broker("bodies", async |broker: Arc<Broker>| {
         let folder = tempfile::tempdir().unwrap();
@@ -151,6 +154,7 @@ async fn publish_reads_files_stdin_and_lines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn invalid_line_stops_publish_and_is_named() {
     on_every_broker("lines", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -164,6 +168,7 @@ async fn invalid_line_stops_publish_and_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn consumed_json_republishes_unchanged() {
     on_every_broker("again", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -188,6 +193,7 @@ async fn consumed_json_republishes_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn consume_count_takes_exactly_that_many() {
     on_every_broker("count", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -204,6 +210,7 @@ async fn consume_count_takes_exactly_that_many() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn consume_peek_leaves_messages_in_queue() {
     on_every_broker("peek", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -223,6 +230,7 @@ async fn consume_peek_leaves_messages_in_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn not_found_exits_5_and_refused_exits_4() {
     on_every_broker("missing", async |broker: Arc<Broker>| {
         let missing = testkit::unique("missing");
@@ -248,6 +256,7 @@ async fn not_found_exits_5_and_refused_exits_4() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn names_and_headers_are_escaped_for_terminal() {
     on_every_broker("Größe 漢字 \u{1b}[31m queue ", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -276,6 +285,7 @@ async fn names_and_headers_are_escaped_for_terminal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn large_body_is_shown_truncated_and_sent_whole() {
     on_every_broker("large", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -296,6 +306,7 @@ async fn large_body_is_shown_truncated_and_sent_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn request_prints_reply_or_exits_6_on_timeout() {
     on_every_broker("ask", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -324,8 +335,9 @@ async fn request_prints_reply_or_exits_6_on_timeout() {
 
 /// Published by another client, without an AceMQ envelope.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and Python"]
 async fn consume_shows_third_party_messages() {
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     on_every_broker("pika", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let script = r#"
@@ -373,6 +385,7 @@ connection.close()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn message_text_output_matches_snapshot() {
     on_every_broker("block", async |broker: Arc<Broker>| {
         let publisher = broker
@@ -395,6 +408,7 @@ async fn message_text_output_matches_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn consume_reads_classic_queue() {
     on_every_broker("classic", async |broker: Arc<Broker>| {
         let classic = format!("{}.classic", broker.queue);
@@ -408,6 +422,7 @@ async fn consume_reads_classic_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and Python"]
 async fn request_to_pika_responder_prints_reply() {
     const RESPONDER: &str = r#"
 import json, sys, pika
@@ -422,7 +437,7 @@ channel.basic_publish("", asked.reply_to, json.dumps(reply), pika.BasicPropertie
 channel.basic_ack(method.delivery_tag)
 connection.close()
 "#;
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     on_every_broker("pika", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let mut responder = std::process::Command::new(&python);

@@ -37,6 +37,7 @@ fn stalled(broker: &Broker) -> Child {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn publish_completes_with_closed_stdout() {
     on_every_broker("unread", async |broker: Arc<Broker>| {
         let mut publish = broker.acemq(["publish", "--queue", &broker.queue, "--lines", "--json"]);
@@ -47,6 +48,7 @@ async fn publish_completes_with_closed_stdout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn topology_commands_complete_with_closed_stdout() {
     on_every_broker("unread", async |broker: Arc<Broker>| {
         let queue = format!("{} größe 漢", broker.queue);
@@ -62,6 +64,7 @@ async fn topology_commands_complete_with_closed_stdout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn publish_exits_on_failure_with_stdin_open() {
     on_every_broker("open", async |broker: Arc<Broker>| {
         let mut publish = broker.acemq(["publish", "--queue", &testkit::unique("none"), "--lines"]);
@@ -74,6 +77,7 @@ async fn publish_exits_on_failure_with_stdin_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn second_signal_ends_consume_stuck_on_full_pipe() {
     on_every_broker("full", async |broker: Arc<Broker>| {
         let mut consume = stalled(&broker);
@@ -88,6 +92,7 @@ async fn second_signal_ends_consume_stuck_on_full_pipe() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn sigint_mid_consume_leaves_unprinted_messages() {
     on_every_broker("middle", async |broker: Arc<Broker>| {
         let consume = stalled(&broker);
@@ -99,6 +104,7 @@ async fn sigint_mid_consume_leaves_unprinted_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn binary_body_passes_through_pipe_unchanged() {
     on_every_broker("bytes", async |broker: Arc<Broker>| {
         let (queue, body) = (&*broker.queue, b"\xac\x01\x01k-1");

@@ -55,6 +55,7 @@ fn numbers(broker: &Broker) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn relay_publishes_sql_rows_and_stops_on_sigterm() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         for database in Database::all().await {
@@ -80,6 +81,7 @@ async fn relay_publishes_sql_rows_and_stops_on_sigterm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn sigterm_mid_relay_neither_loses_nor_duplicates() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         for database in Database::all().await {
@@ -102,6 +104,7 @@ async fn sigterm_mid_relay_neither_loses_nor_duplicates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn config_relays_several_databases_and_flags_override() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let databases = Database::all().await;
@@ -139,6 +142,7 @@ async fn config_relays_several_databases_and_flags_override() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn failed_records_are_named_and_exit_1() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();
@@ -158,6 +162,7 @@ async fn failed_records_are_named_and_exit_1() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn missing_or_mismatched_table_fails_relay_start() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         for database in Database::all().await {
@@ -176,6 +181,7 @@ async fn missing_or_mismatched_table_fails_relay_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn unreachable_servers_exit_3_unless_wait() {
     let (closed, _reserved) = closed_port();
     let database = Database::sqlite();
@@ -185,7 +191,7 @@ async fn unreachable_servers_exit_3_unless_wait() {
         command.args(arguments).env("ACEMQ_URL", broker).env("ACEMQ_DATABASE_URL", database);
         command
     };
-    let Some((_, broker)) = testkit::brokers().into_iter().next() else { return };
+    let broker = testkit::amqp_url();
     for (broker, database) in [
         (format!("amqp://127.0.0.1:{closed}").as_str(), &*database.url),
         (&*broker, format!("postgres://ada@127.0.0.1:{closed}/shop").as_str()),
@@ -202,6 +208,7 @@ async fn unreachable_servers_exit_3_unless_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn relay_waits_for_late_broker() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();
@@ -223,6 +230,7 @@ async fn relay_waits_for_late_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn keyed_records_warn_only_in_relaxed_order() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();

@@ -21,6 +21,7 @@ fn next_line(child: &mut Child) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn consume_follow_runs_until_signal() {
     on_every_broker("follow", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -40,6 +41,7 @@ async fn consume_follow_runs_until_signal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn closed_pipe_requeues_unprinted_messages() {
     on_every_broker("head", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -66,6 +68,7 @@ async fn closed_pipe_requeues_unprinted_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn follow_timeout_below_count_exits_6() {
     on_every_broker("bound", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -80,6 +83,7 @@ async fn follow_timeout_below_count_exits_6() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn interrupted_publish_exits_130() {
     on_every_broker("halfway", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
@@ -132,6 +136,7 @@ fn unreachable_broker_exits_3() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn timeout_mid_consume_exits_0_and_leaves_unprinted() {
     on_every_broker("middle", async |broker: Arc<Broker>| {
         let (queue, mut left) = (&*broker.queue, 1000);

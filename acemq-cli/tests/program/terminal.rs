@@ -45,8 +45,9 @@ pub(crate) fn on_terminal(python: &str, columns: u16, program: &Command) -> Stri
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn tables_fit_a_terminal_of_40_columns() {
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("c");
     let certs = acemq(["certs", "--color", "never", "--out", out.to_str().unwrap()]);
@@ -59,8 +60,9 @@ fn tables_fit_a_terminal_of_40_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and Python"]
 async fn body_is_escaped_on_terminal_and_raw_in_pipe() {
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     on_every_broker("terminal", async |broker: Arc<Broker>| {
         let queue = &*broker.queue;
         let body = "red \x1b[31m\x07 noise";

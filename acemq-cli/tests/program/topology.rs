@@ -30,6 +30,7 @@ fn file(name: &str, text: &str) -> (tempfile::TempDir, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn topology_plan_apply_and_validate() {
     on_every_broker("topology", async |broker: Arc<Broker>| {
         let [exchange, queue] = ["x", "q"].map(|name| format!("{}.{name}", broker.queue));
@@ -78,8 +79,9 @@ async fn topology_plan_apply_and_validate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn plan_reads_bindings_from_management_api() {
-    let Some(host) = VirtualHost::create(BrokerVersion::V3).await else { return };
+    let host = VirtualHost::create(BrokerVersion::V3).await;
     let node = host.node();
     let mq = acemq::connect(host.url()).await.unwrap();
     let declared = Topology::new()
@@ -156,8 +158,9 @@ async fn plan_reads_bindings_from_management_api() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn export_is_accepted_when_a_policy_supplies_an_argument() {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let host = VirtualHost::create(BrokerVersion::V4).await;
     let mq = acemq::connect(host.url()).await.unwrap();
     let queue = Queue::new("orders").dead_letter_exchange("amq.direct");
     mq.declare_queue(&queue.dead_letters_at_least_once()).await.unwrap();
@@ -174,6 +177,7 @@ async fn export_is_accepted_when_a_policy_supplies_an_argument() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn topology_retries_default_to_quorum_queues() {
     on_every_broker("waits", async |broker: Arc<Broker>| {
         let queue = format!("{}.q", broker.queue);
@@ -212,8 +216,9 @@ fn unknown_topology_key_exits_2_with_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn apply_exits_2_only_if_nothing_was_created() {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let host = VirtualHost::create(BrokerVersion::V4).await;
     let mq = acemq::connect(host.url()).await.unwrap();
     // Only the broker knows that the second is invalid.
     for (argument, code) in [("x-message-ttl", 2), ("x-overflow", 1)] {

@@ -196,14 +196,16 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs MariaDB"]
     async fn query_plans_use_indexes_on_mariadb() {
-        let Some(database) = MariaDbDatabase::create().await else { return };
+        let database = MariaDbDatabase::create().await;
         claims_read_an_index_in_order_and_changes_go_by_primary_key(database.url()).await;
     }
 
     #[tokio::test]
+    #[ignore = "needs MySQL"]
     async fn query_plans_use_indexes_on_mysql() {
-        let Some(database) = MySqlDatabase::create().await else { return };
+        let database = MySqlDatabase::create().await;
         claims_read_an_index_in_order_and_changes_go_by_primary_key(database.url()).await;
     }
 

@@ -195,8 +195,9 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn query_plans_use_indexes_despite_stale_statistics() {
-        let Some(database) = PostgresDatabase::create().await else { return };
+        let database = PostgresDatabase::create().await;
         let mut connection = PgConnection::connect(database.url()).await.unwrap();
         let table = Table::new("o");
         let options = OutboxOptions { max_attempts: 10, indexed_by_key: true, notify: false };

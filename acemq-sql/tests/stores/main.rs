@@ -3,6 +3,7 @@
 //! MariaDB and MySQL are one Rust type, so the suites are compiled only for `mariadb`. `./test --all`
 //! repeats them with `ACEMQ_TEST_MYSQL_AS_MARIADB=1`, which runs them on MySQL.
 
+#![allow(clippy::duplicate_mod, reason = "one suite, compiled for each enabled database")]
 #![expect(
     clippy::panic,
     clippy::unwrap_used,
@@ -20,6 +21,7 @@ mod clients;
 #[cfg(all(feature = "conformance", feature = "deadpool-postgres-0_15"))]
 mod drivers;
 mod idempotency;
+#[cfg(feature = "_postgres")]
 mod neighbours;
 mod outbox;
 mod saga;

@@ -37,8 +37,8 @@ fn messages_of(order: u32) -> [(&'static str, BasicProperties); 3] {
 }
 
 async fn parks_copied_ids_and_reports_missing_ones(is_sharing: bool) {
-    let Some(url) = testkit::amqp4_url() else { return };
-    let Some(database) = Database::create().await else { return };
+    let url = testkit::amqp4_url();
+    let database = Database::create().await;
     let (log, _guard) = logs::of_this_thread();
     database.execute("CREATE TABLE effects (event text)").await;
     let inbox = database.idempotency().await;
@@ -90,12 +90,14 @@ async fn parks_copied_ids_and_reports_missing_ones(is_sharing: bool) {
 
 // promises: ID-29, ID-30
 #[tokio::test]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn own_transactions_drop_no_event_in_silence_on_rabbitmq_4() {
     parks_copied_ids_and_reports_missing_ones(false).await;
 }
 
 // promises: ID-29, ID-30
 #[tokio::test]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn shared_transactions_drop_no_event_in_silence_on_rabbitmq_4() {
     parks_copied_ids_and_reports_missing_ones(true).await;
 }

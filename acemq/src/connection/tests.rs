@@ -33,14 +33,11 @@ async fn all_permits_are_back(client: &Client) {
     .await;
 }
 
-async fn brokers() -> Vec<String> {
-    testkit::brokers().into_iter().map(|(_, url)| url).collect()
-}
-
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn cancelled_send_releases_permit() {
     let memory = MemoryBroker::new();
-    for url in brokers().await.into_iter().chain([memory.url()]) {
+    for url in [testkit::amqp_url(), testkit::amqp4_url(), memory.url()] {
         let client = connect(url).max_outstanding_publishes(PERMITS).await.unwrap();
         let queue = testkit::unique("orders");
         client.declare_queue(&Queue::new(&*queue)).await.unwrap();

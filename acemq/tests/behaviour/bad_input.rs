@@ -66,6 +66,7 @@ async fn unreachable_broker_is_named_in_error() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn bad_login_and_missing_vhost_have_distinct_kinds() {
     for (_, url) in brokers() {
         let with_password = url.replace("guest:guest@", &format!("guest:{PASSWORD}@"));
@@ -81,9 +82,10 @@ async fn bad_login_and_missing_vhost_have_distinct_kinds() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn untrusted_certificate_is_tls_error() {
     let options = BrokerOptions { tls: true, ..BrokerOptions::default() };
-    let Some(broker) = Node::shared(options).await else { return };
+    let broker = Node::shared(options).await;
     let error = refused(&broker.tls_url(), BOUND).await;
     assert_eq!(error.kind(), ErrorKind::Tls, "{error}");
     assert!(error.to_string().contains("localhost"), "{error}");
@@ -272,8 +274,9 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn body_over_rabbitmq_4_limit_fails_only_its_send() {
-    let Some(url) = testkit::amqp4_url() else { return };
+    let url = testkit::amqp4_url();
     let body = "b".repeat(17 * 1024 * 1024);
     // With the correct limit, and with one set too high, so that the broker refuses the message.
     for largest in [None, Some(64 * 1024 * 1024)] {

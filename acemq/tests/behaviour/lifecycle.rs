@@ -114,7 +114,8 @@ async fn ends_in_every_way(broker: Broker) {
 
 // Single-threaded, so that the task count is exact.
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn components_leave_no_task_however_they_end() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     broker.run(ends_in_every_way).await;
 }

@@ -23,6 +23,7 @@ mod soak {
 
     // promise: BX-9, ID-1, ID-3
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn fifty_fault_cycles_on_rabbitmq_4_keep_one_effect() {
         cycles(BrokerVersion::V4, 50).await;
     }
@@ -30,12 +31,14 @@ mod soak {
 
 // promise: BX-9, ID-1, ID-3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn every_fault_on_rabbitmq_4_keeps_one_effect() {
     cycles(BrokerVersion::V4, Fault::ALL.len()).await;
 }
 
 // promise: BX-9, ID-1, ID-3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn every_fault_on_rabbitmq_3_keeps_one_effect() {
     cycles(BrokerVersion::V3, Fault::ALL.len()).await;
 }
@@ -43,7 +46,7 @@ async fn every_fault_on_rabbitmq_3_keeps_one_effect() {
 /// Runs `count` fault cycles, unless the environment overrides the count.
 async fn cycles(version: BrokerVersion, count: usize) {
     let before = alive_tasks();
-    let Some(broker) = node::own(version).await else { return };
+    let broker = node::own(version).await;
     let count = variable("ACEMQ_FAULTS_CYCLES").unwrap_or(count);
     let seed = variable("ACEMQ_FAULTS_SEED").unwrap_or_else(|| fastrand::u64(..));
     println!("{version:?}: {count} cycles; again with ACEMQ_FAULTS_SEED={seed}");

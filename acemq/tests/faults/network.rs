@@ -60,6 +60,7 @@ impl Shared {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn truncated_publish_is_absent_and_in_doubt() {
     for shared in Shared::all().await {
         let (proxy, near) = line(&shared.url).await;
@@ -81,6 +82,7 @@ async fn truncated_publish_is_absent_and_in_doubt() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn resend_after_lost_confirm_is_deduplicated() {
     for shared in Shared::all().await {
         let (proxy, near) = line(&shared.url).await;
@@ -118,6 +120,7 @@ async fn resend_after_lost_confirm_is_deduplicated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn half_close_or_reset_is_detected_and_reconnects() {
     for shared in Shared::all().await {
         let (proxy, near) = line(&shared.url).await;
@@ -147,6 +150,7 @@ async fn half_close_or_reset_is_detected_and_reconnects() {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn one_way_blackhole_is_detected_by_heartbeats() {
     for shared in Shared::all().await {
         let (mut lines, mut near) = (Vec::new(), Vec::new());
@@ -176,6 +180,7 @@ async fn one_way_blackhole_is_detected_by_heartbeats() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn slow_network_keeps_messages_and_connection() {
     for shared in Shared::all().await {
         let (proxy, near) = line(&shared.url).await;
@@ -200,6 +205,7 @@ async fn slow_network_keeps_messages_and_connection() {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn cuts_and_stalls_under_load_lose_nothing() {
     for shared in Shared::all().await {
         let (mut publishing, near) = line(&shared.url).await;

@@ -16,12 +16,12 @@ pub(crate) const SOON: Duration = Duration::from_secs(60);
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// A private node.
-pub(crate) async fn own(version: BrokerVersion) -> Option<OwnBroker> {
+pub(crate) async fn own(version: BrokerVersion) -> OwnBroker {
     OwnBroker::start_with(BrokerOptions { version, ..BrokerOptions::default() }).await
 }
 
 /// A node for tests that add their own users, virtual hosts and queues, and neither stop nor fill it.
-pub(crate) async fn shared(version: BrokerVersion) -> Option<Node> {
+pub(crate) async fn shared(version: BrokerVersion) -> Node {
     Node::managed(version).await
 }
 
@@ -51,17 +51,17 @@ macro_rules! on_both {
             async fn behaviour($broker: $kind) $body
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs RabbitMQ"]
             async fn on_rabbitmq_3() {
-                if let Some(node) = $crate::node::$node(testkit::BrokerVersion::V3).await {
-                    behaviour(node).await;
-                }
+                let node = $crate::node::$node(testkit::BrokerVersion::V3).await;
+                behaviour(node).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs RabbitMQ"]
             async fn on_rabbitmq_4() {
-                if let Some(node) = $crate::node::$node(testkit::BrokerVersion::V4).await {
-                    behaviour(node).await;
-                }
+                let node = $crate::node::$node(testkit::BrokerVersion::V4).await;
+                behaviour(node).await;
             }
         }
     )*};

@@ -35,10 +35,10 @@ impl Broker {
         Self { url: broker.url(), memory: Some(broker), leftovers: Arc::default() }
     }
 
-    /// A shared RabbitMQ, or `None` if it is unavailable and the test is skipped.
+    /// A shared RabbitMQ.
     #[must_use]
-    pub(crate) fn rabbitmq(url: Option<String>) -> Option<Self> {
-        url.map(|url| Self { url, memory: None, leftovers: Arc::default() })
+    pub(crate) fn rabbitmq(url: String) -> Self {
+        Self { url, memory: None, leftovers: Arc::default() }
     }
 
     /// A client of this broker.
@@ -127,17 +127,17 @@ macro_rules! on_every_broker {
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs RabbitMQ"]
             async fn on_rabbitmq_3() {
-                if let Some(broker) = $crate::support::Broker::rabbitmq(testkit::amqp_url()) {
-                    broker.run(behaviour).await;
-                }
+                let broker = $crate::support::Broker::rabbitmq(testkit::amqp_url());
+                broker.run(behaviour).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs RabbitMQ"]
             async fn on_rabbitmq_4() {
-                if let Some(broker) = $crate::support::Broker::rabbitmq(testkit::amqp4_url()) {
-                    broker.run(behaviour).await;
-                }
+                let broker = $crate::support::Broker::rabbitmq(testkit::amqp4_url());
+                broker.run(behaviour).await;
             }
         }
     )*};
@@ -155,17 +155,17 @@ macro_rules! on_every_rabbitmq {
             async fn behaviour($broker: $crate::support::Broker) $body
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs RabbitMQ"]
             async fn on_rabbitmq_3() {
-                if let Some(broker) = $crate::support::Broker::rabbitmq(testkit::amqp_url()) {
-                    broker.run(behaviour).await;
-                }
+                let broker = $crate::support::Broker::rabbitmq(testkit::amqp_url());
+                broker.run(behaviour).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs RabbitMQ"]
             async fn on_rabbitmq_4() {
-                if let Some(broker) = $crate::support::Broker::rabbitmq(testkit::amqp4_url()) {
-                    broker.run(behaviour).await;
-                }
+                let broker = $crate::support::Broker::rabbitmq(testkit::amqp4_url());
+                broker.run(behaviour).await;
             }
         }
     )*};

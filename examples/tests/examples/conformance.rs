@@ -38,8 +38,9 @@ macro_rules! check {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_stores_conform() -> anyhow::Result<()> {
-    let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
+    let database = PostgresDatabase::create().await;
     check!(PgPool::connect(database.url()).await?)
 }
 
@@ -48,14 +49,16 @@ async fn check_mysql(url: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn mariadb_stores_conform() -> anyhow::Result<()> {
-    let Some(database) = MariaDbDatabase::create().await else { return Ok(()) };
+    let database = MariaDbDatabase::create().await;
     check_mysql(database.url()).await
 }
 
 #[tokio::test]
+#[ignore = "needs MySQL"]
 async fn mysql_stores_conform() -> anyhow::Result<()> {
-    let Some(database) = MySqlDatabase::create().await else { return Ok(()) };
+    let database = MySqlDatabase::create().await;
     check_mysql(database.url()).await
 }
 

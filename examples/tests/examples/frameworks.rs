@@ -6,8 +6,9 @@ use tokio::process::Command;
 use crate::support::example;
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn sea_orm_event_commits_or_rolls_back_with_order() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let mut shop = Command::new(example("sea_orm_shop"));
     let output = shop.env("SHOP_DATABASE", database.url()).output().await.expect("run the example");
     let errors = String::from_utf8_lossy(&output.stderr);

@@ -97,8 +97,9 @@ async fn only_reviewed_draft_waits_for_approval_and_is_reminded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn two_replicas_index_each_upload_once_through_kill_and_repeats() {
-    let Some(broker) = testkit::amqp4_url() else { return };
+    let broker = testkit::amqp4_url();
     let (name, data) = (testkit::unique("documents"), tempfile::tempdir().expect("a directory"));
     let data = data.path();
     let start = || Replica::start(&broker, &name, data);

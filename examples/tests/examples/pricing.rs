@@ -23,6 +23,7 @@ fn pricing_request_reply_works_in_memory() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn pricing_request_reply_works_on_rabbitmq() {
     for (_, url) in testkit::brokers() {
         check(&pricing(&["--broker", &url]));

@@ -1,14 +1,33 @@
 //! Locates the example programs.
 
-use std::{path::PathBuf, process::Command};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
-/// Returns the path of an example, after building it unless `./test --ci` has done so.
+/// Returns the path of an example, after building it if it is missing or outdated.
 pub(crate) fn example(name: &str) -> PathBuf {
-    if std::env::var_os("ACEMQ_TEST_EXAMPLES_BUILT").is_none() {
+    let test = std::env::current_exe().expect("where this test is");
+    let profile = test.ancestors().nth(2).expect("target/PROFILE/deps/TEST");
+    let program = profile.join("examples").join(name);
+    if !is_current(&program).unwrap_or(false) {
         build(name);
     }
-    let test = std::env::current_exe().expect("where this test is");
-    test.ancestors().nth(2).expect("target/PROFILE/deps/TEST").join("examples").join(name)
+    program
+}
+
+/// Compares a program with the sources in its dep-info file. Asking cargo would rebuild all
+/// dependencies, unless the tests happen to have the features that [`build`] selects.
+fn is_current(program: &Path) -> io::Result<bool> {
+    let built = fs::metadata(program)?.modified()?;
+    let rule = fs::read_to_string(program.with_extension("d"))?;
+    for source in rule.split_whitespace().skip(1) {
+        if fs::metadata(source)?.modified()? > built {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// `cargo test --test NAME` does not build examples. With the tests' profile and the whole

@@ -38,7 +38,7 @@ use crate::{
     observer::Observer,
     report::{self, Report, Run},
     role::Role,
-    run::{Outcome, conclude},
+    run::conclude,
     run_log::RunLog,
     shop::{Effect, Shop, order_kind::OrderKind, routes},
     tables,
@@ -88,21 +88,15 @@ pub(crate) struct Settings {
 }
 
 /// Performs the run inside the sandbox.
-pub(crate) async fn run(
-    settings: &Settings,
-    folder: PathBuf,
-    faketime: PathBuf,
-) -> Result<Outcome> {
+pub(crate) async fn run(settings: &Settings, folder: PathBuf, faketime: PathBuf) -> Result<Report> {
     prepare_sandbox().await?;
     let (cluster, database) =
         tokio::join!(Cluster::start(settings.nodes, settings.rabbitmq4), Database::start());
-    let (Some(mut cluster), Some(mut database)) = (cluster?, database?) else {
-        return Ok(Outcome::Skipped);
-    };
+    let (mut cluster, mut database) = (cluster?, database?);
     let run_log = RunLog::open(folder)?;
     let report = run_on(&mut cluster, &mut database, settings, faketime, &run_log).await;
     cluster.keep_logs(&run_log)?;
-    conclude(report.map(Outcome::Finished), &run_log, settings.keep.is_some())
+    conclude(report, &run_log, settings.keep.is_some())
 }
 
 async fn run_on(

@@ -34,14 +34,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
 
-use self::{
-    role::Task,
-    run::{Outcome, Settings},
-    scenario::Scenario,
-};
-
-/// The exit code of a run that was skipped because a server is not installed.
-const SKIPPED: u8 = 3;
+use self::{role::Task, run::Settings, scenario::Scenario};
 
 /// Kills processes and servers while messages flow, then checks that none was lost or wrongly
 /// duplicated.
@@ -78,12 +71,10 @@ async fn main() -> ExitCode {
 }
 
 async fn dispatch(arguments: Arguments) -> Result<ExitCode> {
-    let (as_json, outcome) = match arguments.command {
+    let (as_json, report) = match arguments.command {
         Some(Command::Work(task)) => return role::work(task).await.map(|()| ExitCode::SUCCESS),
         Some(Command::Chaos(settings)) => {
-            let Some(faketime) = testkit::namespaces_and_faketime() else {
-                return Ok(ExitCode::from(SKIPPED));
-            };
+            let faketime = testkit::namespaces_and_faketime();
             match settings.sandbox.clone() {
                 Some(folder) => (settings.json, chaos::run(&settings, folder, faketime).await?),
                 None => return chaos::enter_sandbox(settings.keep),
@@ -92,17 +83,11 @@ async fn dispatch(arguments: Arguments) -> Result<ExitCode> {
         None => {
             let settings = arguments.settings.context("name a scenario; --help lists them")?;
             if settings.scenario == Scenario::Nodes && settings.sandbox.is_none() {
-                return match testkit::namespaces_and_faketime() {
-                    Some(_) => chaos::enter_sandbox(settings.keep),
-                    None => Ok(ExitCode::from(SKIPPED)),
-                };
+                testkit::namespaces_and_faketime();
+                return chaos::enter_sandbox(settings.keep);
             }
             (settings.json, run::run(settings).await?)
         }
-    };
-    let report = match outcome {
-        Outcome::Skipped => return Ok(ExitCode::from(SKIPPED)),
-        Outcome::Finished(report) => report,
     };
     if as_json {
         println!("{:#}", report.json());

@@ -83,13 +83,7 @@ pub(crate) struct Settings {
     pub(crate) sandbox: Option<PathBuf>,
 }
 
-pub(crate) enum Outcome {
-    /// A server that the run needs is not installed.
-    Skipped,
-    Finished(Report),
-}
-
-pub(crate) async fn run(settings: Settings) -> Result<Outcome> {
+pub(crate) async fn run(settings: Settings) -> Result<Report> {
     let run = testkit::unique("").trim_start_matches('_')[..12].to_owned();
     let folder = settings.sandbox.clone().or_else(|| settings.keep.clone());
     let folder = folder.unwrap_or_else(|| std::env::temp_dir().join(format!("acemq-crash-{run}")));
@@ -99,8 +93,8 @@ pub(crate) async fn run(settings: Settings) -> Result<Outcome> {
 }
 
 /// Removes the run's folder, or prints its path.
-pub(crate) fn conclude(finished: Result<Outcome>, run_log: &RunLog, keep: bool) -> Result<Outcome> {
-    let passed = matches!(&finished, Ok(Outcome::Finished(report)) if report.passed());
+pub(crate) fn conclude(finished: Result<Report>, run_log: &RunLog, keep: bool) -> Result<Report> {
+    let passed = matches!(&finished, Ok(report) if report.passed());
     // If no worker started, there is no evidence to keep.
     if !keep && (passed || run_log.ledgers()?.is_empty()) {
         std::fs::remove_dir_all(run_log.folder()).context("remove the run's folder")?;
@@ -110,7 +104,7 @@ pub(crate) fn conclude(finished: Result<Outcome>, run_log: &RunLog, keep: bool) 
     finished
 }
 
-async fn run_in(settings: &Settings, run: &str, run_log: &RunLog) -> Result<Outcome> {
+async fn run_in(settings: &Settings, run: &str, run_log: &RunLog) -> Result<Report> {
     let scenario = settings.scenario;
     ensure!(
         !scenario.is_drill() || (settings.ordered.is_some() && settings.calm == 0),
@@ -119,11 +113,11 @@ async fn run_in(settings: &Settings, run: &str, run_log: &RunLog) -> Result<Outc
     let seed = settings.seed.unwrap_or_else(|| fastrand::u64(..));
     eprintln!("{}, --seed {seed}", scenario.name());
     run_log.record(format_args!("scenario {}, seed {seed}, run {run}", scenario.name()))?;
-    let servers = Servers::start(scenario, &settings.broker, &settings.database, run_log).await?;
-    let Some(mut servers) = servers else { return Ok(Outcome::Skipped) };
+    let mut servers =
+        Servers::start(scenario, &settings.broker, &settings.database, run_log).await?;
     let finished = run_on(&mut servers, settings, seed, run, run_log).await;
     servers.keep_logs(run_log)?;
-    Ok(Outcome::Finished(finished?))
+    finished
 }
 
 async fn run_on(

@@ -23,14 +23,13 @@ pub(crate) enum Server<S> {
 }
 
 impl Servers {
-    /// Starts the private servers. Returns `None`, after printing the reason, if one is not
-    /// installed.
+    /// Starts the private servers.
     pub(crate) async fn start(
         scenario: Scenario,
         broker: &str,
         database: &str,
         run_log: &RunLog,
-    ) -> Result<Option<Self>> {
+    ) -> Result<Self> {
         let versions = [("own", BrokerVersion::V3), ("own4", BrokerVersion::V4)];
         let version = versions.into_iter().find(|(name, _)| *name == broker);
         ensure!(
@@ -49,20 +48,19 @@ impl Servers {
         let broker = match version {
             Some((_, version)) if scenario == Scenario::Nodes => {
                 chaos::prepare_sandbox().await?;
-                cluster = Cluster::start(3, version == BrokerVersion::V4).await?;
-                let Some(cluster) = &cluster else { return Ok(None) };
-                Server::Shared(cluster.url())
+                let nodes = Cluster::start(3, version == BrokerVersion::V4).await?;
+                Server::Shared(cluster.insert(nodes).url())
             }
             Some((_, version)) => {
                 let options = BrokerOptions { version, ..BrokerOptions::default() };
-                let Some(own) = OwnBroker::start_with(options).await else { return Ok(None) };
+                let own = OwnBroker::start_with(options).await;
                 Server::Own(Box::new(own))
             }
             None => Server::Shared(broker.to_owned()),
         };
         let database = match database {
             "own" => {
-                let Some(own) = OwnPostgres::start().await else { return Ok(None) };
+                let own = OwnPostgres::start().await;
                 Server::Own(Box::new(own))
             }
             "sqlite" => {
@@ -71,7 +69,7 @@ impl Servers {
             }
             url => Server::Shared(url.to_owned()),
         };
-        Ok(Some(Self { broker, database, cluster }))
+        Ok(Self { broker, database, cluster })
     }
 
     pub(crate) fn broker_url(&self) -> String {

@@ -27,9 +27,10 @@ async fn succeeds(mut child: Child) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn tutorial_charges_each_order_once() -> Result<()> {
-    let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
-    let Some(mut broker) = OwnBroker::start().await else { return Ok(()) };
+    let database = PostgresDatabase::create().await;
+    let mut broker = OwnBroker::start().await;
     let url = broker.url();
     let log = tempfile::NamedTempFile::new()?;
     let warnings = || -> Vec<String> {

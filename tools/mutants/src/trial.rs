@@ -58,7 +58,8 @@ impl Trials {
         for test in variants(program, mutant)? {
             let command = |active: &str| {
                 let mut command = Command::from(program.command());
-                command.args(["--exact", "--nocapture", &test]).env(VARIABLE, active);
+                command.args(["--include-ignored", "--exact", "--nocapture", &test]);
+                command.env(VARIABLE, active);
                 command
             };
             let (caught, limit) = match self.run(command(name), name, self.timeout).await? {

@@ -92,24 +92,22 @@ impl Deref for OwnBroker {
 }
 
 impl OwnBroker {
-    /// Starts a broker with the default options, or skips the test and returns `None`.
+    /// Starts a broker with the default options.
     ///
     /// # Panics
     ///
-    /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists
-    /// `own-rabbitmq`.
-    pub async fn start() -> Option<Self> {
+    /// When it does not start, or is not installed.
+    pub async fn start() -> Self {
         Self::start_with(BrokerOptions::default()).await
     }
 
-    /// Starts a broker, or skips the test and returns `None`.
+    /// Starts a broker.
     ///
     /// # Panics
     ///
-    /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists
-    /// `own-rabbitmq` (for 4.x: `own-rabbitmq4`).
-    pub async fn start_with(options: BrokerOptions) -> Option<Self> {
-        let install = Install::find(options.version)?;
+    /// When it does not start, or is not installed.
+    pub async fn start_with(options: BrokerOptions) -> Self {
+        let install = Install::find(options.version);
         let (process, ports) = (Process::new(), [(); 4].map(|()| Port::lease()));
         if options.host.is_some() {
             host::mount_disk(process.home());
@@ -120,7 +118,7 @@ impl OwnBroker {
         let mut broker = Self { node, process, ports };
         broker.prepare(&options.config, tls_files.as_ref(), &options.plugins);
         broker.run().await;
-        Some(broker)
+        broker
     }
 
     /// Shuts the node down gracefully, keeping its data and ports.

@@ -13,13 +13,7 @@ use crate::{
     eventually,
     ports::Port,
     process::{Process, server_command},
-    shared::{Server, may_start_servers, missing},
-};
-
-const CHROMIUM: Server = Server {
-    name: "chromium",
-    title: "Chromium with ChromeDriver",
-    remedy: "install chromium and chromium-driver, as ./test --ci does",
+    shared::missing,
 };
 
 /// A WebDriver server of the test's own, which stops when it is dropped.
@@ -31,15 +25,19 @@ pub struct ChromeDriver {
 }
 
 impl ChromeDriver {
-    /// Starts the `chromedriver` on `PATH`, or `None` if the test is skipped.
+    /// Starts the `chromedriver` on `PATH`.
     ///
     /// # Panics
     ///
-    /// When it does not start, or is missing and `ACEMQ_TEST_REQUIRE` lists `chromium`.
-    pub async fn start() -> Option<Self> {
+    /// When it does not start, or is missing.
+    pub async fn start() -> Self {
         let found = on_path("chromedriver").zip(on_path("chromium"));
-        let (driver, chromium) =
-            found.filter(|_| may_start_servers()).or_else(|| missing(&CHROMIUM))?;
+        let (driver, chromium) = found.unwrap_or_else(|| {
+            missing(
+                "Chromium with ChromeDriver",
+                "install chromium and chromium-driver, as ./test --ci does",
+            )
+        });
         let (mut process, port) = (Process::new(), Port::lease());
         let mut command = server_command(driver);
         command.arg(format!("--port={}", port.number()));
@@ -48,7 +46,7 @@ impl ChromeDriver {
         let this = Self { process, port, chromium };
         let listens = async || TcpStream::connect(this.address()).await.is_ok();
         eventually("ChromeDriver listens", Duration::from_secs(120), listens).await;
-        Some(this)
+        this
     }
 
     /// Where it serves the WebDriver protocol.

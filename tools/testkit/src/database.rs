@@ -28,17 +28,16 @@ struct Database {
 }
 
 impl PostgresDatabase {
-    /// Creates a database, or skips the test and returns `None`.
+    /// Creates a database.
     ///
     /// # Panics
     ///
-    /// When the server does not create it, or is missing and `ACEMQ_TEST_REQUIRE` lists
-    /// `postgres`.
-    pub async fn create() -> Option<Self> {
-        let database = Database::on(postgres_url()?);
+    /// When the server does not create it, or is missing.
+    pub async fn create() -> Self {
+        let database = Database::on(postgres_url());
         let create = format!("CREATE DATABASE {}", database.name);
         on_postgres(database.server.clone(), create).await.expect("create a database");
-        Some(Self(database))
+        Self(database)
     }
 
     /// The URL, with credentials.
@@ -56,14 +55,13 @@ impl Drop for PostgresDatabase {
 }
 
 impl MariaDbDatabase {
-    /// Creates a database, or skips the test and returns `None`.
+    /// Creates a database.
     ///
     /// # Panics
     ///
-    /// When the server does not create it, or is missing and `ACEMQ_TEST_REQUIRE` lists
-    /// `mariadb`.
-    pub async fn create() -> Option<Self> {
-        Some(Self::on(mariadb_url()?).await)
+    /// When the server does not create it, or is missing.
+    pub async fn create() -> Self {
+        Self::on(mariadb_url()).await
     }
 
     async fn on(server: String) -> Self {
@@ -80,13 +78,13 @@ impl MariaDbDatabase {
 }
 
 impl MySqlDatabase {
-    /// Creates a database, or skips the test and returns `None`.
+    /// Creates a database.
     ///
     /// # Panics
     ///
-    /// When the server does not create it, or is missing and `ACEMQ_TEST_REQUIRE` lists `mysql`.
-    pub async fn create() -> Option<Self> {
-        Some(Self(MariaDbDatabase::on(mysql_url()?).await))
+    /// When the server does not create it, or is missing.
+    pub async fn create() -> Self {
+        Self(MariaDbDatabase::on(mysql_url()).await)
     }
 
     /// The URL, with credentials.

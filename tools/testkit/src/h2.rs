@@ -8,11 +8,9 @@ use tokio::net::TcpStream;
 use crate::eventually;
 use crate::ports::Port;
 use crate::process::{Process, server_command};
-use crate::shared::{Server, may_start_servers, missing};
+use crate::shared::missing;
 
 const JAR: &str = "/usr/share/java/h2.jar";
-const INSTALLED: Server =
-    Server { name: "h2", title: "H2", remedy: "install the package libh2-java, and Java" };
 
 /// H2 on loopback, with PostgreSQL's wire protocol and one database on disk. Dropping it stops it.
 #[derive(Debug)]
@@ -22,18 +20,18 @@ pub struct OwnH2 {
 }
 
 impl OwnH2 {
-    /// Starts it, or skips the test and returns `None`.
+    /// Starts it.
     ///
     /// # Panics
     ///
-    /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists `h2`.
-    pub async fn start() -> Option<Self> {
-        if !may_start_servers() || !Path::new(JAR).exists() {
-            return missing(&INSTALLED);
+    /// When it does not start, or is not installed.
+    pub async fn start() -> Self {
+        if !Path::new(JAR).exists() {
+            missing("H2", "install the package libh2-java, and Java");
         }
         let mut server = Self { process: Process::new(), port: Port::lease() };
         server.restart().await;
-        Some(server)
+        server
     }
 
     /// The database, which the first connection creates.

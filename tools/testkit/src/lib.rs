@@ -4,8 +4,8 @@
 //! ([`Node::shared`]). Use [`unique`] names on them. A *private* server ([`OwnBroker`],
 //! [`OwnPostgres`]) has dedicated ports and directories, and may be killed, paused and restarted.
 //!
-//! A test whose server is missing is reported as skipped, or fails if `ACEMQ_TEST_REQUIRE` lists
-//! the server. See this crate's `README.md`.
+//! Every function panics with the remedy if its server is missing, so a test that calls one is marked
+//! `#[ignore = "needs …"]`. See this crate's `README.md`.
 
 #![expect(
     clippy::expect_used,
@@ -13,7 +13,7 @@
     reason = "test support: what goes wrong here is a failure of the test"
 )]
 
-use std::time::Duration;
+use std::{env, process::Command, thread, time::Duration};
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -62,6 +62,16 @@ pub use shared::{
 pub fn thread_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::try_from(time).expect("it is not negative")
+}
+
+/// A command that runs the calling test alone in a child process, even if it is ignored.
+///
+/// Call it on the test's own thread, which the harness names after the test.
+pub fn rerun_this_test() -> Command {
+    let mut command = Command::new(env::current_exe().expect("the path of this test binary"));
+    command.args(["--include-ignored", "--nocapture", "--exact"]);
+    command.arg(thread::current().name().expect("the name of this test"));
+    command
 }
 
 /// Returns a unique name for a queue, a schema or a database.

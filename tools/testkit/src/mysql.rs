@@ -10,15 +10,7 @@ use std::time::{Duration, Instant};
 use crate::ports::Port;
 use crate::process::{Process, server_command};
 use crate::run::SharedServer;
-use crate::shared::{Server, may_start_servers, missing, variable};
-
-const SHARED: Server = Server {
-    name: "mysql",
-    title: "MySQL",
-    remedy: "set ACEMQ_TEST_MYSQL_URL or ACEMQ_TEST_MYSQL_ROOT",
-};
-const INSTALLED: Server =
-    Server { name: "own-mysql", title: "an installed MySQL", remedy: "set ACEMQ_TEST_MYSQL_ROOT" };
+use crate::shared::{missing, variable};
 
 /// Generous, for a machine whose cores are all compiling.
 const START: Duration = Duration::from_secs(120);
@@ -34,8 +26,8 @@ GRANT ALL ON `acemq\\_test%`.* TO acemq_test;
 ///
 /// # Panics
 ///
-/// When it does not start, or is missing and `ACEMQ_TEST_REQUIRE` lists `mysql`.
-pub fn mysql_url() -> Option<String> {
+/// When it does not start, or is missing.
+pub fn mysql_url() -> String {
     let start = |root: PathBuf| {
         let mut shared = SharedServer::lock("mysql");
         shared.address().unwrap_or_else(|| {
@@ -44,7 +36,9 @@ pub fn mysql_url() -> Option<String> {
             shared.keep(server.process, url)
         })
     };
-    variable("ACEMQ_TEST_MYSQL_URL").or_else(|| root().map(start)).or_else(|| missing(&SHARED))
+    variable("ACEMQ_TEST_MYSQL_URL")
+        .or_else(|| root().map(start))
+        .unwrap_or_else(|| missing("MySQL", "set ACEMQ_TEST_MYSQL_URL or ACEMQ_TEST_MYSQL_ROOT"))
 }
 
 /// A private MySQL server. Dropping it kills the server and deletes its data.
@@ -55,13 +49,15 @@ pub struct OwnMySql {
 }
 
 impl OwnMySql {
-    /// Starts a server, or skips the test and returns `None`. Blocks for a few seconds.
+    /// Starts a server. Blocks for a few seconds.
     ///
     /// # Panics
     ///
-    /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists `own-mysql`.
-    pub fn start() -> Option<Self> {
-        root().map(|root| Self::run(&root, false)).or_else(|| missing(&INSTALLED))
+    /// When it does not start, or is not installed.
+    pub fn start() -> Self {
+        root()
+            .map(|root| Self::run(&root, false))
+            .unwrap_or_else(|| missing("an installed MySQL", "set ACEMQ_TEST_MYSQL_ROOT"))
     }
 
     /// Starts a server that syncs every commit, as MySQL does by default, if one is installed.
@@ -120,7 +116,7 @@ impl OwnMySql {
 }
 
 fn root() -> Option<PathBuf> {
-    variable("ACEMQ_TEST_MYSQL_ROOT").filter(|_| may_start_servers()).map(PathBuf::from)
+    variable("ACEMQ_TEST_MYSQL_ROOT").map(PathBuf::from)
 }
 
 /// An initialized data directory. It is kept with the installation, because it is slow to make.

@@ -8,12 +8,10 @@ use crate::{
     eventually,
     ports::Port,
     process::{Process, server_command},
-    shared::{Server, may_start_servers, missing},
+    shared::missing,
 };
 
 const PROGRAM: &str = "/usr/sbin/nginx";
-const INSTALLED: Server =
-    Server { name: "nginx", title: "nginx", remedy: "install the package nginx" };
 
 /// A reverse proxy on loopback. Dropping it stops it.
 #[derive(Debug)]
@@ -23,14 +21,14 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Starts it with these directives in its `server` block, or skips the test and returns `None`.
+    /// Starts it with these directives in its `server` block.
     ///
     /// # Panics
     ///
-    /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists `nginx`.
-    pub async fn start(directives: &str) -> Option<Self> {
-        if !may_start_servers() || !Path::new(PROGRAM).exists() {
-            return missing(&INSTALLED);
+    /// When it does not start, or is not installed.
+    pub async fn start(directives: &str) -> Self {
+        if !Path::new(PROGRAM).exists() {
+            missing("nginx", "install the package nginx");
         }
         let (mut process, port) = (Process::new(), Port::lease());
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
@@ -50,7 +48,7 @@ impl Nginx {
             TcpStream::connect(("127.0.0.1", port.number())).await.is_ok()
         })
         .await;
-        Some(Self { _process: process, port })
+        Self { _process: process, port }
     }
 
     /// Where it accepts requests.

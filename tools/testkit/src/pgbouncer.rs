@@ -9,11 +9,9 @@ use url::Url;
 use crate::eventually;
 use crate::ports::Port;
 use crate::process::{Process, server_command};
-use crate::shared::{Server, may_start_servers, missing};
+use crate::shared::missing;
 
 const PROGRAM: &str = "/usr/sbin/pgbouncer";
-const INSTALLED: Server =
-    Server { name: "pgbouncer", title: "PgBouncer", remedy: "install the package pgbouncer" };
 
 /// A pooler in front of one PostgreSQL database. Dropping it stops it.
 #[derive(Debug)]
@@ -23,14 +21,14 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Starts it with these lines of configuration, or skips the test and returns `None`.
+    /// Starts it with these lines of configuration.
     ///
     /// # Panics
     ///
-    /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists `pgbouncer`.
-    pub async fn in_front_of(url: &str, settings: &[&str]) -> Option<Self> {
-        if !may_start_servers() || !Path::new(PROGRAM).exists() {
-            return missing(&INSTALLED);
+    /// When it does not start, or is not installed.
+    pub async fn in_front_of(url: &str, settings: &[&str]) -> Self {
+        if !Path::new(PROGRAM).exists() {
+            missing("PgBouncer", "install the package pgbouncer");
         }
         let (mut process, port) = (Process::new(), Port::lease());
         let url = Url::parse(url).expect("a URL");
@@ -55,7 +53,7 @@ impl PgBouncer {
             TcpStream::connect(("127.0.0.1", port.number())).await.is_ok()
         })
         .await;
-        Some(Self { _process: process, port })
+        Self { _process: process, port }
     }
 
     /// The database, through the pooler.

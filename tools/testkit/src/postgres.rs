@@ -12,13 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::ports::Port;
 use crate::process::{Process, server_command};
-use crate::shared::{Server, may_start_servers, missing};
-
-const INSTALLED: Server = Server {
-    name: "own-postgres",
-    title: "an installed PostgreSQL",
-    remedy: "install the package postgresql",
-};
+use crate::shared::missing;
 
 /// Generous, for a machine whose cores are all compiling.
 const START: Duration = Duration::from_secs(60);
@@ -34,20 +28,19 @@ pub struct OwnPostgres {
 }
 
 impl OwnPostgres {
-    /// Starts a server with an empty database, or skips the test and returns `None`.
+    /// Starts a server with an empty database.
     ///
     /// # Panics
     ///
-    /// When it does not start, or is not installed and `ACEMQ_TEST_REQUIRE` lists
-    /// `own-postgres`.
-    pub async fn start() -> Option<Self> {
-        let Some(programs) = programs().filter(|_| may_start_servers()) else {
-            return missing(&INSTALLED);
+    /// When it does not start, or is not installed.
+    pub async fn start() -> Self {
+        let Some(programs) = programs() else {
+            missing("an installed PostgreSQL", "install the package postgresql");
         };
         let mut server = Self { programs, process: Process::new(), port: Port::lease() };
         let initdb = ["--auth=trust", "--encoding=UTF8", "--locale=C", "--username=acemq_test"];
         server.initialise("initdb", &initdb).await;
-        Some(server)
+        server
     }
 
     /// Starts a streaming standby of this server. `SELECT pg_promote()` promotes it.

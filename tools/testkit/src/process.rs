@@ -12,6 +12,8 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
+use crate::shared::variable;
+
 /// Sends a signal to a process that the test started.
 ///
 /// # Panics
@@ -55,6 +57,12 @@ pub(crate) struct Process {
 impl Process {
     /// Creates the directory; nothing runs yet.
     pub(crate) fn new() -> Self {
+        assert!(
+            variable("ACEMQ_TEST_NO_SERVERS").is_none(),
+            "this tier starts no private server: mark the test with #[ignore = \"needs …\"], \
+             exclude it from the default profile of .config/nextest.toml, \
+             and run it with ./test --all NAME"
+        );
         let home = tempfile::Builder::new()
             .prefix("acemq-test-")
             .tempdir()

@@ -24,8 +24,9 @@ async fn form_of(console: &Console, scene: &Scene, row: usize, verb: &str) -> St
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn repeated_replay_click_spares_identical_message() {
-    let Some(scene) = Scene::new("twins").await else { return };
+    let scene = Scene::new("twins").await;
     scene.fail([1, 1, 2].map(letter)).await;
     let console = scene.console(&[]).await;
     let form = form_of(&console, &scene, 0, "/replay").await;
@@ -51,8 +52,9 @@ async fn repeated_replay_click_spares_identical_message() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn stale_snapshot_spares_newer_messages() {
-    let Some(scene) = Scene::new("stale").await else { return };
+    let scene = Scene::new("stale").await;
     scene.fail([1, 2].map(letter)).await;
     let (stale, other) = (scene.console(&[]).await, scene.console(&[]).await);
     let discard_all = stale.preview(&stale.get(&scene.page).await.form("/discard")).await;
@@ -70,10 +72,11 @@ async fn stale_snapshot_spares_newer_messages() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn console_stop_or_kill_during_replay_loses_nothing() {
     const COUNT: u64 = 600;
     for signal in ["TERM", "KILL"] {
-        let Some(scene) = Scene::new("killed").await else { return };
+        let scene = Scene::new("killed").await;
         scene.fail((0..COUNT).map(letter)).await;
         let mut console = scene.console(&[]).await;
         let replay = console.preview(&console.get(&scene.page).await.form("/replay")).await;
@@ -103,8 +106,9 @@ async fn console_stop_or_kill_during_replay_loses_nothing() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn unwritable_audit_log_blocks_action() {
-    let Some(scene) = Scene::new("unaudited").await else { return };
+    let scene = Scene::new("unaudited").await;
     scene.fail([letter(1)]).await;
     let console = scene.console(&["--audit-log", "/dev/full"]).await;
     let discard = console.preview(&console.get(&scene.page).await.form("/discard")).await;
@@ -114,8 +118,9 @@ async fn unwritable_audit_log_blocks_action() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn quorum_queue_is_read_on_request_and_marked_partial() {
-    let Some(scene) = Scene::new("quorum").await else { return };
+    let scene = Scene::new("quorum").await;
     scene.mq.delete_queue(&scene.dlq).await.unwrap();
     scene.mq.declare_queue(&Queue::new(&*scene.dlq)).await.unwrap();
     scene.fail([1, 2, 3].map(letter)).await;
@@ -138,8 +143,9 @@ async fn quorum_queue_is_read_on_request_and_marked_partial() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn discarding_one_of_two_long_reasons_shows_samples_and_saves_the_messages() {
-    let Some(scene) = Scene::new("saved").await else { return };
+    let scene = Scene::new("saved").await;
     let context = "call the inventory service: ".repeat(10);
     let failure = |number: u64, cause| {
         let properties = headers(&[("x-acemq-error", &format!("{context}{cause}: {context}"))]);
@@ -173,8 +179,9 @@ async fn discarding_one_of_two_long_reasons_shows_samples_and_saves_the_messages
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn queue_with_another_reader_gets_no_snapshot() {
-    let Some(scene) = Scene::new("shared").await else { return };
+    let scene = Scene::new("shared").await;
     scene.fail([1, 2].map(letter)).await;
     let hold = |_: acemq::Message<serde_json::Value>| {
         std::future::pending::<Result<(), acemq::HandlerError>>()
@@ -189,8 +196,9 @@ async fn queue_with_another_reader_gets_no_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn preview_lists_unmasked_reasons_and_warns_about_age() {
-    let Some(scene) = Scene::new("unmasked").await else { return };
+    let scene = Scene::new("unmasked").await;
     let failure = |number| {
         let reason = if number < 10 { "send invoice 422" } else { "send invoice 503" };
         let properties = headers(&[("x-acemq-error", reason)]).with_timestamp(1_700_000_000);
@@ -210,8 +218,9 @@ async fn preview_lists_unmasked_reasons_and_warns_about_age() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn activity_and_saved_discard_survive_a_kill() {
-    let Some(scene) = Scene::new("restarted").await else { return };
+    let scene = Scene::new("restarted").await;
     scene.fail((0..200).map(letter)).await;
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("audit.jsonl");
@@ -240,8 +249,9 @@ async fn activity_and_saved_discard_survive_a_kill() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn stuck_record_behind_the_listed_ones_is_retried() {
-    let Some(scene) = Scene::new("behind").await else { return };
+    let scene = Scene::new("behind").await;
     let database = Database::sqlite();
     database.with_table().await;
     database.add("orders", 10_001).await;

@@ -41,18 +41,18 @@ async fn registry(table: &str, schema: &str) -> Database {
 }
 
 /// `o-1` is plain, `o-2` is compressed, and `o-3` is valid UTF-8 with an unknown schema.
-async fn scene(name: &str) -> Option<Scene> {
-    let (scene, mut zipped) =
-        (Scene::new(name).await?, GzEncoder::new(vec![], Compression::fast()));
+async fn scene(name: &str) -> Scene {
+    let (scene, mut zipped) = (Scene::new(name).await, GzEncoder::new(vec![], Compression::fast()));
     zipped.write_all(BODY).expect("written");
     let zipped = zipped.finish().expect("compressed");
     scene.fail([avro(1, BODY), avro(2, &zipped), avro(3, b"\0\0\0\0\x09\x02")]).await;
-    Some(scene)
+    scene
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn dlq_show_avro_is_json_with_the_registry_and_explained_without() {
-    let Some(scene) = scene("avro").await else { return };
+    let scene = scene("avro").await;
     let database = registry("schemas", SCHEMA).await;
     let show = |arguments: &[&str]| {
         let mut command = acemq(["dlq", "show", &scene.queue, "--no-management"]);
@@ -78,8 +78,9 @@ async fn dlq_show_avro_is_json_with_the_registry_and_explained_without() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn trace_searches_avro_with_the_registry() {
-    let Some(scene) = scene("traced").await else { return };
+    let scene = scene("traced").await;
     let database = registry("acemq_schema_registry", SCHEMA).await;
     let mut command = acemq(["trace", "order\":4711", "--queue", &scene.queue, "--no-management"]);
     let text =
@@ -91,8 +92,9 @@ async fn trace_searches_avro_with_the_registry() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn console_avro_is_shown_and_searched_but_not_edited() {
-    let Some(scene) = scene("avro").await else { return };
+    let scene = scene("avro").await;
     let database = registry("acemq_schema_registry", SCHEMA).await;
     let console = scene.console(&["--database", &database.url]).await;
     let found = console.get("/search?search=order%22:4711").await;

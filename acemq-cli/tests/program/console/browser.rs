@@ -35,9 +35,10 @@ async fn confirm(browser: &Browser, title: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ and Chromium"]
 async fn keyboard_browse_replay_edit_discard_and_stop() {
-    let Some(scene) = Scene::new("shop").await else { return };
-    let Some(browser) = Browser::start().await else { return scene.close().await };
+    let scene = Scene::new("shop").await;
+    let browser = Browser::start().await;
     scene.fail((1..=900).map(letter)).await;
     let console = scene.console(&[]).await;
 
@@ -128,9 +129,10 @@ async fn keyboard_browse_replay_edit_discard_and_stop() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ and Chromium"]
 async fn markup_in_message_is_escaped_and_fits_phone() {
-    let Some(scene) = Scene::new(&format!("{MARKUP} ?#%")).await else { return };
-    let Some(browser) = Browser::start().await else { return scene.close().await };
+    let scene = Scene::new(&format!("{MARKUP} ?#%")).await;
+    let browser = Browser::start().await;
     let marked = |name: &str| format!("{MARKUP}{name}");
     let own = [
         "id",
@@ -212,10 +214,11 @@ async fn refuse(_: String, _: StepContext) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ, PostgreSQL and Chromium"]
 async fn console_retries_outbox_and_resolves_sagas() {
-    let Some(database) = PostgresDatabase::create().await else { return };
-    let Some(scene) = Scene::new("stores").await else { return };
-    let Some(browser) = Browser::start().await else { return scene.close().await };
+    let database = PostgresDatabase::create().await;
+    let scene = Scene::new("stores").await;
+    let browser = Browser::start().await;
     let pool = PgPool::connect(database.url()).await.unwrap();
     let (outbox, sagas) = (SqlOutbox::new(pool.clone()), SqlSagaStore::new(pool.clone()));
     outbox.create_table_if_absent().await.unwrap();

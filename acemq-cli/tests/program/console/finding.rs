@@ -49,8 +49,9 @@ impl Scene {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn failure_time_comes_from_the_consumer_or_the_broker_and_replay_clears_it() {
-    let Some(scene) = Scene::new("dated").await else { return };
+    let scene = Scene::new("dated").await;
     let (mq, start) = (&scene.mq, SystemTime::now() - Duration::from_secs(1));
     let reject = async |_: Message<u32>| Err::<(), _>(HandlerError::fatal("refused"));
     let consumer = mq.consumer(&*scene.queue).start(reject).await.unwrap();
@@ -81,8 +82,9 @@ async fn failure_time_comes_from_the_consumer_or_the_broker_and_replay_clears_it
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn time_filter_selects_new_failures_and_reports_undated_ones() {
-    let Some(scene) = Scene::new("deploy").await else { return };
+    let scene = Scene::new("deploy").await;
     let reasons = ["declined", "locked", "expired", "refused", "invalid"];
     let old = (0..60).map(|it| failed(&format!("old-{it}"), reasons[it % 5], DAY * 9));
     let new = [("new-2", 60), ("new-1", 600)];
@@ -121,8 +123,9 @@ async fn time_filter_selects_new_failures_and_reports_undated_ones() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn snapshot_stays_stale_when_the_depth_returns() {
-    let Some(scene) = Scene::new("returned").await else { return };
+    let scene = Scene::new("returned").await;
     scene.fail([letter(1)]).await;
     let console = scene.console(&[]).await;
     // The overview shows a sample of 7 only after the samples that matched the snapshot.
@@ -143,8 +146,9 @@ async fn snapshot_stays_stale_when_the_depth_returns() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn search_decodes_bodies_and_names_the_field() {
-    let Some(scene) = Scene::new("search").await else { return };
+    let scene = Scene::new("search").await;
     let message = |id: &str, pairs: &[(&str, &str)], body: &[u8]| {
         (headers(pairs).with_message_id(id.into()), body.to_vec())
     };
@@ -226,8 +230,9 @@ async fn one_search_covers_queues_stuck_records_and_sagas() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn ticked_rows_are_replayed_and_no_ticks_select_nothing() {
-    let Some(scene) = Scene::new("ticked").await else { return };
+    let scene = Scene::new("ticked").await;
     scene.fail((1..=4).map(letter)).await;
     let console = scene.console(&[]).await;
     let form = console.get(&scene.page).await.form("ticked=true");
@@ -245,8 +250,9 @@ async fn ticked_rows_are_replayed_and_no_ticks_select_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn stale_snapshot_shows_no_count_and_filtering_reads_it_again() {
-    let Some(scene) = Scene::new("recount").await else { return };
+    let scene = Scene::new("recount").await;
     scene.fail([failed("old", "declined", DAY)]).await;
     let console = scene.console(&[]).await;
     for (new, page) in (1..).zip(["/dead-letters", &format!("/dead-letters/{}", scene.dlq)]) {
@@ -276,8 +282,9 @@ async fn stale_snapshot_shows_no_count_and_filtering_reads_it_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn search_counts_bodies_that_it_cannot_read() {
-    let Some(scene) = Scene::new("opaque").await else { return };
+    let scene = Scene::new("opaque").await;
     scene.fail([letter(1), (letter(2).0, b"\xac\x01\x01stored".into())]).await;
     let console = scene.console(&[]).await;
     let note = "Cannot search the body of 1 message";

@@ -11,8 +11,9 @@ use super::{
 };
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn discovery_counts_unacked_and_skips_auto_delete() {
-    let Some(scene) = Scene::new("managed").await else { return };
+    let scene = Scene::new("managed").await;
     scene.fail([letter(1)]).await;
     let queue = json!({
         "name": scene.dlq, "type": "classic", "durable": true, "auto_delete": true,

@@ -42,6 +42,7 @@ async fn browse(nginx: &Nginx, request: &str, cookie: &str, body: &str) -> Answe
 }
 
 #[tokio::test]
+#[ignore = "needs nginx"]
 async fn team_signs_in_and_acts_through_nginx() {
     let file = token_file(&format!("{TOKEN}\n"));
     let console = team_console(&file).await;
@@ -58,7 +59,7 @@ async fn team_signs_in_and_acts_through_nginx() {
             "location /acemq/ {{ {directives} proxy_bind {PROXY}; \
              proxy_set_header X-Forwarded-User ada; proxy_set_header X-Forwarded-Proto https; }}"
         );
-        let Some(nginx) = Nginx::start(&server).await else { return };
+        let nginx = Nginx::start(&server).await;
         assert_eq!(browse(&nginx, "GET /acemq/healthz", "", "").await.body, "ok\n");
 
         let deep_link = format!("{ORDERS}?search=inventory");

@@ -9,19 +9,20 @@ use super::{
 
 impl Scene {
     /// Has one message in each of its dead-letter and parking queues.
-    pub(super) async fn quorum(name: &str) -> Option<Self> {
-        let scene = Self::with(name, Queue::quorum_dead_letters).await?;
+    pub(super) async fn quorum(name: &str) -> Self {
+        let scene = Self::with(name, Queue::quorum_dead_letters).await;
         scene.fail([letter(3)]).await;
         let parked = format!("{}.parked", scene.queue);
         scene.mq.send_to_queue(&parked, "parcel-88").await.expect("sent");
         scene.holds(&parked, 1).await;
-        Some(scene)
+        scene
     }
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn quorum_queues_one_step_shows_reasons_and_completes_searches() {
-    let Some(scene) = Scene::quorum("subscribed").await else { return };
+    let scene = Scene::quorum("subscribed").await;
     let console = Console::start(&mut scene.command(&[])).await;
     let overview = console.until("/", "2 quorum queues with 2 messages").await;
     assert!(overview.body.contains("their order can change"), "{}", overview.body);
@@ -51,8 +52,9 @@ async fn quorum_queues_one_step_shows_reasons_and_completes_searches() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn quorum_queues_read_only_console_refuses_the_step() {
-    let Some(scene) = Scene::quorum("watched").await else { return };
+    let scene = Scene::quorum("watched").await;
     let console = Console::start(&mut scene.command(&["--read-only"])).await;
     let overview = console.until("/", "without --read-only to read them").await;
     assert!(overview.attributes("action", "/quorum").is_empty());

@@ -13,8 +13,9 @@ use crate::support::{Run as _, acemq};
 
 // promise: SG-19
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn long_wait_is_healthy_and_cancel_is_offered_before_abandon() {
-    let Some(scene) = Scene::new("cancel").await else { return };
+    let scene = Scene::new("cancel").await;
     let folder = tempfile::tempdir().unwrap();
     let url = format!("sqlite://{}?mode=rwc", folder.path().join("shop.db").display());
     let pool = sqlx::SqlitePool::connect(&url).await.unwrap();

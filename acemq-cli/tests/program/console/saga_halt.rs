@@ -10,8 +10,9 @@ fn page(id: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn halts_and_retries_are_shown_and_resumed() {
-    let Some(scene) = Scene::new("halt").await else { return };
+    let scene = Scene::new("halt").await;
     let (checkout, database) = Checkout::on_sqlite().await;
     checkout.start_retrying("down").await;
     for id in ["refused-a", "refused-b", "refused-c", "lost"] {
@@ -56,8 +57,9 @@ async fn halts_and_retries_are_shown_and_resumed() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn previews_name_what_is_undone_and_the_hook_is_no_step() {
-    let Some(scene) = Scene::new("hook").await else { return };
+    let scene = Scene::new("hook").await;
     let (checkout, database) = Checkout::on_sqlite().await;
     for id in ["waits-hook", "waits"] {
         checkout.start(id, is_waiting).await;

@@ -43,17 +43,17 @@ pub(super) fn letter(number: u64) -> Letter {
 }
 
 impl Scene {
-    pub(super) async fn new(name: &str) -> Option<Self> {
+    pub(super) async fn new(name: &str) -> Self {
         Self::with(name, |queue| queue.classic().dead_letters()).await
     }
 
-    pub(super) async fn with(name: &str, kind: fn(Queue) -> Queue) -> Option<Self> {
-        let (url, queue) = (testkit::amqp4_url()?, testkit::unique(name));
+    pub(super) async fn with(name: &str, kind: fn(Queue) -> Queue) -> Self {
+        let (url, queue) = (testkit::amqp4_url(), testkit::unique(name));
         let mq = acemq::connect(&*url).await.expect("a connection");
         mq.declare_queue(&kind(Queue::new(&*queue))).await.expect("the queues");
         let dlq = format!("{queue}.dlq");
         let page = format!("/dead-letters/{}", utf8_percent_encode(&dlq, NON_ALPHANUMERIC));
-        Some(Self { mq, url, queue, dlq, page })
+        Self { mq, url, queue, dlq, page }
     }
 
     /// Publishes with an independent client, which may set the library's own headers.

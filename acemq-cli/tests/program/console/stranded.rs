@@ -8,12 +8,13 @@ use crate::support::{Run as _, acemq};
 
 // promise: SG-15
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn stranded_saga_shows_its_field_in_doctor_show_and_console() {
     #[derive(serde::Serialize, serde::Deserialize)]
     struct Fare {
         currency: String,
     }
-    let Some(scene) = Scene::new("stranded").await else { return };
+    let scene = Scene::new("stranded").await;
     let folder = tempfile::tempdir().unwrap();
     let url = format!("sqlite://{}?mode=rwc", folder.path().join("shop.db").display());
     let store = acemq_sql::SqliteSagaStore::new(sqlx::SqlitePool::connect(&url).await.unwrap());

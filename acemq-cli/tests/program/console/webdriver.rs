@@ -17,8 +17,8 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    pub(super) async fn start() -> Option<Self> {
-        let driver = ChromeDriver::start().await?;
+    pub(super) async fn start() -> Self {
+        let driver = ChromeDriver::start().await;
         let options = json!({ "binary": driver.chromium(), "args": driver.arguments() });
         let wanted = json!({ "capabilities": { "alwaysMatch": {
             "goog:chromeOptions": options,
@@ -29,7 +29,7 @@ impl Browser {
         let session = this.call("", wanted).await;
         this.session = format!("/{}", session["sessionId"].as_str().expect("a session"));
         this.resize(1280).await;
-        Some(this)
+        this
     }
 
     async fn attempt(&self, command: &str, arguments: Value) -> Result<Value, Value> {

@@ -25,8 +25,9 @@ channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=False)
 send(queue, 'late', message_id='o-5', expiration='0')";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and Python"]
 async fn dlq_commands_handle_pika_and_broker_dead_letters() {
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     on_every_site(async |site| {
         site.pika(&python, MIXED);
         site.holds(&site.dlq, 5).await;
@@ -77,6 +78,7 @@ async fn dlq_commands_handle_pika_and_broker_dead_letters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn hazardous_dlq_is_only_counted() {
     on_every_site(async |site| {
         type Form = fn(Queue) -> Queue;
@@ -105,6 +107,7 @@ async fn hazardous_dlq_is_only_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn quorum_dlq_is_read_without_force_or_redelivery() {
     on_every_site(async |site| {
         site.with_dlq(|queue| queue).await;
@@ -118,6 +121,7 @@ async fn quorum_dlq_is_read_without_force_or_redelivery() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn failed_dlq_command_explains_and_moves_nothing() {
     let (closed, _reserved) = closed_port();
     on_every_site(async |site| {
@@ -156,6 +160,7 @@ async fn failed_dlq_command_explains_and_moves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn forced_dry_run_keeps_auto_delete_queue() {
     on_every_site(async |site| {
         site.with_dlq(|queue| queue.classic().auto_delete()).await;
@@ -168,6 +173,7 @@ async fn forced_dry_run_keeps_auto_delete_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn missing_id_or_position_is_named_and_exits_5() {
     on_every_site(async |site| {
         site.with_dlq(Queue::classic).await;
@@ -180,6 +186,7 @@ async fn missing_id_or_position_is_named_and_exits_5() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn discard_by_position_fails_with_other_reader() {
     on_every_site(async |site| {
         site.with_dlq(Queue::classic).await;
@@ -207,6 +214,7 @@ async fn discard_by_position_fails_with_other_reader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn positions_are_refused_on_a_quorum_queue_with_several_priorities() {
     on_every_site(async |site| {
         site.with_dlq(|queue| queue).await;
@@ -226,8 +234,9 @@ for name in 'abcdefghij':
     send(queue + '.dlq', '', headers={'x-acemq-error': f'no field {name}'})";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and Python"]
 async fn dlq_output_is_escaped_and_fits_40_columns() {
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     on_every_site(async |site| {
         site.pika(&python, HOSTILE);
         let printed = |line| {
@@ -251,6 +260,7 @@ async fn dlq_output_is_escaped_and_fits_40_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn large_dead_letter_is_truncated_only_for_display() {
     on_every_site(async |site| {
         // RabbitMQ 4 accepts up to 16 MiB.

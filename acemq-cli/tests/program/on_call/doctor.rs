@@ -25,6 +25,7 @@ impl Site {
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn doctor_without_management_checks_named_queues() {
     on_every_site(async |site| {
         let findings = site.json(0, "doctor");
@@ -56,6 +57,7 @@ async fn doctor_without_management_checks_named_queues() {
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn doctor_finds_failing_stuck_and_stale_records() {
     on_every_site(async |site| {
         for database in Database::all().await {
@@ -112,8 +114,9 @@ async fn deploy_another_step(pool: Pool<impl SqlDatabase>) {
 
 // promise: SG-14
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn stranded_saga_is_found_and_abandoned_in_every_database() {
-    let Some(broker) = testkit::amqp4_url() else { return };
+    let broker = testkit::amqp4_url();
     on_site(broker, async |site| {
         for database in Database::all().await {
             let url = &database.url;
@@ -190,8 +193,9 @@ fn doctor_reports_unreachable_without_passwords() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn doctor_warns_about_outbox_that_nothing_purges() {
-    let Some(url) = testkit::amqp4_url() else { return };
+    let url = testkit::amqp4_url();
     for database in Database::all().await {
         database.with_table().await;
         database.add("orders", 3).await;

@@ -48,6 +48,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn interrupted_or_killed_replay_loses_nothing() {
     on_every_site(async |site| {
         site.fill().await;
@@ -71,6 +72,7 @@ async fn interrupted_or_killed_replay_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn interrupted_list_and_discard_keep_order() {
     on_every_site(async |site| {
         site.fill().await;
@@ -102,6 +104,7 @@ async fn interrupted_list_and_discard_keep_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn lost_final_acks_fail_discard() {
     on_every_site(async |site| {
         site.with_dlq(acemq::Queue::classic).await;

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::{column, on_every_site};
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn key_id_filter_and_search_count_unreadable_bodies() {
     on_every_site(async |site| {
         for (id, key, threshold) in [("a", "k1", 1_000), ("b", "k2", 1_000), ("c", "k1", 0)] {

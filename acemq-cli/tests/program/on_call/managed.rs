@@ -10,26 +10,28 @@ use crate::support::{Run as _, closed_port};
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and Python"]
 async fn doctor_advice_fixes_stuck_messages_on_rabbitmq_3() {
     on(BrokerVersion::V3, |queue| queue).await;
 }
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and Python"]
 async fn doctor_advice_fixes_stuck_messages_on_rabbitmq_4() {
     on(BrokerVersion::V4, |queue| queue.argument("x-delivery-limit", -1)).await;
 }
 
 /// `unlimited` removes a quorum queue's delivery limit.
 async fn on(version: BrokerVersion, unlimited: fn(Queue) -> Queue) {
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     let options = BrokerOptions {
         version,
         plugins: vec!["rabbitmq_management"],
         config: "collect_statistics_interval = 500".to_owned(),
         ..BrokerOptions::default()
     };
-    let Some(broker) = OwnBroker::start_with(options).await else { return };
+    let broker = OwnBroker::start_with(options).await;
     let mut site = Site::new(broker.url(), "orders".to_owned()).await;
     site.management = broker.management_url();
     let management = Management::at(&site.management).build().expect("an interface");

@@ -46,6 +46,7 @@ async fn halt(site: &Site, queue: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn ordered_queue_is_read_only_with_allow_reorder() {
     on_every_site(async |site| {
         // AMQP does not reveal the arguments of the second.
@@ -72,6 +73,7 @@ async fn ordered_queue_is_read_only_with_allow_reorder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn stopped_consume_returns_no_message_to_ordered_queue() {
     on_every_site(async |site| {
         let queue = testkit::unique("ledger");
@@ -171,7 +173,7 @@ mod soak {
     use crate::on_call::policies;
 
     async fn reports_progress(version: BrokerVersion) {
-        let Some((_broker, site)) = policies::start(version, "").await else { return };
+        let (_broker, site) = policies::start(version, "").await;
         let fail = async |_: Message<u32>| Err::<(), HandlerError>("no such tenant".into());
         let slow = async |_: Message<u32>| {
             tokio::time::sleep(Duration::from_secs(15)).await;
@@ -198,11 +200,13 @@ mod soak {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn doctor_tells_a_waiting_key_from_a_stopped_queue_on_rabbitmq_3() {
         reports_progress(BrokerVersion::V3).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn doctor_tells_a_waiting_key_from_a_stopped_queue_on_rabbitmq_4() {
         reports_progress(BrokerVersion::V4).await;
     }

@@ -9,13 +9,13 @@ use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 use super::{PATIENCE, Site, finding, ordering, pipelines};
 use crate::support::Run as _;
 
-pub(super) async fn start(version: BrokerVersion, config: &str) -> Option<(OwnBroker, Site)> {
+pub(super) async fn start(version: BrokerVersion, config: &str) -> (OwnBroker, Site) {
     let (plugins, config) = (vec!["rabbitmq_management"], config.to_owned());
     let options = BrokerOptions { version, plugins, config, ..BrokerOptions::default() };
-    let broker = OwnBroker::start_with(options).await?;
+    let broker = OwnBroker::start_with(options).await;
     let mut site = Site::new(broker.url(), "orders".to_owned()).await;
     site.management = broker.management_url();
-    Some((broker, site))
+    (broker, site)
 }
 
 fn findings_of(site: &Site, check: &str) -> Vec<Value> {
@@ -31,10 +31,11 @@ fn with_retries(name: &str) -> Queue {
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn doctor_reports_policies_delay_queues_and_held_dlq() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let config = "collect_statistics_interval = 500";
-        let Some((broker, site)) = start(version, config).await else { continue };
+        let (broker, site) = start(version, config).await;
         declare_under_policies(&broker, &site).await;
         assert_only_harmful_settings_reported(&site, version).await;
         assert_old_delay_queue_reported_until_empty(&site).await;
@@ -47,10 +48,11 @@ async fn doctor_reports_policies_delay_queues_and_held_dlq() {
 
 // promise: BX-12
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn doctor_without_statistics_counts_dead_letters() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let config = "management_agent.disable_metrics_collector = true";
-        let Some((_broker, site)) = start(version, config).await else { continue };
+        let (_broker, site) = start(version, config).await;
         // Doctor must not inspect these over AMQP, which would keep them from expiring.
         let expiring = |queue: Queue| queue.classic().argument("x-expires", 3_600_000);
         site.with_dlq(expiring).await;

@@ -11,6 +11,7 @@ use super::{PATIENCE, column, on_every_site};
 use crate::support::Run as _;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn discard_preview_lists_codes_that_masking_merges() {
     on_every_site(async |site| {
         let reason = |n| match n {
@@ -35,6 +36,7 @@ async fn discard_preview_lists_codes_that_masking_merges() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn import_and_replay_warn_about_messages_past_the_retention() {
     on_every_site(async |site| {
         let line = |id: &str, hours: u64| {
@@ -59,6 +61,7 @@ async fn import_and_replay_warn_about_messages_past_the_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn publish_envelopes_warns_about_messages_past_the_retention() {
     on_every_site(async |site| {
         let ago = |hours: u64| {
@@ -83,6 +86,7 @@ async fn publish_envelopes_warns_about_messages_past_the_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn only_quorum_dlq_warns_about_order() {
     on_every_site(async |site| {
         for (form, warnings) in [(Queue::classic as fn(_) -> _, 0), (|quorum| quorum, 1)] {
@@ -97,6 +101,7 @@ async fn only_quorum_dlq_warns_about_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn incomplete_summary_prints_its_reasons_and_fails() {
     on_every_site(async |site| {
         site.with_dlq(|quorum| quorum).await;

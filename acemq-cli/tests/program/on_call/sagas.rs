@@ -74,8 +74,9 @@ fn text(value: &Value) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn trouble_behind_healthy_instances_is_found_in_every_database() {
-    let Some(broker) = testkit::amqp4_url() else { return };
+    let broker = testkit::amqp4_url();
     for database in Database::all().await {
         // Creates the file on SQLite.
         database.run("SELECT 1").await;
@@ -152,8 +153,9 @@ async fn find(operator: &Operator<'_>, checkout: Checkout<impl SqlDatabase>) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn trace_headlines_the_instance_with_the_id() {
-    let Some(broker) = testkit::amqp4_url() else { return };
+    let broker = testkit::amqp4_url();
     let (checkout, database) = Checkout::on_sqlite().await;
     checkout.start("700", is_over).await;
     // It is newer, unfinished, and costs 700 cents.
@@ -168,8 +170,9 @@ async fn trace_headlines_the_instance_with_the_id() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn trace_shows_halt_hook_and_cancellation() {
-    let Some(broker) = testkit::amqp4_url() else { return };
+    let broker = testkit::amqp4_url();
     let (checkout, database) = Checkout::on_sqlite().await;
     let operator = Operator { broker: &broker, database: &database };
     checkout.start("refused", is_halted).await;
@@ -198,8 +201,9 @@ async fn trace_shows_halt_hook_and_cancellation() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn step_whose_error_begins_with_cancelled_is_traced_as_failed() {
-    let Some(broker) = testkit::amqp4_url() else { return };
+    let broker = testkit::amqp4_url();
     let (checkout, database) = Checkout::on_sqlite().await;
     let fly = async |(): (), _: StepContext| {
         Err::<(), _>(HandlerError::fatal("cancelled: by the airline"))
@@ -212,8 +216,9 @@ async fn step_whose_error_begins_with_cancelled_is_traced_as_failed() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn doctor_and_trace_do_not_suggest_resending_a_command() {
-    let Some(broker) = testkit::amqp4_url() else { return };
+    let broker = testkit::amqp4_url();
     let (checkout, database) = Checkout::on_sqlite().await;
     halt_without_reply(&checkout.pool, "i-1").await;
     let operator = Operator { broker: &broker, database: &database };

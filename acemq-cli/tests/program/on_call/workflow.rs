@@ -80,8 +80,9 @@ fn fingerprints(messages: &[QueuedMessage]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and Python"]
 async fn export_import_keeps_body_properties_and_headers() {
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     on_every_site(async |site| {
         site.pika(&python, FOREIGN);
         site.holds(&site.dlq, 3).await;
@@ -131,6 +132,7 @@ async fn export_import_keeps_body_properties_and_headers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn interrupted_import_resumes_without_duplicates() {
     on_every_site(async |site| {
         let reasons = ["first", "twin", "twin", "last"];
@@ -151,6 +153,7 @@ async fn interrupted_import_resumes_without_duplicates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn fingerprint_selects_its_message_once() {
     on_every_site(async |site| {
         let reasons = ["first", "twin", "twin", "last"];
@@ -184,6 +187,7 @@ async fn fingerprint_selects_its_message_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn edited_body_replaces_exactly_one_message() {
     on_every_site(async |site| {
         let json = RawBytes::of_type("application/json");
@@ -224,6 +228,7 @@ async fn edited_body_replaces_exactly_one_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn replay_rate_is_respected_and_interruptible() {
     on_every_site(async |site| {
         site.fail((1..=10).map(|n| (format!("o-{n}"), "timed out".to_owned()))).await;
@@ -246,6 +251,7 @@ async fn replay_rate_is_respected_and_interruptible() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn summary_masks_ids_and_limit_counts_matches() {
     on_every_site(async |site| {
         let reason = |n| match n {
@@ -277,6 +283,7 @@ async fn summary_masks_ids_and_limit_counts_matches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn piped_dead_letter_needs_publish_destination() {
     on_every_site(async |site| {
         site.fail([("o-1".to_owned(), "timed out".to_owned())]).await;
@@ -298,6 +305,7 @@ async fn piped_dead_letter_needs_publish_destination() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn publish_envelopes_keeps_properties_and_names_dropped_fields() {
     on_every_site(async |site| {
         let send = site.mq.send_to_queue(&site.dlq, &1).priority(3).transient();
@@ -318,6 +326,7 @@ async fn publish_envelopes_keeps_properties_and_names_dropped_fields() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn discarding_one_group_is_previewed_saved_and_restored() {
     on_every_site(async |site| {
         let reason = |n| match n {
@@ -344,6 +353,7 @@ async fn discarding_one_group_is_previewed_saved_and_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn replay_of_a_shared_dead_letter_queue_reports_each_target() {
     on_every_site(async |site| {
         let refunds = testkit::unique("refunds");

@@ -12,6 +12,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn java_and_go_outboxes_are_relayed_and_retried() {
     let java = "exchange_name TEXT, payload TEXT, message_type TEXT DEFAULT 'placed', \
         correlation_id TEXT, causation_id TEXT, published_at TIMESTAMP, locked_by TEXT, \
@@ -47,10 +48,11 @@ async fn java_and_go_outboxes_are_relayed_and_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL and PgBouncer"]
 async fn relay_behind_pooler_refuses_only_notify() {
-    let Some(direct) = PostgresDatabase::create().await else { return };
+    let direct = PostgresDatabase::create().await;
     let settings = ["pool_mode = transaction"];
-    let Some(pooler) = PgBouncer::in_front_of(direct.url(), &settings).await else { return };
+    let pooler = PgBouncer::in_front_of(direct.url(), &settings).await;
     let database = Database { url: pooler.url(), kind: Kind::Postgres(direct) };
     acemq(["outbox", "schema", "--apply", "--database", &database.url]).ended().done();
     on_every_broker("relay", async |broker: Arc<Broker>| {
@@ -70,8 +72,9 @@ async fn relay_behind_pooler_refuses_only_notify() {
 
 // promise: SU-3
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn schema_apply_names_index_that_it_cannot_create() {
-    let Some(server) = testkit::OwnPostgres::start().await else { return };
+    let server = testkit::OwnPostgres::start().await;
     let url = server.url();
     let apply = |url: &str| acemq(["outbox", "schema", "--apply", "--database", url]).ended();
     apply(&url).done();
@@ -100,8 +103,9 @@ async fn schema_apply_names_index_that_it_cannot_create() {
 }
 
 #[test]
+#[ignore = "needs MySQL"]
 fn mysql_default_login_without_tls_names_fix() {
-    let Some(server) = OwnMySql::start() else { return };
+    let server = OwnMySql::start();
     let apply = |url| acemq(["outbox", "schema", "--apply"]).env("DATABASE_URL", url).ended();
     let refused = apply(format!("{}?ssl-mode=disabled", server.url()));
     assert_eq!(refused.code, Some(4), "{refused:?}");
@@ -110,8 +114,9 @@ fn mysql_default_login_without_tls_names_fix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and MySQL"]
 async fn relay_and_doctor_name_unsupported_mysql_settings() {
-    let Some(server) = OwnMySql::start() else { return };
+    let server = OwnMySql::start();
     let url = server.url();
     acemq(["outbox", "schema", "--apply"]).env("DATABASE_URL", &url).ended().done();
     let root = sqlx::MySqlPool::connect(&server.root_url()).await.unwrap();
@@ -130,6 +135,7 @@ async fn relay_and_doctor_name_unsupported_mysql_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn relay_once_in_strict_order_drains_table() {
     let databases = Database::all().await;
     for database in &databases {

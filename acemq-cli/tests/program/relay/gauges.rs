@@ -48,6 +48,7 @@ async fn relay_started_without_broker_reports_backlog_and_stuck_records() {
 
 // promise: TE-10
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn idle_relay_reports_broker_outage_at_startup_and_later() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();

@@ -40,9 +40,10 @@ async fn publish(mq: &Client, pool: &PgPool, outboxes: &[PostgresOutbox], total:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn relay_uses_rotated_secret_files() {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
-    let Some(server) = OwnPostgres::start().await else { return };
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let server = OwnPostgres::start().await;
     let user = host.node().add_user().await;
     host.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
     let mq = acemq::connect(host.url()).await.unwrap();

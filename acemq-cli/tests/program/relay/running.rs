@@ -24,6 +24,7 @@ async fn wait_for_response(address: SocketAddr, path: &str, status: u16, words: 
 
 // promise: HE-8
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn relay_serves_metrics_and_health_names_outages() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();
@@ -58,6 +59,7 @@ async fn relay_serves_metrics_and_health_names_outages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn listen_address_precedence_is_flag_env_file() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let database = Database::sqlite();
@@ -83,6 +85,7 @@ async fn listen_address_precedence_is_flag_env_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn duplicate_outbox_names_get_suffix() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let databases = [Database::sqlite(), Database::sqlite()];
@@ -101,9 +104,9 @@ async fn duplicate_outbox_names_get_suffix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn sql_notify_wakes_relay_before_poll() {
-    let mut all = Database::all().await.into_iter();
-    let Some(database) = all.find(|it| it.url.starts_with("postgres")) else { return };
+    let database = Database::postgres().await;
     database.with_table().await;
     on_every_broker("relay", async |broker: Arc<Broker>| {
         let mut running = relay(&broker, &database, ["--notify", "--poll", "1h"]).spawn().unwrap();

@@ -3,7 +3,7 @@
 use std::{process::Command, time::Duration};
 
 use sqlx::{Connection as _, PgConnection};
-use testkit::{PostgresDatabase, Proxy};
+use testkit::Proxy;
 use unicode_width::UnicodeWidthStr as _;
 
 use crate::{
@@ -29,15 +29,15 @@ fn fails(command: &mut Command, code: i32, saying: &str) -> String {
 }
 
 /// An outbox on PostgreSQL, and a connection to it.
-async fn postgres() -> Option<(Database, PgConnection)> {
-    let made = PostgresDatabase::create().await?;
-    let connection = PgConnection::connect(made.url()).await.expect("a connection");
-    let database = Database { url: made.url().to_owned(), kind: Kind::Postgres(made) };
+async fn postgres() -> (Database, PgConnection) {
+    let database = Database::postgres().await;
+    let connection = PgConnection::connect(&database.url).await.expect("a connection");
     database.with_table().await;
-    Some((database, connection))
+    (database, connection)
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn missing_or_mismatched_table_error_gives_fix() {
     for database in Database::all().await {
         database.run("CREATE TABLE other (id INTEGER)").await;
@@ -87,6 +87,7 @@ fn dialect_flag_matches_database_url_schema() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn missing_grant_exits_4_with_advice() {
     for database in Database::all().await {
         database.with_table().await;
@@ -96,10 +97,8 @@ async fn missing_grant_exits_4_with_advice() {
             Kind::Postgres(_) => {
                 database.run("REVOKE ALL ON acemq_outbox FROM CURRENT_USER").await;
                 let mut connection = PgConnection::connect(&database.url).await.unwrap();
-                if sqlx::query("TABLE acemq_outbox").execute(&mut connection).await.is_ok() {
-                    eprintln!("LEFT OUT: PostgreSQL refuses a superuser nothing");
-                    continue;
-                }
+                let read = sqlx::query("TABLE acemq_outbox").execute(&mut connection).await;
+                assert!(read.is_err(), "set ACEMQ_TEST_POSTGRES_URL to a user who is no superuser");
             }
             Kind::MariaDb(_) | Kind::MySql(_) => {
                 command = database.command("outbox schema --apply --schema sys")
@@ -141,6 +140,7 @@ async fn store_command_usage_errors_exit_2() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn outbox_add_of_20_mb_depends_on_column_size() {
     let body = vec![b'x'; 20_000_000];
     for database in Database::all().await {
@@ -157,8 +157,9 @@ async fn outbox_add_of_20_mb_depends_on_column_size() {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn stored_text_is_escaped_and_ids_stay_whole() {
-    let Some(python) = testkit::python() else { return };
+    let python = testkit::python();
     let database = Database::sqlite();
     for group in ["outbox", "idempotency", "schemas"] {
         database.migrate(group).await;
@@ -195,8 +196,9 @@ async fn closed_pipe_does_not_fail_or_abort_change() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn locked_table_wait_ends_at_timeout() {
-    let Some((database, mut connection)) = postgres().await else { return };
+    let (database, mut connection) = postgres().await;
     database.add("orders", 1).await;
     database.run("UPDATE acemq_outbox SET attempts = 10").await;
     for (lock, line) in [
@@ -209,8 +211,9 @@ async fn locked_table_wait_ends_at_timeout() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn interrupted_purge_reports_progress() {
-    let Some((database, mut connection)) = postgres().await else { return };
+    let (database, mut connection) = postgres().await;
     database.add("orders", 1500).await;
     // The second batch never ends.
     let held = "UPDATE acemq_outbox SET published_at = to_timestamp(body::int); \
@@ -242,9 +245,10 @@ async fn is_blocking(connection: &mut PgConnection) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn interrupted_add_suggests_repeat_with_id() {
     for (fault, code) in [("cut", 3), ("terminated", 3), ("INT", 130)] {
-        let Some((database, mut connection)) = postgres().await else { return };
+        let (database, mut connection) = postgres().await;
         let mut proxy = Proxy::in_front_of(&database.url).await;
         let lock = sqlx::raw_sql("BEGIN; LOCK acemq_outbox IN SHARE MODE");
         lock.execute(&mut connection).await.unwrap();

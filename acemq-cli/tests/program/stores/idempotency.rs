@@ -2,6 +2,7 @@ use super::{FUTURE, hours_ago};
 use crate::database::Database;
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn idempotency_keys_are_counted_and_purged() {
     let past = &*hours_ago(30);
     let keys = [

@@ -39,6 +39,7 @@ async fn outbox_with_every_state(database: &Database) {
 
 // promise: OB-26
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn stuck_rails_records_are_listed_and_retried() {
     for database in Database::all().await {
         outbox_with_every_state(&database).await;
@@ -63,6 +64,7 @@ async fn stuck_rails_records_are_listed_and_retried() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn records_are_shown_and_searched() {
     for database in Database::all().await {
         outbox_with_every_state(&database).await;
@@ -94,6 +96,7 @@ async fn records_are_shown_and_searched() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn delayed_record_is_scheduled_and_needs_no_repair() {
     for database in Database::all().await {
         database.with_rails_outbox().await;
@@ -114,6 +117,7 @@ async fn delayed_record_is_scheduled_and_needs_no_repair() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn outbox_deletion_requires_yes() {
     for database in Database::all().await {
         outbox_with_every_state(&database).await;
@@ -134,6 +138,7 @@ async fn outbox_deletion_requires_yes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
 async fn added_and_retried_record_is_published_once() {
     let databases = Database::all().await;
     for database in &databases {

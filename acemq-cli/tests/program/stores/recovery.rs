@@ -52,18 +52,18 @@ struct Subscriber {
 }
 
 impl System {
-    async fn start() -> Option<Self> {
-        let shop = PostgresDatabase::create().await?;
+    async fn start() -> Self {
+        let shop = PostgresDatabase::create().await;
         let broker = OwnBroker::start_with(BrokerOptions {
             version: BrokerVersion::V4,
             plugins: vec!["rabbitmq_management"],
             ..BrokerOptions::default()
         })
-        .await?;
+        .await;
         let pool = PgPool::connect(shop.url()).await.unwrap();
         PostgresOutbox::new(pool.clone()).create_table_if_absent().await.unwrap();
         let folder = tempfile::tempdir().unwrap();
-        Some(Self { broker, shop, pool, folder, started_at: SystemTime::now(), orders: 0 })
+        Self { broker, shop, pool, folder, started_at: SystemTime::now(), orders: 0 }
     }
 
     async fn subscriber(&self, name: &str) -> Subscriber {
@@ -187,8 +187,9 @@ impl Subscriber {
 
 // promise: OB-36
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn runbook_recovers_wiped_broker_and_restored_database() {
-    let Some(mut system) = System::start().await else { return };
+    let mut system = System::start().await;
     let file = |system: &System, name| system.folder.path().join(name);
     let billing = system.subscriber("billing").await;
     let shipping = system.subscriber("shipping").await;

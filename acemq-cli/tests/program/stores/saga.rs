@@ -30,6 +30,7 @@ async fn fly(_: u32, step: StepContext) -> Result<bool, HandlerError> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn unresolved_sagas_are_listed_resolved_and_retried() {
     for database in Database::all().await {
         database.migrate("saga").await;

@@ -9,6 +9,7 @@ use crate::database::{Database, Kind};
 
 // promise: SG-19
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn waiting_saga_is_shown_cancelled_and_told_from_abandoned_one() {
     for database in Database::all().await {
         database.migrate("saga").await;

@@ -5,6 +5,7 @@ const SECOND: &str = r#"{"type": "record", "name": "shop.Order", "fields": [{"na
 "#;
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn schemas_register_once_and_show_exact_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let folder = format!("{}/", folder.path().display());

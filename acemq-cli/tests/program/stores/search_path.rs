@@ -9,8 +9,9 @@ use crate::{
 
 // promise: SU-5
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn table_of_later_schema_is_reported_until_schema_is_named() {
-    let Some(server) = PostgresDatabase::create().await else { return };
+    let server = PostgresDatabase::create().await;
     let mut database = Database { url: server.url().to_owned(), kind: Kind::Postgres(server) };
     database.migrate("outbox").await;
     database.run("CREATE SCHEMA billing").await;

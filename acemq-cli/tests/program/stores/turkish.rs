@@ -8,8 +8,9 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn trace_finds_capital_i_under_turkish_collation() {
-    let Some(server) = PostgresDatabase::create().await else { return };
+    let server = PostgresDatabase::create().await;
     let database = Database { url: server.url().to_owned(), kind: Kind::Postgres(server) };
     database.migrate("outbox").await;
     database.add("orders", 1).await;

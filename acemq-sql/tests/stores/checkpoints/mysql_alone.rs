@@ -2,13 +2,13 @@
 
 use acemq::{ErrorKind, StreamCheckpointStore};
 
-use super::database::{Checkpoints, Database, OUR_COLLATION};
+use super::database::{self, Checkpoints, Database, OUR_COLLATION};
 use crate::support::changed;
 
 // promise: BX-11
-#[tokio::test]
+#[database::test]
 async fn checkpoint_table_with_loose_collation_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for (table, collation) in [("a", "utf8mb4_general_ci"), ("b", "utf8mb4_bin")] {
         let store = Checkpoints::new(database.pool.clone()).table(table).unwrap();
         let (ours, other) = (OUR_COLLATION, format!("COLLATE={collation}"));

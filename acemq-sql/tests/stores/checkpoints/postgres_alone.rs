@@ -6,8 +6,9 @@ use super::database::{Checkpoints, Database};
 use crate::support::changed;
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn included_column_is_not_part_of_primary_key() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = Checkpoints::new(database.pool.clone());
     let ours = "(stream_name, reader_name))";
     let including = "(stream_name, saved_at) INCLUDE (reader_name))";

@@ -80,7 +80,7 @@ fn is_unreadable<C>(name: &str, wrapper: Wrapper) -> bool {
 }
 
 pub(super) async fn check<C: Client>() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let service = Service::<C>::new(database.url(), database.url(), TABLES).await;
     let mut programs = Vec::new();
     let mut expected = Vec::new();
@@ -101,8 +101,9 @@ pub(super) async fn check<C: Client>() {
 
 /// The handler's own transaction fills that pool, so waiting for others cannot help.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pool_timeout_in_pool_of_one_is_no_contention() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let pool = PgPoolOptions::new().max_connections(1).connect(database.url()).await.unwrap();
     let _handler = pool.begin().await.unwrap();
     assert!(!PostgresIdempotency::new(pool).is_contention(&sqlx::Error::PoolTimedOut));

@@ -40,14 +40,15 @@ async fn add<D: Driver>(outbox: &PostgresOutbox, pool: &D, id: &str) -> acemq::R
 
 // promise: BX-16
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn first_adds_succeed_behind_full_pooler() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let settings = [
         "pool_mode = transaction",
         "default_pool_size = 3",
         "ignore_startup_parameters = extra_float_digits",
     ];
-    let Some(pooler) = PgBouncer::in_front_of(database.url(), &settings).await else { return };
+    let pooler = PgBouncer::in_front_of(database.url(), &settings).await;
     migrate(database.url()).await;
     let outbox = PostgresOutbox::new(driver::connect(&pooler.url()).await.unwrap());
     let pool = Pool::pool(&pooler.url()).await;
@@ -64,6 +65,7 @@ async fn first_adds_succeed_behind_full_pooler() {
 
 // promise: BX-16
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn first_timer_needs_no_connection_of_own_pool_on_any_client() {
     async fn check<C: Client + Driver>(url: &str) {
         let own = driver::connect(url).await.unwrap();
@@ -77,7 +79,7 @@ async fn first_timer_needs_no_connection_of_own_pool_on_any_client() {
         assert!(outbox.cancel_timer(&mut tx, "idle").await.unwrap());
         C::release(tx).await.unwrap();
     }
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     migrate(database.url()).await;
     check::<Pool>(database.url()).await;
     check::<with_diesel::Pool>(database.url()).await;
@@ -88,8 +90,9 @@ async fn first_timer_needs_no_connection_of_own_pool_on_any_client() {
 /// The store's pool is not from `driver::connect`, so the store has learned nothing about it.
 // promise: BX-16
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn shared_pool_of_one_fails_once_with_cause_unless_set_up() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     migrate(database.url()).await;
     let start = async || {
         let mut options = ConnectOptions::new(database.url());
@@ -111,8 +114,9 @@ async fn shared_pool_of_one_fails_once_with_cause_unless_set_up() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn writer_with_few_rights_adds_first_record_after_server_restart() {
-    let Some(mut server) = OwnPostgres::start().await else { return };
+    let mut server = OwnPostgres::start().await;
     let owner = migrate(&server.url()).await;
     let grant = "CREATE USER writer; GRANT INSERT, \
         SELECT (id, exchange_name, routing_key, headers) ON acemq_outbox TO writer";

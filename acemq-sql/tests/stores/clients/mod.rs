@@ -102,12 +102,14 @@ macro_rules! tests_of {
     ($client:ty) => {
         // promise: BX-14
         #[tokio::test]
+        #[ignore = "needs PostgreSQL and PgBouncer"]
         async fn shared_and_single_transactions_give_same_results() {
             crate::clients::sharing::compare::<$client>(0..12, false).await;
         }
 
         // promise: ID-31
         #[tokio::test]
+        #[ignore = "needs PostgreSQL"]
         async fn effect_of_error_is_independent_of_wrapper() {
             crate::clients::errors::check::<$client>().await;
         }
@@ -116,6 +118,7 @@ macro_rules! tests_of {
             use super::*;
 
             #[tokio::test]
+            #[ignore = "soak; needs PostgreSQL and PgBouncer"]
             async fn shared_and_single_transactions_give_same_results() {
                 let is_pooled = <$client>::WORKS_BEHIND_POOLER;
                 crate::clients::sharing::compare::<$client>(100..250, is_pooled).await;
@@ -165,6 +168,7 @@ mod with_sqlx {
 
     // promise: BX-14
     #[tokio::test]
+    #[ignore = "needs PostgreSQL and PgBouncer"]
     async fn shared_and_single_transactions_give_same_results_behind_pooler() {
         sharing::compare::<PgPool>(12..24, true).await;
     }

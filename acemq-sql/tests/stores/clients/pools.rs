@@ -43,9 +43,10 @@ async fn assert_refused(url: &str, pool: Pool, words: &[&str]) {
 
 // promise: BX-15
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pools_with_different_tables_fail_with_both_names() {
-    let Some(database) = PostgresDatabase::create().await else { return };
-    let Some(other) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
+    let other = PostgresDatabase::create().await;
     let url = database.url();
     let name_of = |url: &str| format!("{}.public.acemq_", url.rsplit('/').next().unwrap());
 
@@ -62,9 +63,10 @@ async fn pools_with_different_tables_fail_with_both_names() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pools_on_different_servers_fail() {
-    let Some(first) = OwnPostgres::start().await else { return };
-    let Some(second) = OwnPostgres::start().await else { return };
+    let first = OwnPostgres::start().await;
+    let second = OwnPostgres::start().await;
     Service::<Pool>::new(&second.url(), &second.url(), "").await;
     assert_refused(&first.url(), Pool::pool(&second.url()).await, &["server started at"]).await;
 }
@@ -82,16 +84,17 @@ async fn assert_records_are_added<D: Driver>(url: &str, pool: D) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn client_behind_pooler_works_beside_direct_pool() {
     async fn check<C: Client + Driver>() {
-        let Some(database) = PostgresDatabase::create().await else { return };
+        let database = PostgresDatabase::create().await;
         // Each transaction gets a session without prepared statements.
         let settings = [
             "pool_mode = transaction",
             "server_reset_query_always = 1",
             "ignore_startup_parameters = extra_float_digits",
         ];
-        let Some(pooler) = PgBouncer::in_front_of(database.url(), &settings).await else { return };
+        let pooler = PgBouncer::in_front_of(database.url(), &settings).await;
         assert_records_are_added(database.url(), C::pool(&pooler.url()).await).await;
     }
     check::<Pool>().await;
@@ -99,8 +102,9 @@ async fn client_behind_pooler_works_beside_direct_pool() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pool_that_discards_sessions_adds_records() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let recycling_method = RecyclingMethod::Custom("DISCARD ALL".to_owned());
     let config = ManagerConfig { recycling_method };
     let manager =
@@ -110,8 +114,9 @@ async fn pool_that_discards_sessions_adds_records() {
 
 /// Such a connection stays open until its statement has ended.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn timeout_ends_statement_on_diesel_connection_from_client() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let mut config = pooled_connection::ManagerConfig::default();
     config.custom_setup = Box::new(|url| {
         Box::pin(async move {

@@ -33,13 +33,13 @@ const CLEAR: &str = "DELETE FROM effects; DELETE FROM handled; DELETE FROM acemq
 const SHARED: &str = "SELECT xid::text FROM handled GROUP BY xid HAVING count(*) > 1";
 
 pub(super) async fn compare<C: Client>(seeds: Range<u64>, is_pooled: bool) {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let mut url = database.url().to_owned();
     let mut _pooler = None;
     if is_pooled {
         let settings =
             ["pool_mode = transaction", "ignore_startup_parameters = extra_float_digits"];
-        let Some(pooler) = PgBouncer::in_front_of(&url, &settings).await else { return };
+        let pooler = PgBouncer::in_front_of(&url, &settings).await;
         url = pooler.url();
         _pooler = Some(pooler);
     }

@@ -90,8 +90,9 @@ impl Drop for Open {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn conformance_rejects_each_flaw() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     for (flaw, case, finding) in [
         (Flaw::Autocommit, Case::LockWait, "transaction block"),
         (Flaw::CommitsOnDrop, Case::Panic, "name = 'last': expected 1, found 0"),

@@ -23,8 +23,9 @@ impl Client for Pool {
 tests_of!(Pool);
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn own_transactions_commit_or_roll_back_records() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let outbox = outbox(database.url()).await.notify(true);
     let mut client = Pool::connect(database.url()).await.unwrap().get().await.unwrap();
 
@@ -40,8 +41,9 @@ async fn own_transactions_commit_or_roll_back_records() {
 
 // promise: SU-4
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn add_follows_changed_column() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let outbox = outbox(database.url()).await;
     let pool = Pool::connect(database.url()).await.unwrap();
     let add = async |id| {

@@ -33,27 +33,25 @@ async fn consume<C: Client>(mq: &acemq::Client, queue: &str, url: &str) -> Consu
 
 /// Runs the calling test again in child processes, where it only consumes.
 pub(super) async fn run<C: Client>() {
-    let Some(broker) = testkit::amqp_url() else { return };
+    let broker = testkit::amqp_url();
     let mq = acemq::connect(&*broker).await.unwrap();
     if let Ok(task) = std::env::var(CHILD) {
         let (queue, url) = task.split_once(' ').unwrap();
         let _consumer = consume::<C>(&mq, queue, url).await;
         return std::future::pending().await;
     }
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let (url, queue) = (database.url(), unique("orders"));
     let (pool, outbox) = (driver::connect(url).await.unwrap(), outbox(url).await);
     sqlx::raw_sql("CREATE TABLE effects (id bigint)").execute(&pool).await.unwrap();
     mq.declare_queue(&Queue::new(&*queue).dead_letters()).await.unwrap();
     let handled = async || outbox.pending_count().await.unwrap();
-    let test = std::thread::current().name().unwrap().to_owned();
     for first in (0..KILLS).map(|kill| kill * ORDERS_PER_KILL) {
         for order in (first..first + ORDERS_PER_KILL).flat_map(|order| [order; 2]) {
             mq.send_to_queue(&queue, &order).id(format!("o-{order}")).await.unwrap();
         }
         let before = handled().await;
-        let mut child = tokio::process::Command::new(std::env::current_exe().unwrap())
-            .args([&test, "--exact"])
+        let mut child = tokio::process::Command::from(testkit::rerun_this_test())
             .env(CHILD, format!("{queue} {url}"))
             .stdout(Stdio::null())
             .kill_on_drop(true)

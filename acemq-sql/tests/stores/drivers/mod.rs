@@ -41,21 +41,24 @@ macro_rules! tests_of {
             tests_of!($client: conforms_behind_pgbouncer);
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "soak; needs RabbitMQ and PostgreSQL"]
             async fn killed_processes_apply_each_effect_once() {
                 crate::drivers::killing::run::<$client>().await;
             }
         }
 
         #[tokio::test]
+        #[ignore = "needs PostgreSQL"]
         async fn saga_is_notified_and_cancelled() {
-            let Some(database) = testkit::PostgresDatabase::create().await else { return };
+            let database = testkit::PostgresDatabase::create().await;
             crate::drivers::saga::is_notified_and_cancelled::<$client>(database.url()).await;
         }
     };
     ($client:ty: $($test:ident),+) => {$(
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "needs PostgreSQL"]
         async fn $test() {
-            let Some(database) = testkit::PostgresDatabase::create().await else { return };
+            let database = testkit::PostgresDatabase::create().await;
             crate::drivers::suite::$test::<$client>(database.url()).await;
         }
     )+};

@@ -32,8 +32,9 @@ mod with_diesel {
     tests_of!(Pool);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn own_connection_adds_only_in_transaction() {
-        let Some(database) = PostgresDatabase::create().await else { return };
+        let database = PostgresDatabase::create().await;
         let outbox = outbox(database.url()).await;
         let mut connection = Pool::connect(database.url()).await.unwrap().get().await.unwrap();
         let refused = outbox.add(&mut connection, &record("alone")).await.unwrap_err();
@@ -73,8 +74,9 @@ mod with_sea_orm {
     tests_of!(DatabaseConnection);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn borrowed_transaction_adds_records() {
-        let Some(database) = PostgresDatabase::create().await else { return };
+        let database = PostgresDatabase::create().await;
         let outbox = outbox(database.url()).await;
         let pool = DatabaseConnection::connect(database.url()).await.unwrap();
         let transaction = pool.begin().await.unwrap();

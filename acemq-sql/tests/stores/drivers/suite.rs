@@ -43,7 +43,7 @@ pub(super) async fn conforms<C: Client>(url: &str) {
 
 pub(super) async fn conforms_behind_pgbouncer<C: Client>(url: &str) {
     let settings = [C::POOL_MODE, "ignore_startup_parameters = extra_float_digits"];
-    let Some(pooler) = PgBouncer::in_front_of(url, &settings).await else { return };
+    let pooler = PgBouncer::in_front_of(url, &settings).await;
     conforms::<C>(&pooler.url()).await;
 }
 

@@ -2,13 +2,13 @@
 
 use acemq::{Claim, ErrorKind, IdempotencyStore};
 
-use super::database::{COLLATION, Database, Idempotency, OUR_COLLATION};
+use super::database::{self, COLLATION, Database, Idempotency, OUR_COLLATION};
 use crate::support::changed;
 
 // promise: BX-11
-#[tokio::test]
+#[database::test]
 async fn key_table_with_loose_collation_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let without_padding = match COLLATION {
         "utf8mb4_0900_bin" => "utf8mb4_0900_ai_ci",
         _ => "utf8mb4_unicode_nopad_ci",

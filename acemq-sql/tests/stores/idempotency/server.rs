@@ -5,14 +5,14 @@ use std::time::Duration;
 use acemq::{Claim, IdempotencyStore, TransactionClaim, TransactionalStore};
 
 use super::{
-    database::{Database, Idempotency},
+    database::{self, Database, Idempotency},
     suite::{expire, own},
 };
 
 // promise: BX-2
-#[tokio::test]
+#[database::test]
 async fn only_database_clock_counts_despite_skew() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.idempotency().await;
     for years in [-5, 5] {
         let ahead = years * 365 * 24 * 3_600;
@@ -58,9 +58,9 @@ async fn only_database_clock_counts_despite_skew() {
 }
 
 // promise: ID-10
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_loss_at_any_claim_step_is_error() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let near = database.idempotency().await;
     let (proxy, pool) = database.distant_pool().await;
     let mut proxy = proxy.unwrap();
@@ -101,9 +101,9 @@ async fn connection_loss_at_any_claim_step_is_error() {
 }
 
 // promise: ID-27
-#[tokio::test]
+#[database::test]
 async fn statement_that_loses_a_deadlock_is_rerun() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let leases = [own(&store, "a").await, own(&store, "b").await];
     database.execute("CREATE TABLE ballast (n INT)").await;

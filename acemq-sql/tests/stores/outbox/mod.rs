@@ -1,7 +1,8 @@
 //! Runs the outbox suite on every database.
 
-#[cfg(feature = "_mysql")]
+#[cfg(all(feature = "_mysql", feature = "_postgres"))]
 mod deployments;
+#[cfg(feature = "_postgres")]
 mod servers;
 mod startup;
 
@@ -21,18 +22,17 @@ mod mariadb {
 mod mysql {
     use crate::support::mysql as database;
 
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "mysql_alone.rs"]
     mod alone;
 }
 
+#[cfg(feature = "_postgres")]
 #[path = "."]
 mod postgres {
     use crate::support::postgres as database;
 
     #[path = "postgres_alone.rs"]
     mod alone;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }
@@ -43,7 +43,6 @@ mod sqlite {
 
     #[path = "sqlite_alone.rs"]
     mod alone;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }

@@ -8,7 +8,7 @@ use sqlx::{
     mysql::{MySqlConnectOptions, MySqlPoolOptions},
 };
 
-use super::database::{Database, OUR_COLLATION, Outbox, PAST, Pool, RAILS};
+use super::database::{self, Database, OUR_COLLATION, Outbox, PAST, Pool, RAILS};
 use crate::support::{changed, claim, ids, record, record_with_body};
 
 async fn rails(database: &Database) -> Outbox {
@@ -18,9 +18,9 @@ async fn rails(database: &Database) -> Outbox {
     Outbox::new(database.pool.clone())
 }
 
-#[tokio::test]
+#[database::test]
 async fn body_over_column_size_fails_and_keeps_transaction() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = rails(&database).await;
     let large = record_with_body("large", &[b'x'; 65_536]);
     let binary = record_with_body("binary", &[0xff; 50_000]);
@@ -45,9 +45,9 @@ async fn body_over_column_size_fails_and_keeps_transaction() {
     assert_eq!(claimed[0].content().unwrap().body(), fits.body());
 }
 
-#[tokio::test]
+#[database::test]
 async fn body_over_max_allowed_packet_keeps_connection() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let most = database.text("@@max_allowed_packet", "").await.unwrap();
     let large = record_with_body("large", &vec![b'x'; most.parse().unwrap()]);
@@ -67,9 +67,9 @@ async fn body_over_max_allowed_packet_keeps_connection() {
 }
 
 // promise: BX-11
-#[tokio::test]
+#[database::test]
 async fn id_colliding_by_collation_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = rails(&database).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let mut transaction = database.pool.begin().await.unwrap();
@@ -93,9 +93,9 @@ async fn id_colliding_by_collation_is_rejected() {
     assert_eq!(log.lines_with(&["WARN"]).len(), 1);
 }
 
-#[tokio::test]
+#[database::test]
 async fn lossy_table_definition_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for (table, ours, other, fault) in [
         ("a", "ENGINE=InnoDB", "ENGINE=MyISAM", "its engine is \"MyISAM\""),
         ("b", &format!("CHARSET=utf8mb4 {OUR_COLLATION}"), "CHARSET=utf8mb3", "utf8mb3"),
@@ -116,9 +116,9 @@ async fn lossy_table_definition_is_rejected() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn waiting_mark_holds_no_gap_lock() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mut transaction = database.pool.begin().await.unwrap();
     outbox.add(&mut transaction, &record("z")).await.unwrap();
@@ -157,9 +157,9 @@ async fn pool_with(database: &Database, setup: &str) -> Pool {
     pool.connect_with(database.options()).await.unwrap()
 }
 
-#[tokio::test]
+#[database::test]
 async fn application_session_settings_have_no_effect() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let creator = database.outbox().await;
     let strange = "it's \\ a \"strange\" \u{1F4E6} text";
     for (n, setup) in [
@@ -197,9 +197,9 @@ async fn application_session_settings_have_no_effect() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn statement_settings_do_not_leak_into_session() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let pool = database.pool_of_one().await;
     let outbox = Outbox::new(pool.clone());
     outbox.create_table_if_absent().await.unwrap();
@@ -238,9 +238,9 @@ async fn reads_are_repeatable(database: &Database, pool: &Pool) -> bool {
     first == second
 }
 
-#[tokio::test]
+#[database::test]
 async fn sqlx_statement_log_omits_message_content() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.outbox().await;
     let slow = Duration::ZERO;
     let options = database.options().log_statements("debug".parse().unwrap());
@@ -257,9 +257,9 @@ async fn sqlx_statement_log_omits_message_content() {
     assert!(!lines.iter().any(|line| line.contains("confidential")), "{lines:?}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn permanent_connect_errors_are_not_transient() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let there: MySqlConnectOptions = database.url().parse().unwrap();
     for (kind, said, options) in [
         // The server does not reveal to an unprivileged user which databases exist.
@@ -284,9 +284,9 @@ async fn permanent_connect_errors_are_not_transient() {
     assert_eq!((away.kind(), away.is_transient()), (ErrorKind::Store, true), "{away}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn claim_reads_no_scheduled_rows() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.outbox().await;
     let pool = database.pool_of_one().await;
     let outbox = Outbox::new(pool.clone());

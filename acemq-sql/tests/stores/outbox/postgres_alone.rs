@@ -40,8 +40,9 @@ async fn add(database: &Database, outbox: &Outbox, id: &str) {
 // promise: BX-6
 // promise: OB-27
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn notify_publishes_other_process_commit_promptly() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await.notify(true);
     let writer = writer(&database).await;
     let mq = broker().await;
@@ -67,8 +68,9 @@ async fn notify_publishes_other_process_commit_promptly() {
 
 // promise: BX-6
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn listener_reconnects_without_pool_connection() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.outbox().await;
     let outbox = Outbox::new(database.pool_of_one().await).notify(true);
     let mq = broker().await;
@@ -83,8 +85,9 @@ async fn listener_reconnects_without_pool_connection() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn notify_fires_only_on_commit_when_enabled() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let silent = database.outbox().await;
     let told = silent.clone().notify(true);
     let mut listener = sqlx::postgres::PgListener::connect_with(&database.pool).await.unwrap();
@@ -130,19 +133,20 @@ async fn listening_relay_closes_promptly_during_outage() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn runtime_shutdown_under_listening_relay_is_clean() {
     for mut runtime in
         [tokio::runtime::Builder::new_current_thread(), tokio::runtime::Builder::new_multi_thread()]
     {
         let runtime = runtime.enable_all().build().unwrap();
         let relay = runtime.block_on(async {
-            let database = Database::create().await?;
+            let database = Database::create().await;
             let outbox = database.outbox().await.notify(true);
             let mq = broker().await;
             let relay = OutboxRelay::builder(&mq, outbox).order(RelayOrder::Strict).start();
             add(&database, &writer(&database).await, "first").await;
             eventually("it listens", SOON, async || relay.published() == 1).await;
-            Some(relay)
+            relay
         });
         drop(runtime);
         drop(relay);
@@ -150,8 +154,9 @@ fn runtime_shutdown_under_listening_relay_is_clean() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn permanent_connect_errors_are_not_transient() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let there: PgConnectOptions = database.url().parse().unwrap();
     for (kind, said, options) in [
         (ErrorKind::NotFound, "nowhere", there.clone().database("nowhere")),
@@ -171,8 +176,9 @@ async fn permanent_connect_errors_are_not_transient() {
 
 // Rows are located by `ctid`, which is unique only within a partition.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn partitioned_table_claim_locks_only_returned_rows() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = Outbox::new(database.pool.clone());
     let (ours, parts) = (" WITH (fillfactor = 50)", " PARTITION BY HASH (id)");
     database.execute(&changed(outbox.schema_statements(), ours, parts)).await;
@@ -196,8 +202,9 @@ async fn partitioned_table_claim_locks_only_returned_rows() {
 
 // promise: OB-12
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn continued_claim_never_overtakes_late_commit() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mq = broker().await;
     let orders = mq.publisher::<u8>("orders", "placed");
@@ -225,8 +232,9 @@ async fn continued_claim_never_overtakes_late_commit() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn recurring_message_is_refused_by_uuid_ids() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (outbox, mq) = (Outbox::new(database.pool.clone()), broker().await);
     database.execute(&changed(outbox.schema_statements(), "id VARCHAR(64)", "id UUID")).await;
     let hourly = acemq::Recurring::every("ticks", Duration::from_secs(3_600));

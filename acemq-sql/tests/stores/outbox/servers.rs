@@ -46,8 +46,9 @@ async fn is_empty(outbox: &PostgresOutbox) -> bool {
 // promise: OB-22
 // promise: OB-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn database_restart_mid_batch_causes_no_duplicate() {
-    let Some(mut server) = OwnPostgres::start().await else { return };
+    let mut server = OwnPostgres::start().await;
     let pool = pool(&server.url()).await;
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
@@ -100,9 +101,10 @@ async fn collect(mq: &Client, queue: &str, firsts: &Firsts, seen: &Arc<Mutex<Has
 // promise: BX-1
 // promise: BX-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn broker_kill_mid_batch_keeps_attempts_and_order() {
-    let Some(database) = PostgresDatabase::create().await else { return };
-    let Some(mut broker) = OwnBroker::start().await else { return };
+    let database = PostgresDatabase::create().await;
+    let mut broker = OwnBroker::start().await;
     let pool = pool(database.url()).await;
     for order in [Relaxed, PerKey] {
         let queues = ["one", "two", "three", "four", "five"];
@@ -148,8 +150,9 @@ async fn broker_kill_mid_batch_keeps_attempts_and_order() {
 
 // promise: BX-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn listener_reconnects_after_database_outage() {
-    let Some(mut server) = OwnPostgres::start().await else { return };
+    let mut server = OwnPostgres::start().await;
     let pool = pool(&server.url()).await;
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();

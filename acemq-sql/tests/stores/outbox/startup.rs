@@ -28,7 +28,7 @@ async fn start_consumers(mq: Client) -> acemq::Result<acemq::Consumer> {
 // promise: HE-13
 #[tokio::test]
 async fn schedules_and_sagas_run_while_consumers_wait_for_broker() {
-    let database = Database::create().await.unwrap();
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let saga = Saga::durable("checkout", database.sagas().await);
     let saga = saga.step("charge", async |cents: u32, _| Ok(cents)).build().unwrap();

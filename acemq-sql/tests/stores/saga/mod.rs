@@ -21,11 +21,11 @@ mod mysql {
     use super::mariadb::suite;
     use crate::support::mysql as database;
 
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "mysql_alone.rs"]
     mod alone;
 }
 
+#[cfg(feature = "_postgres")]
 #[path = "."]
 mod postgres {
     use crate::support::postgres as database;
@@ -34,10 +34,8 @@ mod postgres {
         "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL SERIALIZABLE";
 
     mod planted_bugs;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "server.rs"]
     mod server;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }
@@ -48,7 +46,6 @@ mod sqlite {
 
     const SERIALIZABLE: &str = "SELECT 1";
 
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }

@@ -1,11 +1,15 @@
 //! Statement counts per session, which only MySQL and MariaDB report.
 
-use super::{database::Database, database::Sagas, suite::three_steps};
+use super::{
+    database::Sagas,
+    database::{self, Database},
+    suite::three_steps,
+};
 
 // promise: SG-5
-#[tokio::test]
+#[database::test]
 async fn three_local_steps_cost_at_most_six_statements() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.sagas().await;
     let pool = database.pool_of_one().await;
     let saga = three_steps(Sagas::new(pool.clone()));

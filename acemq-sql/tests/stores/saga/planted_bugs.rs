@@ -131,9 +131,10 @@ async fn effects(
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn service_shows_each_bug_under_faults() {
     const CORRECT: [u64; 4] = [1, 2, 1, 1];
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.execute("CREATE TABLE effects (id TEXT)").await;
     // The effects without reruns, and with them.
     for (bug, without, with) in [

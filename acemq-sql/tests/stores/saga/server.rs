@@ -7,14 +7,14 @@ use testkit::{Proxy, eventually};
 use tokio::sync::watch;
 
 use super::{
-    database::{Database, Pool, Sagas},
+    database::{self, Database, Pool, Sagas},
     suite::SOON,
 };
 
 // promise: SG-9
-#[tokio::test]
+#[database::test]
 async fn only_database_clock_counts_despite_skew() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.sagas().await;
     for years in [-5, 5] {
         let ahead = years * 365 * 24 * 3_600;
@@ -42,10 +42,10 @@ async fn only_database_clock_counts_despite_skew() {
 }
 
 // promise: SG-7
-#[tokio::test]
+#[database::test]
 async fn outage_longer_than_lease_repeats_no_step() {
     const SAGAS: usize = 8;
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let direct = database.sagas().await;
     let mut proxy = Proxy::in_front_of(&database.url()).await;
     let pool = Pool::connect(&proxy.url_for(&database.url())).await.unwrap();

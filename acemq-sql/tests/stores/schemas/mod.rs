@@ -16,16 +16,15 @@ mod mariadb {
 mod mysql {
     use crate::support::mysql as database;
 
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "mysql_alone.rs"]
     mod alone;
 }
 
+#[cfg(feature = "_postgres")]
 #[path = "."]
 mod postgres {
     use crate::support::postgres as database;
 
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }
@@ -34,7 +33,6 @@ mod postgres {
 mod sqlite {
     use crate::support::sqlite as database;
 
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }

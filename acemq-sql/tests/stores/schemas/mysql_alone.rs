@@ -2,11 +2,11 @@
 
 use acemq::{ErrorKind, SchemaFormat, SchemaRegistry};
 
-use super::database::{Database, OUR_COLLATION, Schemas};
+use super::database::{self, Database, OUR_COLLATION, Schemas};
 
-#[tokio::test]
+#[database::test]
 async fn loose_collation_keeps_subjects_distinct() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = Schemas::new(database.pool.clone());
     for statement in registry.schema_statements() {
         let ours = OUR_COLLATION;
@@ -23,9 +23,9 @@ async fn loose_collation_keeps_subjects_distinct() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn definition_over_column_size_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = Schemas::new(database.pool.clone());
     for statement in registry.schema_statements() {
         database.execute(&statement.replace("LONGTEXT", "TEXT")).await;

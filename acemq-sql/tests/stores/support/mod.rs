@@ -1,4 +1,8 @@
 //! An empty, private database of each kind.
+//!
+//! Each module exports the attributes of the shared suites. `#[database::test]` is ignored unless
+//! the database is SQLite. `#[database::server_test]` is for what SQLite lacks: concurrent writers,
+//! sessions, a network and a clock of its own.
 
 #![allow(dead_code, reason = "not every suite runs on every database")]
 
@@ -83,6 +87,7 @@ macro_rules! database {
 #[path = "."]
 pub(crate) mod mariadb {
     use testkit::MariaDbDatabase as ServerDatabase;
+    pub(crate) use testkit_macros::{mariadb_test as server_test, mariadb_test as test};
 
     pub(crate) use self::shared::*;
 
@@ -97,17 +102,18 @@ pub(crate) mod mariadb {
 #[path = "."]
 pub(crate) mod mysql {
     use testkit::MySqlDatabase as ServerDatabase;
+    pub(crate) use testkit_macros::mysql_test as test;
 
     pub(crate) use self::shared::*;
 
     /// The collation of our tables.
     pub(crate) const COLLATION: &str = "utf8mb4_0900_bin";
 
-    #[expect(clippy::duplicate_mod, reason = "one driver, two servers")]
     #[path = "mysql.rs"]
     mod shared;
 }
 
+#[cfg(feature = "_postgres")]
 pub(crate) mod postgres;
 pub(crate) mod sqlite;
 

@@ -66,13 +66,13 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) async fn create() -> Option<Self> {
-        let database = ServerDatabase::create().await?;
+    pub(crate) async fn create() -> Self {
+        let database = ServerDatabase::create().await;
         let options: MySqlConnectOptions = database.url().parse().unwrap();
         // No test may depend on the session's zone being UTC.
         let options = options.timezone(Some("+13:00".to_owned()));
         let pool = pool(8, 10, options.clone()).await;
-        Some(Self { pool, options, database, other: OnceLock::new() })
+        Self { pool, options, database, other: OnceLock::new() }
     }
 
     pub(crate) fn options(&self) -> MySqlConnectOptions {
@@ -174,7 +174,7 @@ impl Database {
 
     /// A second database, and a pool that reaches it from the first.
     pub(crate) async fn another_schema(&self) -> (String, Pool) {
-        let other = ServerDatabase::create().await.unwrap();
+        let other = ServerDatabase::create().await;
         let name = other.url().rsplit('/').next().unwrap_or_default().to_owned();
         self.other.set(other).unwrap();
         (name, self.another_pool().await)

@@ -1,5 +1,6 @@
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use testkit::{PostgresDatabase, Proxy};
+pub(crate) use testkit_macros::{postgres_test as server_test, postgres_test as test};
 
 database!(
     Postgres,
@@ -57,14 +58,14 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) async fn create() -> Option<Self> {
-        let database = PostgresDatabase::create().await?;
+    pub(crate) async fn create() -> Self {
+        let database = PostgresDatabase::create().await;
         let options: PgConnectOptions = database.url().parse().unwrap();
         // No test may be held up by a lock, and none may depend on the session's zone being UTC.
         // sqlx asks for UTC when it connects, which overrides a zone among the options.
         let options = options.options([("lock_timeout", "10s")]);
         let pool = pool_after(8, options.clone(), "SET TIME ZONE 'Pacific/Auckland'").await;
-        Some(Self { pool, options, database })
+        Self { pool, options, database }
     }
 
     /// The URL, for another process.

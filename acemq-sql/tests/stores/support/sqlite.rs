@@ -2,6 +2,8 @@ use std::time::Duration;
 
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions};
 use testkit::Proxy;
+pub(crate) use testkit_macros::no_test as server_test;
+pub(crate) use tokio::test;
 
 database!(
     Sqlite,
@@ -57,7 +59,7 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) async fn create() -> Option<Self> {
+    pub(crate) async fn create() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let options = SqliteConnectOptions::new()
             .filename(folder.path().join("test.sqlite"))
@@ -65,7 +67,7 @@ impl Database {
             .journal_mode(SqliteJournalMode::Wal)
             .busy_timeout(Duration::from_secs(30));
         let pool = pool(8, options.clone()).await;
-        Some(Self { pool, options, folder })
+        Self { pool, options, folder }
     }
 
     /// A file in the database's directory.

@@ -32,8 +32,9 @@ async fn add<DB: SqlDatabase>(pool: &Pool<DB>, outbox: &SqlOutbox<DB>, body: &st
 
 // promise: SU-4
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn add_follows_column_types_on_postgres() {
-    let Some(database) = postgres::Database::create().await else { return };
+    let database = postgres::Database::create().await;
     // The transaction holds the only connection.
     let pool = database.pool_of_one().await;
     let outbox = postgres::Outbox::new(pool.clone());
@@ -54,10 +55,11 @@ async fn add_follows_column_types_on_postgres() {
 // promise: SU-4
 #[cfg(feature = "_mysql")]
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn add_follows_enlarged_column_on_mariadb() {
     use crate::support::mariadb;
 
-    let Some(database) = mariadb::Database::create().await else { return };
+    let database = mariadb::Database::create().await;
     for statement in mariadb::RAILS {
         database.execute(statement).await;
     }
@@ -73,8 +75,9 @@ async fn add_follows_enlarged_column_on_mariadb() {
 
 /// A migration may pass through a layout that a new store would refuse.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn incompatible_change_warns_and_keeps_statements_on_postgres() {
-    let Some(database) = postgres::Database::create().await else { return };
+    let database = postgres::Database::create().await;
     let outbox = database.outbox().await;
     let (log, _guard) = logs::of_this_thread();
     database.execute("ALTER TABLE acemq_outbox ALTER routing_key TYPE varchar(6)").await;
@@ -91,8 +94,9 @@ async fn incompatible_change_warns_and_keeps_statements_on_postgres() {
 
 // promise: SU-4
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn other_stores_follow_column_types_on_postgres() {
-    let Some(database) = postgres::Database::create().await else { return };
+    let database = postgres::Database::create().await;
     let pool = database.pool_of_one().await;
     let inbox = postgres::Idempotency::new(pool.clone());
     let sagas = postgres::Sagas::new(pool.clone());
@@ -141,8 +145,9 @@ mod soak {
 
     // promise: SU-4
     #[tokio::test]
+    #[ignore = "soak; needs PostgreSQL"]
     async fn relay_and_statement_follow_column_types_on_postgres() {
-        let Some(database) = postgres::Database::create().await else { return };
+        let database = postgres::Database::create().await;
         let outbox = database.outbox().await;
         let broker = MemoryBroker::new();
         let mq = acemq::connect(broker.url()).await.unwrap();
@@ -171,11 +176,12 @@ mod soak {
     // promise: SU-4
     #[cfg(feature = "deadpool-postgres-0_15")]
     #[tokio::test]
+    #[ignore = "soak; needs PostgreSQL"]
     async fn adapter_prepares_again_after_widened_column_on_postgres() {
         use acemq::JoinsTransaction as _;
         use deadpool_postgres::{Manager, tokio_postgres::NoTls};
 
-        let Some(database) = postgres::Database::create().await else { return };
+        let database = postgres::Database::create().await;
         let sagas = database.sagas().await;
         let manager = Manager::new(database.url().parse().unwrap(), NoTls);
         let pool = deadpool_postgres::Pool::builder(manager).max_size(1).build().unwrap();

@@ -6,8 +6,9 @@ use testkit::logs;
 use crate::support::{postgres::Database, record};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn setup_warns_of_invalid_index_until_it_is_rebuilt() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (log, _guard) = logs::of_this_thread();
     let outbox = database.outbox().await.indexed_by_key();
     let mut writer = database.pool.begin().await.unwrap();

@@ -1,7 +1,10 @@
 //! Setting up and changing the tables of all stores while a service runs.
 
+#[cfg(feature = "_postgres")]
 mod changes;
+#[cfg(feature = "_postgres")]
 mod invalid_index;
+#[cfg(feature = "_postgres")]
 mod search_path;
 
 #[cfg(feature = "_mysql")]
@@ -13,11 +16,11 @@ mod mariadb {
     mod setup;
 }
 
+#[cfg(feature = "_postgres")]
 #[path = "."]
 mod postgres {
     use crate::support::postgres as database;
 
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "setup.rs"]
     mod setup;
 }
@@ -26,7 +29,6 @@ mod postgres {
 mod sqlite {
     use crate::support::sqlite as database;
 
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "setup.rs"]
     mod setup;
 }

@@ -11,8 +11,9 @@ use crate::support::{
 
 // promise: SU-5
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn table_of_later_schema_is_used_with_warning_until_schema_is_set() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (log, _guard) = logs::of_this_thread();
     let first = database.outbox().await;
     database.idempotency().await;

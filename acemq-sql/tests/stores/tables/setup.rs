@@ -8,7 +8,7 @@ use sqlx::Transaction;
 use testkit::{logs, unique};
 use tokio::time::timeout;
 
-use super::database::{Checkpoints, Database, Db, Idempotency, Outbox, Pool, Sagas, Schemas};
+use super::database::{self, Checkpoints, Database, Db, Idempotency, Outbox, Pool, Sagas, Schemas};
 use crate::support::record;
 
 const SOON: Duration = Duration::from_secs(60);
@@ -41,9 +41,9 @@ async fn writing(pool: &Pool, tables: &[&str]) -> Transaction<'static, Db> {
 }
 
 // promise: SU-3
-#[tokio::test]
+#[database::test]
 async fn complete_tables_are_not_locked() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (log, _guard) = logs::of_this_thread();
     set_up(&database.pool).await.unwrap();
     let statements = log.lines_with(&["acemq_sql", "creating"]);
@@ -58,9 +58,9 @@ async fn complete_tables_are_not_locked() {
 }
 
 // promise: SU-3
-#[tokio::test]
+#[database::test]
 async fn missing_index_of_busy_table_is_named_and_fails_no_writer() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let running = database.outbox().await;
     let pool = match database.allows_concurrent_writers() {
         true => database.pool_of_one().await,
@@ -100,9 +100,9 @@ async fn missing_index_of_busy_table_is_named_and_fails_no_writer() {
 }
 
 // promise: SU-3
-#[tokio::test]
+#[database::test]
 async fn replicas_start_together_on_empty_database() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     // The first to finish starts a handler, which runs until all have started.
     let replica = async |_| {
         let pool = database.pool_of_one().await;
@@ -113,7 +113,7 @@ async fn replicas_start_together_on_empty_database() {
         handler.rollback().await.unwrap();
     }
 
-    let Some(migrated) = Database::create().await else { return };
+    let migrated = Database::create().await;
     let pool = &migrated.pool;
     let statements = [
         Outbox::new(pool.clone()).indexed_by_key().schema_statements(),

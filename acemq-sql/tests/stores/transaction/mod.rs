@@ -18,6 +18,7 @@ mod mariadb {
     mod suite;
 }
 
+#[cfg(feature = "_postgres")]
 #[path = "."]
 mod postgres {
     use crate::support::postgres as database;
@@ -29,12 +30,10 @@ mod postgres {
 
     #[path = "postgres_alone.rs"]
     mod alone;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "server.rs"]
     mod server;
     #[path = "subscription.rs"]
     mod subscription;
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }
@@ -47,7 +46,6 @@ mod sqlite {
     const SERIALIZABLE: &str = "SELECT 1";
     const COMMITS: &str = "COMMIT";
 
-    #[expect(clippy::duplicate_mod, reason = "one suite, a database each")]
     #[path = "suite/mod.rs"]
     mod suite;
 }

@@ -25,8 +25,9 @@ use super::{
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn swallowed_statement_error_is_not_committed() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
         take_effect(&mut transaction, &message).await?;
         if message.attempt() == 1 {
@@ -44,8 +45,9 @@ async fn swallowed_statement_error_is_not_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn conflict_inside_anyhow_error_reruns_handler() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let handler = async |runs: Arc<AtomicU32>, _: Message<String>, mut transaction: Transaction| {
         if runs.fetch_add(1, Ordering::SeqCst) == 0 {
             let conflict = "DO $$ BEGIN RAISE 'conflict' USING ERRCODE = '40001'; END $$";
@@ -63,8 +65,9 @@ async fn conflict_inside_anyhow_error_reruns_handler() {
 
 // promise: BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn commit_errors_are_classified() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let runs = Arc::new(AtomicU32::new(0));
     // Runs at the commit: refuses, ends the session, or reports a conflict, once for each order.
     shop.database
@@ -108,9 +111,10 @@ async fn commit_errors_are_classified() {
 
 // promise: BX-7, BX-8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn database_kill_uses_no_attempt_and_doubles_nothing() {
     const ORDERS: u64 = 300;
-    let Some(mut server) = OwnPostgres::start().await else { return };
+    let mut server = OwnPostgres::start().await;
     let pool = PgPoolOptions::new()
         .max_connections(6)
         .acquire_timeout(Duration::from_secs(1))
@@ -155,8 +159,9 @@ async fn database_kill_uses_no_attempt_and_doubles_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn timestamp_without_zone_works_in_any_session_zone() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = Idempotency::new(database.pool.clone());
     for statement in store.schema_statements() {
         database.execute(&statement.replace("TIMESTAMPTZ", "timestamp(6)")).await;
@@ -187,23 +192,23 @@ async fn timestamp_without_zone_works_in_any_session_zone() {
 
 // promise: ID-25
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn handler_timeout_cancels_statement_behind_pooler() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let settings = [
         "pool_mode = transaction",
         "default_pool_size = 3",
         "ignore_startup_parameters = extra_float_digits",
     ];
-    let Some(pooler) = PgBouncer::in_front_of(&shop.database.url(), &settings).await else {
-        return;
-    };
+    let pooler = PgBouncer::in_front_of(&shop.database.url(), &settings).await;
     shop.assert_timeouts_stop_statements(sqlx::PgPool::connect(&pooler.url()).await.unwrap()).await;
 }
 
 // promise: ID-25
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn cancelled_call_waiting_for_a_lock_keeps_its_pool_slot() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let store = Idempotency::new(shop.database.pool_of_one().await);
     store.try_claim("o-0").await.unwrap();
     let mut migration = shop.database.pool.begin().await.unwrap();
@@ -222,8 +227,9 @@ async fn cancelled_call_waiting_for_a_lock_keeps_its_pool_slot() {
 
 // promise: ID-26
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn transaction_without_a_timeout_uses_tcp_keepalive() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let begun = shop.store.begin("o-1", MOMENT).await.unwrap();
     let TransactionClaim::Owned { mut transaction, .. } = begun else { panic!("a new key") };
     let read = "SELECT current_setting('tcp_keepalives_idle')::int + \
@@ -233,8 +239,9 @@ async fn transaction_without_a_timeout_uses_tcp_keepalive() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn duplicate_waits_for_synchronous_standby() {
-    let Some(server) = OwnPostgres::start().await else { return };
+    let server = OwnPostgres::start().await;
     let pool = PgPoolOptions::new().connect(&server.url()).await.unwrap();
     let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(&pool).await.unwrap();
     let store = Idempotency::new(pool.clone());
@@ -290,8 +297,9 @@ async fn duplicate_waits_for_synchronous_standby() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn purge_scans_no_live_keys() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.idempotency().await;
     let fill = "INSERT INTO acemq_idempotency SELECT md5(n::text), 'CONFIRMED', NULL, now(), \
                 now() + (n - 3000) * INTERVAL '1 hour' FROM generate_series(1, 20000) AS n; \
@@ -309,6 +317,7 @@ async fn purge_scans_no_live_keys() {
 
 // promise: BX-14
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn shared_transaction_behind_pooler_applies_once_and_leaves_no_cursor() {
     let settings = [
         "pool_mode = transaction",
@@ -322,13 +331,13 @@ async fn shared_transaction_behind_pooler_applies_once_and_leaves_no_cursor() {
     ] {
         let poolers = Mutex::new(Vec::new());
         let start = async || {
-            let shop = Shop::open().await?;
-            let pooler = PgBouncer::in_front_of(&shop.database.url(), &settings).await?;
+            let shop = Shop::open().await;
+            let pooler = PgBouncer::in_front_of(&shop.database.url(), &settings).await;
             let pool = PgPoolOptions::new().connect(&pooler.url()).await.unwrap();
             poolers.lock().unwrap().push((pooler, pool.clone()));
-            Some(Sharing::on(shop, pool).await)
+            Sharing::on(shop, pool).await
         };
-        let Some(it) = Sharing::in_time(start, orders, (2, rejected)).await else { return };
+        let it = Sharing::in_time(start, orders, (2, rejected)).await;
         let (_pooler, pool) = poolers.lock().unwrap().pop().unwrap();
         assert_eq!(it.calls(), calls);
         assert_eq!(it.effects().await, effects);
@@ -338,8 +347,9 @@ async fn shared_transaction_behind_pooler_applies_once_and_leaves_no_cursor() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn shared_transaction_gives_up_contended_lock() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     shop.database.execute("CREATE TABLE stock AS SELECT 1 AS id, 0 AS n").await;
     // Without its own limit, the batch would outlast the test.
     let pool = shop.database.pool_after("SET lock_timeout = 0").await;
@@ -355,6 +365,7 @@ async fn shared_transaction_gives_up_contended_lock() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn slow_type_stops_sharing_and_quick_type_continues() {
     type Calls = Arc<AtomicU32>;
     async fn slow(calls: Calls, _: Message<u8>, _: &mut Transaction) -> sqlx::Result<()> {
@@ -366,7 +377,7 @@ async fn slow_type_stops_sharing_and_quick_type_continues() {
         execute(tx, "INSERT INTO effects VALUES (txid_current())").await
     }
 
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let calls = Calls::default();
     let router = Router::with_state(Arc::clone(&calls)).on("slow", slow).on("quick", quick);
     let subscribe = shop.mq.subscribe("mixed", router);
@@ -389,6 +400,7 @@ async fn slow_type_stops_sharing_and_quick_type_continues() {
 
 // promise: ID-31
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn cut_connection_inside_anyhow_error_uses_no_attempt_of_step() {
     async fn pay(_: (), step: StepContext, tx: &mut Transaction) -> anyhow::Result<()> {
         let first_run = "SELECT pg_terminate_backend(pg_backend_pid()) WHERE nextval('runs') = 1";
@@ -396,7 +408,7 @@ async fn cut_connection_inside_anyhow_error_uses_no_attempt_of_step() {
         Ok(execute(tx, &format!("INSERT INTO effects VALUES ('{}')", step.attempt())).await?)
     }
 
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     shop.database.execute("CREATE SEQUENCE runs").await;
     let saga = Saga::durable("order", shop.database.sagas().await).transactional_step("pay", pay);
     let result = saga.build().unwrap().run("o-1", &()).await.unwrap();

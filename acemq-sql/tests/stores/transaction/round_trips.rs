@@ -61,8 +61,9 @@ async fn handle(store: &Idempotency, key: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn message_duplicate_batch_add_and_step_keep_their_round_trips() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let sagas = shop.database.sagas().await;
     for ping in [1, 0] {
         let net = Counted::new(&shop, PoolOptions::new().test_before_acquire(ping == 1)).await;
@@ -103,8 +104,9 @@ async fn message_duplicate_batch_add_and_step_keep_their_round_trips() {
 
 // This rules out `Pool::try_acquire`, which would save the ping.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn before_acquire_hook_runs_for_every_message() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let calls = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&calls);
     let options = PoolOptions::<Db>::new().before_acquire(move |_, _| {
@@ -121,8 +123,9 @@ async fn before_acquire_hook_runs_for_every_message() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pool_without_ping_replaces_dead_connections() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let url = shop.database.url();
     let mut proxy = Proxy::in_front_of(&url).await;
     let options = PoolOptions::<Db>::new().test_before_acquire(false).max_connections(6);

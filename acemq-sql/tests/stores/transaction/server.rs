@@ -13,14 +13,14 @@ use sqlx::pool::PoolOptions;
 use testkit::{Proxy, eventually};
 
 use super::{
-    database::{Db, Idempotency, KILL, Pool},
+    database::{self, Db, Idempotency, KILL, Pool},
     suite::{MOMENT, SOON, Shop, Transaction, execute, handle, settled},
 };
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_commit_response_applies_effect_once() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let (proxy, pool) = shop.database.distant_pool().await;
     let mut proxy = proxy.unwrap();
     let store = Idempotency::new(pool);
@@ -38,9 +38,9 @@ async fn lost_commit_response_applies_effect_once() {
 }
 
 // promise: BX-8
-#[tokio::test]
+#[database::test]
 async fn connection_lost_at_every_commit_fails_attempt_unless_committed() {
-    let (Some(shop), Some(kill)) = (Shop::open().await, KILL) else { return };
+    let (shop, kill) = (Shop::open().await, KILL.unwrap());
     let runs = AtomicU32::new(1);
     let handler = move |message: acemq::Message<String>, transaction: Transaction| {
         let run = runs.fetch_add(1, Ordering::Relaxed);
@@ -64,9 +64,9 @@ async fn connection_lost_at_every_commit_fails_attempt_unless_committed() {
 }
 
 // promise: ID-26
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_transaction_ends_only_after_its_handler_timeout() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let mut open = Vec::new();
     for (key, seconds) in [("unlimited", None), ("slow", Some(60)), ("frozen", Some(0))] {
         let mut store = shop.store.clone();
@@ -89,9 +89,9 @@ async fn idle_transaction_ends_only_after_its_handler_timeout() {
 }
 
 // promise: ID-26
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_timeout_limits_transaction_not_session() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     // The limit in seconds, the session's id, and any other state that could leak.
     let session = match <Db as sqlx::Database>::NAME {
         "PostgreSQL" => {
@@ -162,9 +162,9 @@ fn error_codes() -> [&'static str; 3] {
 }
 
 // promise: ID-27
-#[tokio::test]
+#[database::test]
 async fn server_errors_are_classified_by_cause() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let mut connection = shop.database.pool.acquire().await.unwrap();
     let mut wrong = Vec::new();
     let classes = [(true, true), (true, false), (false, false)];
@@ -179,9 +179,9 @@ async fn server_errors_are_classified_by_cause() {
     assert!(wrong.is_empty(), "{wrong:?}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn full_temporary_table_is_not_an_outage() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let limits = match shop.database.text("version()", "").await.unwrap() {
         it if it.contains("MariaDB") => "SET tmp_memory_table_size = 0, tmp_disk_table_size = 1024",
         _ => return,
@@ -194,9 +194,9 @@ async fn full_temporary_table_is_not_an_outage() {
 }
 
 // promise: ID-27
-#[tokio::test]
+#[database::test]
 async fn lost_quorum_or_full_disk_uses_no_attempt() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let code = error_codes()[0].split(' ').next().unwrap();
     let runs = AtomicU32::new(0);
     let handler = move |message: acemq::Message<String>, mut transaction: Transaction| {
@@ -243,9 +243,9 @@ impl Network {
 }
 
 // promise: ID-26
-#[tokio::test]
+#[database::test]
 async fn silent_idle_connections_are_replaced_together() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let network = Network::new(&shop, 4).await;
     network.silence(&shop);
     let store = Idempotency::new(network.pool.clone());
@@ -257,9 +257,9 @@ async fn silent_idle_connections_are_replaced_together() {
 }
 
 // promise: ID-26
-#[tokio::test]
+#[database::test]
 async fn connection_silent_on_release_frees_its_slot() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let network = Network::new(&shop, 1).await;
     let store = Idempotency::new(network.pool.clone());
     store.try_claim("o-1").await.unwrap();

@@ -19,8 +19,9 @@ async fn book(order: Message<String>, tx: &mut PostgresTx) -> Result<(), Handler
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn borrowing_handlers_commit_or_roll_back_beside_owning_ones() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let with_state =
         async |_: u8, order: Message<String>, tx: &mut PostgresTx| book(order, tx).await;
     let owning = async |_: Message<String>, mut tx: PostgresTx| {
@@ -45,9 +46,10 @@ async fn borrowing_handlers_commit_or_roll_back_beside_owning_ones() {
 
 // promise: OR-11
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn replica_without_its_database_hands_its_ordered_queue_over() {
-    let Some(url) = testkit::amqp4_url() else { return };
-    let Some(shop) = Shop::open_at(&url).await else { return };
+    let url = testkit::amqp4_url();
+    let shop = Shop::open_at(&url).await;
     shop.database.execute("ALTER TABLE effects ADD position serial").await;
     let (proxy, distant) = shop.database.distant_pool().await;
     let (queue, mut replicas) = (unique("ledger"), Vec::new());

@@ -46,14 +46,14 @@ macro_rules! conformance {
         }
         #[cfg(feature = "_amqp")]
         mod rabbitmq3 {
-            $(#[tokio::test] async fn $behaviour() {
+            $(#[tokio::test] #[ignore = "needs RabbitMQ"] async fn $behaviour() {
                 let url = testkit::amqp_url();
                 $crate::transport::conformance::on_rabbitmq(url, 3, super::$behaviour).await;
             })+
         }
         #[cfg(feature = "_amqp")]
         mod rabbitmq4 {
-            $(#[tokio::test] async fn $behaviour() {
+            $(#[tokio::test] #[ignore = "needs RabbitMQ"] async fn $behaviour() {
                 let url = testkit::amqp4_url();
                 $crate::transport::conformance::on_rabbitmq(url, 4, super::$behaviour).await;
             })+
@@ -72,14 +72,11 @@ where
 }
 
 #[cfg(feature = "_amqp")]
-async fn on_rabbitmq<F>(url: Option<String>, version: u8, behaviour: fn(Arc<Fixture>) -> F)
+async fn on_rabbitmq<F>(url: String, version: u8, behaviour: fn(Arc<Fixture>) -> F)
 where
     F: Future<Output = ()>,
 {
-    // A missing broker has already been reported as a skip.
-    if let Some(url) = url {
-        run(Arc::new(AmqpTransport::new(&url).unwrap()), version, behaviour).await;
-    }
+    run(Arc::new(AmqpTransport::new(&url).unwrap()), version, behaviour).await;
 }
 
 /// Runs a behaviour and cleans up, even if it fails.

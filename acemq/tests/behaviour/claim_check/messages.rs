@@ -284,8 +284,9 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn claim_check_bypasses_rabbitmq_4_size_limit() {
-    let Some(url) = testkit::amqp4_url() else { return };
+    let url = testkit::amqp4_url();
     let mq = acemq::connect(&*url).await.unwrap();
     assert_claim_check_required(&mq, 17 * 1024 * 1024, 64 * 1024).await;
     mq.close().await.unwrap();

@@ -27,8 +27,9 @@ fn at(url: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn connect_skips_dead_or_silent_address() {
-    let Some(url) = amqp_url() else { return };
+    let url = amqp_url();
     // Accepts connections but never responds.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = format!("amqp://{}", silent.local_addr().unwrap());
@@ -52,8 +53,9 @@ async fn connect_skips_dead_or_silent_address() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn lost_node_fails_over_and_reports_address() {
-    let Some(url) = amqp_url() else { return };
+    let url = amqp_url();
     let mut nodes = [Proxy::in_front_of(&url).await, Proxy::in_front_of(&url).await];
     let urls = [nodes[0].url_for(&url), nodes[1].url_for(&url)];
     let mq = acemq::connect(urls.join(",")).await.unwrap();
@@ -73,6 +75,7 @@ async fn lost_node_fails_over_and_reports_address() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn connect_error_names_every_address() {
     let error = acemq::connect(NOBODY).also_at("amqp://no-such-host.invalid").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Connect);
@@ -80,7 +83,7 @@ async fn connect_error_names_every_address() {
     assert!(text.contains("127.0.0.1:1") && text.contains("no-such-host.invalid"), "{text}");
     assert!(!format!("{error:?}").contains("hush"), "{error:?}");
 
-    let Some(url) = amqp_url() else { return };
+    let url = amqp_url();
     let wrong = url.replace("guest:guest", "guest:hush");
     let error = acemq::connect(NOBODY).also_at(wrong).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Authentication, "{error}");
@@ -178,6 +181,7 @@ async fn until_ill(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn unhealthy_node_accepting_logins_fails_over() {
     for (_, url) in testkit::brokers() {
         let ill = IllNode::in_front_of(&url).await;

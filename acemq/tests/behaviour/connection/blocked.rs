@@ -152,18 +152,18 @@ async fn in_memory_blocked_publish_is_bounded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn on_rabbitmq_3_blocked_publish_is_bounded() {
-    if let Some(broker) = OwnBroker::start().await {
-        blocked_publish_is_bounded(Broker::RabbitMq(Box::new(broker))).await;
-    }
+    let broker = OwnBroker::start().await;
+    blocked_publish_is_bounded(Broker::RabbitMq(Box::new(broker))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn on_rabbitmq_4_blocked_publish_is_bounded() {
     let options = BrokerOptions { version: BrokerVersion::V4, ..BrokerOptions::default() };
-    if let Some(broker) = OwnBroker::start_with(options).await {
-        blocked_publish_is_bounded(Broker::RabbitMq(Box::new(broker))).await;
-    }
+    let broker = OwnBroker::start_with(options).await;
+    blocked_publish_is_bounded(Broker::RabbitMq(Box::new(broker))).await;
 }
 
 #[tokio::test(start_paused = true)]

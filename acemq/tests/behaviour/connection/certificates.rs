@@ -3,7 +3,7 @@
 use acemq::{Connect, Error, ErrorKind, Queue, Tls};
 use testkit::{Authority, BrokerOptions, BrokerVersion, OwnBroker, TlsFiles};
 
-async fn broker(version: BrokerVersion, files: TlsFiles, config: &str) -> Option<OwnBroker> {
+async fn broker(version: BrokerVersion, files: TlsFiles, config: &str) -> OwnBroker {
     OwnBroker::start_with(BrokerOptions {
         version,
         tls_files: Some(files),
@@ -38,9 +38,10 @@ async fn refused_by_tls(connect: Connect, says: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn broker_certificate_needs_trusted_ca_and_name() {
     let authority = Authority::new("the authority");
-    let Some(broker) = broker(BrokerVersion::V3, authority.files(), "").await else { return };
+    let broker = broker(BrokerVersion::V3, authority.files(), "").await;
     let url = broker.tls_url();
     let trusting = || Tls::required().authority_pem(authority.pem());
 
@@ -82,10 +83,11 @@ async fn broker_certificate_needs_trusted_ca_and_name() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn expired_certificate_needs_verify_none_and_warns() {
     let authority = Authority::new("the authority");
     let files = authority.files_of(authority.expired_server(&["localhost"]));
-    let Some(broker) = broker(BrokerVersion::V4, files, "").await else { return };
+    let broker = broker(BrokerVersion::V4, files, "").await;
     let url = broker.tls_url();
     let trusting = Tls::required().authority_pem(authority.pem());
     refused_by_tls(acemq::connect(&url).tls(trusting), "has expired; renew it").await;
@@ -99,10 +101,11 @@ async fn expired_certificate_needs_verify_none_and_warns() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn only_tls_1_3_rejects_tls_1_2_broker() {
     let authority = Authority::new("the authority");
     let config = "ssl_options.versions.1 = tlsv1.2";
-    let Some(broker) = broker(BrokerVersion::V3, authority.files(), config).await else { return };
+    let broker = broker(BrokerVersion::V3, authority.files(), config).await;
     let trusting = Tls::required().authority_pem(authority.pem());
     works(acemq::connect(broker.tls_url()).tls(trusting.clone())).await;
     let newer = trusting.only_tls_1_3();
@@ -118,7 +121,7 @@ auth_mechanisms.1 = PLAIN
 auth_mechanisms.2 = EXTERNAL
 ssl_cert_login_from = common_name
 ";
-    let Some(broker) = broker(version, authority.files(), config).await else { return };
+    let broker = broker(version, authority.files(), config).await;
     let url = broker.tls_url();
     let trusting = || Tls::required().authority_pem(authority.pem());
     let ada = authority.client("ada");
@@ -173,17 +176,20 @@ ssl_cert_login_from = common_name
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn rabbitmq_3_client_certificate_login() {
     assert_client_certificate_required(BrokerVersion::V3).await;
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn rabbitmq_4_client_certificate_login() {
     assert_client_certificate_required(BrokerVersion::V4).await;
 }
 
 #[cfg(feature = "dev-certificates")]
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn dev_certificates_are_rejected_unless_allowed() {
     let folder = tempfile::tempdir().unwrap();
     acemq::DevelopmentCertificates::new().write_to(folder.path()).unwrap();
@@ -195,7 +201,7 @@ async fn dev_certificates_are_rejected_unless_allowed() {
     };
     // As in the generated rabbitmq.conf.
     let config = "ssl_options.verify = verify_peer";
-    let Some(broker) = broker(BrokerVersion::V3, files, config).await else { return };
+    let broker = broker(BrokerVersion::V3, files, config).await;
     let url = broker.tls_url();
     let path = |name: &str| folder.path().join(name);
     let trusting = || Tls::required().authority_file(path("ca.crt"));
@@ -220,10 +226,11 @@ async fn dev_certificates_are_rejected_unless_allowed() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn broker_certificate_with_only_a_common_name_must_be_reissued() {
     let authority = Authority::new("the authority");
     let files = authority.files_of(authority.server(&[]));
-    let Some(broker) = broker(BrokerVersion::V4, files, "").await else { return };
+    let broker = broker(BrokerVersion::V4, files, "").await;
     let trusting = Tls::required().authority_pem(authority.pem());
     let advice = "reissue it with the subject alternative name \"localhost\"";
     refused_by_tls(acemq::connect(broker.tls_url()).tls(trusting), advice).await;

@@ -93,8 +93,9 @@ async fn connections(broker: &Node, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn client_has_two_named_connections_until_dropped() {
-    let Some(broker) = Node::managed(BrokerVersion::V3).await else { return };
+    let broker = Node::managed(BrokerVersion::V3).await;
     let shop = unique("shop");
     for dropped in [false, true] {
         let mq = acemq::connect(broker.url()).client_name(&*shop).await.unwrap();

@@ -27,7 +27,7 @@ const LINE: usize = 4 * 1024 * 1024;
 
 async fn assert_in_flight_publishes_accounted(version: BrokerVersion) {
     let options = BrokerOptions { version, ..BrokerOptions::default() };
-    let Some(mut broker) = OwnBroker::start_with(options).await else { return };
+    let mut broker = OwnBroker::start_with(options).await;
     let mut proxy = Proxy::in_front_of(&broker.url()).await;
     proxy.slow(LINE);
     let mq = acemq::connect(proxy.url_for(&broker.url())).await.unwrap();
@@ -124,11 +124,13 @@ async fn assert_in_flight_publishes_accounted(version: BrokerVersion) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn killed_rabbitmq_3_resolves_all_in_flight_sends() {
     assert_in_flight_publishes_accounted(BrokerVersion::V3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn killed_rabbitmq_4_resolves_all_in_flight_sends() {
     assert_in_flight_publishes_accounted(BrokerVersion::V4).await;
 }

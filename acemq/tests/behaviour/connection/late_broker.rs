@@ -38,8 +38,9 @@ on_every_rabbitmq! {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn wait_for_broker_ends_at_its_timeout_a_refusal_or_close() {
-    let Some(url) = testkit::amqp4_url() else { return };
+    let url = testkit::amqp4_url();
     let mut proxy = Proxy::in_front_of(&url).await;
     proxy.cut().await;
     let (absent, refused) = (proxy.url_for(&url), url.replace("guest:guest", "guest:wrong"));

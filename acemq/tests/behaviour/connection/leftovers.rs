@@ -15,13 +15,13 @@ fn count(directory: &str) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn close_leaves_no_task_thread_or_socket() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     // Counting needs a process without other tests.
     if std::env::var_os(CHILD).is_none() {
-        let name = "connection::leftovers::close_leaves_no_task_thread_or_socket";
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        let child = command.args(["--exact", name]).env(CHILD, "1").output().await.unwrap();
+        let child =
+            Command::from(testkit::rerun_this_test()).env(CHILD, "1").output().await.unwrap();
         let output = String::from_utf8_lossy(&child.stdout);
         assert!(output.contains("1 passed"), "{output}");
         return;

@@ -275,6 +275,7 @@ async fn frames_of(url: &str, size: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn minimum_frame_max_carries_messages() {
     for (name, url) in testkit::brokers() {
         // Current RabbitMQ 4 rejects frames below 8,192 bytes.
@@ -284,6 +285,7 @@ async fn minimum_frame_max_carries_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn broker_frame_max_is_respected() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let own = async |size: usize| {
@@ -291,7 +293,7 @@ async fn broker_frame_max_is_respected() {
             OwnBroker::start_with(BrokerOptions { version, config, ..BrokerOptions::default() })
                 .await
         };
-        let Some(broker) = own(8_192).await else { continue };
+        let broker = own(8_192).await;
         frames_of(&broker.url(), 8_192).await;
         // The lower of the client's and the broker's limit applies.
         frames_of(&format!("{}?frame_max=100000", broker.url()), 8_192).await;
@@ -300,16 +302,17 @@ async fn broker_frame_max_is_respected() {
             continue; // 8,192 is its minimum
         }
         // A smaller frame size has to be set in the URL.
-        let Some(broker) = own(4_096).await else { continue };
+        let broker = own(4_096).await;
         frames_of(&format!("{}?frame_max=4096", broker.url()), 4_096).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn exclusive_queue_over_limit_spares_other_consumers() {
     let soon = Duration::from_secs(60);
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
-        let Some(broker) = VirtualHost::create(version).await else { continue };
+        let broker = VirtualHost::create(version).await;
         let mut proxy = Proxy::in_front_of(&broker.url()).await;
         let mq = acemq::connect(proxy.url_for(&broker.url())).await.unwrap();
         mq.declare_queue(&Queue::new("orders")).await.unwrap();

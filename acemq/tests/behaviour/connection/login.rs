@@ -18,8 +18,9 @@ async fn wait_for(states: &mut StateWatch, wanted: impl FnMut(&ConnectionState) 
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn rotated_credentials_apply_on_reconnect() {
-    let Some(broker) = VirtualHost::create(BrokerVersion::V3).await else { return };
+    let broker = VirtualHost::create(BrokerVersion::V3).await;
     let user = unique("ada");
     broker.node().ctl(&["add_user", &user, "one:hush"]).await;
     broker.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
@@ -54,8 +55,9 @@ async fn rotated_credentials_apply_on_reconnect() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn password_may_contain_any_character() {
-    let Some(broker) = Node::managed(BrokerVersion::V3).await else { return };
+    let broker = Node::managed(BrokerVersion::V3).await;
     let at = broker.url().split_once('@').unwrap().1.to_owned();
     let password = " p@ss/w:ö,rd?#%[]\"'&=+\\ ";
     broker.ctl(&["add_user", "a b/c", password]).await;
@@ -70,8 +72,9 @@ async fn password_may_contain_any_character() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn failing_credentials_provider_is_retried() {
-    let Some(url) = amqp_url() else { return };
+    let url = amqp_url();
     let mut proxy = Proxy::in_front_of(&url).await;
     let sealed = Arc::new(AtomicBool::new(true));
     let state = Arc::clone(&sealed);

@@ -14,22 +14,15 @@ const HOSTS: &str = "ACEMQ_TEST_HOSTS";
 
 /// Reruns this test in a process that resolves names only from a private hosts file.
 async fn rerun_with_hosts_file() {
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--mount"]).kill_on_drop(true);
-        command
-    };
-    if !unshare().arg("true").output().await.is_ok_and(|it| it.status.success()) {
-        return eprintln!("LEFT OUT: a name that stops resolving needs `unshare --mount`");
-    }
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("hosts"), "127.0.0.1 localhost\n").unwrap();
     fs::write(folder.path().join("nsswitch.conf"), "hosts: files\n").unwrap();
     let script = r#"for file in hosts nsswitch.conf; do mount --bind $file /etc/$file; done; exec "$0" "$@""#;
-    let output = unshare()
-        .args(["sh", "-ec", script])
+    let output = Command::new("unshare")
+        .kill_on_drop(true)
+        .args(["--map-root-user", "--mount", "sh", "-ec", script])
         .arg(env::current_exe().unwrap())
-        .arg("reconnect_retries_dns_until_name_resolves")
+        .args(["--ignored", "reconnect_retries_dns_until_name_resolves"])
         .current_dir(folder.path())
         .env(HOSTS, folder.path().join("hosts"))
         .output()
@@ -40,8 +33,9 @@ async fn rerun_with_hosts_file() {
 
 // promise: BX-9
 #[tokio::test]
+#[ignore = "needs RabbitMQ and user namespaces"]
 async fn reconnect_retries_dns_until_name_resolves() {
-    let Some(url) = amqp_url() else { return };
+    let url = amqp_url();
     let Some(hosts) = env::var_os(HOSTS) else { return rerun_with_hosts_file().await };
     let resolve = |name: &str| fs::write(&hosts, format!("127.0.0.1 localhost {name}\n")).unwrap();
     resolve("broker.test");
@@ -81,10 +75,9 @@ async fn first_words(listener: TcpListener, start: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "needs IPv6"]
 async fn ipv6_address_is_dialled() {
-    let Ok(listener) = TcpListener::bind("[::1]:0").await else {
-        return eprintln!("LEFT OUT: this machine has no IPv6");
-    };
+    let listener = TcpListener::bind("[::1]:0").await.expect("enable IPv6 on loopback");
     assert_eq!(first_words(listener, "amqp://[::1]").await, b"AMQP\0\0\x09\x01");
 }
 

@@ -32,14 +32,14 @@ fn token() -> String {
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
-async fn broker(version: BrokerVersion) -> Option<OwnBroker> {
+async fn broker(version: BrokerVersion) -> OwnBroker {
     let config = "auth_backends.1 = internal\n\
                   auth_backends.2 = rabbit_auth_backend_oauth2\n\
                   auth_oauth2.resource_server_id = rabbitmq";
     let plugins = vec!["rabbitmq_auth_backend_oauth2"];
     let options =
         BrokerOptions { version, config: config.into(), plugins, ..BrokerOptions::default() };
-    let broker = OwnBroker::start_with(options).await?;
+    let broker = OwnBroker::start_with(options).await;
     // rabbitmq.conf has no syntax for a symmetric key.
     let set_key = format!(
         r#"application:set_env(rabbitmq_auth_backend_oauth2, key_config, [{{signing_keys,
@@ -47,11 +47,11 @@ async fn broker(version: BrokerVersion) -> Option<OwnBroker> {
         URL_SAFE_NO_PAD.encode(KEY)
     );
     broker.ctl(&["eval", &set_key]).await;
-    Some(broker)
+    broker
 }
 
 async fn tokens_are_renewed(version: BrokerVersion) {
-    let Some(broker) = broker(version).await else { return };
+    let broker = broker(version).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let outage = Arc::new(AtomicBool::new(false));
     let is_down = Arc::clone(&outage);
@@ -86,11 +86,13 @@ async fn tokens_are_renewed(version: BrokerVersion) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn tokens_are_renewed_on_rabbitmq_3() {
     tokens_are_renewed(BrokerVersion::V3).await;
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn tokens_are_renewed_on_rabbitmq_4() {
     tokens_are_renewed(BrokerVersion::V4).await;
 }

@@ -17,7 +17,7 @@ use crate::{
 
 const MAX_MESSAGE_SIZE: usize = 512 * 1024;
 
-async fn node() -> Option<Node> {
+async fn node() -> Node {
     let config = format!("max_message_size = {MAX_MESSAGE_SIZE}");
     Node::shared(BrokerOptions { version: BrokerVersion::V4, config, ..BrokerOptions::default() })
         .await
@@ -41,9 +41,10 @@ fn refusals(events: &mut ConnectionEvents) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn channel_limit_refuses_only_the_consumers_that_do_not_fit() {
     const FIT: usize = 10;
-    let Some(node) = node().await else { return };
+    let node = node().await;
     let user = node.add_user().await;
     node.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
     // One more for publishing.
@@ -108,13 +109,14 @@ async fn relay_with_oversized_records(mq: &Client) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn max_message_size_is_learned_from_the_first_refusal() {
-    let Some(node) = node().await else { return };
+    let node = node().await;
     let mq = acemq::connect(node.url()).await.unwrap();
     assert!(relay_with_oversized_records(&mq).await <= 50, "only those before the first refusal");
     assert_eq!(relay_with_oversized_records(&mq).await, 0);
 
-    let fixture = Fixture::new(&Broker::rabbitmq(Some(node.url())).unwrap()).await;
+    let fixture = Fixture::new(&Broker::rabbitmq(node.url())).await;
     // The quotes make it two bytes longer.
     mq.send_to_queue(&fixture.queue, &"x".repeat(MAX_MESSAGE_SIZE - 2)).await.unwrap();
     let error =

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 const SOON: Duration = Duration::from_secs(30);
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn publish_waits_for_reconnect_and_states_follow() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
@@ -46,6 +47,7 @@ async fn publish_waits_for_reconnect_and_states_follow() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn publish_during_outage_fails_as_not_published() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
@@ -72,6 +74,7 @@ async fn publish_during_outage_fails_as_not_published() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn in_flight_at_loss_may_have_been_published() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
@@ -109,7 +112,7 @@ async fn in_flight_at_loss_may_have_been_published() {
 
 async fn survives_kill_and_restart(version: BrokerVersion) {
     let options = BrokerOptions { version, ..BrokerOptions::default() };
-    let Some(mut broker) = OwnBroker::start_with(options).await else { return };
+    let mut broker = OwnBroker::start_with(options).await;
     let mq = acemq::connect(broker.url()).confirm_timeout(SOON).await.unwrap();
     mq.declare_queue(&Queue::new("orders").classic()).await.unwrap();
     mq.send_to_queue("orders", "o-1").await.unwrap();
@@ -141,11 +144,13 @@ async fn survives_kill_and_restart(version: BrokerVersion) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn publishing_survives_a_killed_rabbitmq_3() {
     survives_kill_and_restart(BrokerVersion::V3).await;
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn publishing_survives_a_killed_rabbitmq_4() {
     survives_kill_and_restart(BrokerVersion::V4).await;
 }
@@ -171,6 +176,7 @@ async fn in_memory_loss_recovers_with_uncertain_publish() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn unnamed_exclusive_queue_keeps_name_on_recovery() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;

@@ -10,9 +10,9 @@ fn runtime() -> Runtime {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn client_that_outlives_its_runtime_says_so() {
-    for broker in [Some(Broker::memory()), Broker::rabbitmq(testkit::amqp4_url())] {
-        let Some(broker) = broker else { continue };
+    for broker in [Broker::memory(), Broker::rabbitmq(testkit::amqp4_url())] {
         let mq = runtime().block_on(async {
             let mq = broker.client().await;
             // Opens the consuming connection too.

@@ -32,10 +32,14 @@ const QUEUE: &str = "ACEMQ_SIGNAL_TEST_QUEUE";
 const GO: &str = "ACEMQ_SIGNAL_TEST_GO";
 const APART: &str = "ACEMQ_SIGNAL_TEST_APART";
 
-/// The child process of the other tests.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Whether this is the child process that [`Program::start`] runs.
+fn is_program() -> bool {
+    env::var_os(GO).is_some()
+}
+
+/// The service that gets the signals.
 async fn program() -> acemq::Result<()> {
-    let [Ok(url), Ok(queue), Ok(go)] = [URL, QUEUE, GO].map(env::var) else { return Ok(()) };
+    let [url, queue, go] = [URL, QUEUE, GO].map(|name| env::var(name).unwrap());
     let mq = acemq::connect(url).drain_timeout(20 * SOON).await?;
     let handle = move |_: Message<String>| {
         let go = PathBuf::from(&go);
@@ -66,13 +70,12 @@ async fn until(condition: impl Fn() -> bool) {
 }
 
 /// Runs a test in a child process, because its signal handlers cannot be uninstalled.
-async fn apart(name: &str, test: impl Future<Output = ()>) {
+async fn apart(test: impl Future<Output = ()>) {
     if env::var(APART).is_ok() {
         return test.await;
     }
-    let test = format!("connection::signal::{name}");
-    let mut command = Command::new(env::current_exe().unwrap());
-    let command = command.args(["--exact", &test]).env(APART, "1").kill_on_drop(true);
+    let mut command = Command::from(testkit::rerun_this_test());
+    let command = command.env(APART, "1").kill_on_drop(true);
     let output = command.output().await.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
@@ -89,8 +92,7 @@ impl Program {
         mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
         mq.send_to_queue(queue, "o-1").await.unwrap();
         let go = tempfile::tempdir().unwrap();
-        let mut child = Command::new(env::current_exe().unwrap())
-            .args(["--exact", "connection::signal::program", "--nocapture"])
+        let mut child = Command::from(testkit::rerun_this_test())
             .env(URL, &broker.url)
             .env(QUEUE, queue)
             .env(GO, go.path().join("go"))
@@ -143,6 +145,9 @@ async fn ready(mq: &Client, queue: &str) -> u64 {
 }
 
 async fn drains(broker: &Broker, signal: Signal) {
+    if is_program() {
+        return program().await.unwrap();
+    }
     let (mq, queue) = (broker.client().await, broker.name("orders"));
     let mut program = Program::start(broker, &mq, &queue).await;
     program.signal(signal);
@@ -167,6 +172,9 @@ on_every_rabbitmq! {
 
     // promise: HE-7
     async fn second_signal_aborts_drain_and_requeues(broker: Broker) {
+        if is_program() {
+            return program().await.unwrap();
+        }
         let (mq, queue) = (broker.client().await, broker.name("orders"));
         let mut program = Program::start(&broker, &mq, &queue).await;
         program.signal(Signal::TERM);
@@ -189,7 +197,7 @@ async fn client() -> Client {
 
 #[tokio::test]
 async fn run_until_signal_ends_when_all_clients_close() {
-    apart("run_until_signal_ends_when_all_clients_close", async {
+    apart(async {
         let (mq, other) = (client().await, client().await);
         let running = tokio::spawn(mq.run_until_signal().and(&other).into_future());
         mq.close().await.unwrap();
@@ -202,7 +210,7 @@ async fn run_until_signal_ends_when_all_clients_close() {
 
 #[tokio::test]
 async fn serving_failure_ends_run_and_closes_client() {
-    apart("serving_failure_ends_run_and_closes_client", async {
+    apart(async {
         let mq = client().await;
         let serving = mq.clone();
         let failed = mq.run_until_signal().serving(move |_stop| async move {
@@ -219,7 +227,7 @@ async fn serving_failure_ends_run_and_closes_client() {
 
 #[tokio::test]
 async fn serving_task_gets_stop_and_half_drain_timeout() {
-    apart("serving_task_gets_stop_and_half_drain_timeout", async {
+    apart(async {
         let mq = client().await;
         let running = mq.run_until_signal().serving(|stop| async {
             stop.await;
@@ -243,7 +251,7 @@ async fn serving_task_gets_stop_and_half_drain_timeout() {
 
 #[tokio::test]
 async fn every_server_runs_and_stops_before_client_closes() {
-    apart("every_server_runs_and_stops_before_client_closes", async {
+    apart(async {
         let (mq, stopped) = (client().await, Arc::new(AtomicUsize::new(0)));
         let server = || {
             let (mq, stopped) = (mq.clone(), Arc::clone(&stopped));
@@ -268,7 +276,7 @@ async fn every_server_runs_and_stops_before_client_closes() {
 
 #[tokio::test]
 async fn startup_handles_live_until_handlers_have_drained() {
-    apart("startup_handles_live_until_handlers_have_drained", async {
+    apart(async {
         let broker = MemoryBroker::new();
         let mq = acemq::connect(broker.url()).await.unwrap();
         let finish_when_closing = async |mq: Client, _: Message<String>| {
@@ -292,7 +300,7 @@ async fn startup_handles_live_until_handlers_have_drained() {
 
 #[tokio::test]
 async fn signal_during_startup_shuts_down_cleanly() {
-    apart("signal_during_startup_shuts_down_cleanly", async {
+    apart(async {
         let mq = client().await;
         let running = mq.run_until_signal().starting(pending::<io::Result<()>>());
         let running = running.serving(|stop| async {
@@ -308,7 +316,7 @@ async fn signal_during_startup_shuts_down_cleanly() {
 
 #[tokio::test]
 async fn startup_failure_ends_run_and_closes_client() {
-    apart("startup_failure_ends_run_and_closes_client", async {
+    apart(async {
         let mq = client().await;
         let startup = mq.consumer::<String>("missing").start(async |_| Ok(()));
         let error =

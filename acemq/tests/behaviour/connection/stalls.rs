@@ -41,29 +41,33 @@ async fn blocking_handler_runs_once(url: String) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn blocking_handler_runs_once_on_single_thread() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     blocking_handler_runs_once(format!("{url}?heartbeat=1")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+#[ignore = "needs RabbitMQ"]
 async fn blocking_handler_runs_once_with_idle_workers() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     blocking_handler_runs_once(format!("{url}?heartbeat=1")).await;
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn blocking_handler_runs_once_over_tls() {
     let options =
         BrokerOptions { version: BrokerVersion::V4, tls: true, ..BrokerOptions::default() };
-    let Some(broker) = OwnBroker::start_with(options).await else { return };
+    let broker = OwnBroker::start_with(options).await;
     let (url, ca) = (broker.tls_url(), broker.ca_file());
     blocking_handler_runs_once(format!("{url}?heartbeat=1&cacertfile={}", ca.display())).await;
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn operations_that_span_a_stall_do_not_time_out() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     let bound = Duration::from_secs(3);
     let mq = acemq::connect(url).confirm_timeout(bound).connect_timeout(bound).await.unwrap();
     let queue = unique("stall");

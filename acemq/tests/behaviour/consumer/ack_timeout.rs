@@ -15,13 +15,12 @@ use super::{
 use crate::support::Broker;
 
 /// A broker with a `consumer_timeout` of one second, which it checks frequently.
-pub(crate) async fn impatient(version: BrokerVersion) -> Option<Node> {
+pub(crate) async fn impatient(version: BrokerVersion) -> Node {
     let config = "consumer_timeout = 1000".to_owned();
-    let broker =
-        Node::shared(BrokerOptions { version, config, ..BrokerOptions::default() }).await?;
+    let broker = Node::shared(BrokerOptions { version, config, ..BrokerOptions::default() }).await;
     let settings = "application:set_env(rabbit, channel_tick_interval, 200).";
     broker.ctl(&["eval", settings]).await;
-    Some(broker)
+    broker
 }
 
 /// Whether the text reports the consumer timeout and its fix.
@@ -32,9 +31,9 @@ pub(crate) fn mentions_consumer_timeout(text: &str) -> bool {
 }
 
 async fn outlives_the_ack_timeout(version: BrokerVersion) {
-    let Some(broker) = impatient(version).await else { return };
+    let broker = impatient(version).await;
     let (log, _guard) = testkit::logs::of_this_thread();
-    let fixture = Fixture::new(&Broker::rabbitmq(Some(broker.url())).unwrap()).await;
+    let fixture = Fixture::new(&Broker::rabbitmq(broker.url())).await;
     let (record, mut seen) = recorder::<String>();
     let handler = move |message: Message<String>| {
         let hangs = message.payload() == "slow";
@@ -93,12 +92,14 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
 // Single-threaded, so that each state is recorded before the broker's next response.
 // promise: BX-9
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn exceeded_ack_timeout_of_rabbitmq_3_is_recovered() {
     outlives_the_ack_timeout(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn exceeded_ack_timeout_of_rabbitmq_4_is_recovered() {
     outlives_the_ack_timeout(BrokerVersion::V4).await;
 }

@@ -291,10 +291,11 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn close_during_outage_is_bounded() {
     for (_, url) in testkit::brokers() {
         for stalled in [false, true] {
-            let broker = Broker::rabbitmq(Some(url.clone())).unwrap();
+            let broker = Broker::rabbitmq(url.clone());
             broker.run(async |broker| closes_without_a_broker(broker, stalled).await).await;
         }
     }

@@ -260,10 +260,11 @@ async fn invalid_consumer_settings_fail_before_declare() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs RabbitMQ"]
 async fn blocking_handlers_do_not_miss_heartbeats() {
     const MESSAGES: u64 = 8;
     for (_, url) in testkit::brokers() {
-        let broker = Broker::rabbitmq(Some(url)).unwrap();
+        let broker = Broker::rabbitmq(url);
         broker
             .run(async |broker| {
                 let fixture = Fixture::new(&broker).await;

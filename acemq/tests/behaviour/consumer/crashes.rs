@@ -46,16 +46,11 @@ async fn child(url: String, queue: String, limit: u32) {
 }
 
 /// Sends 30 orders, with a poison message before each of those in `poisoned`.
-async fn assert_only_poison_dead_lettered(
-    url: Option<String>,
-    test: &str,
-    poisoned: &[u32],
-    limit: u32,
-) {
+async fn assert_only_poison_dead_lettered(url: String, test: &str, poisoned: &[u32], limit: u32) {
     if let (Ok(url), Ok(queue)) = (std::env::var(CHILD_URL), std::env::var(CHILD_QUEUE)) {
         return child(url, queue, limit).await;
     }
-    let Some(broker) = Broker::rabbitmq(url) else { return };
+    let broker = Broker::rabbitmq(url);
     let run = async |broker: Broker| {
         let fixture = Fixture::new(&broker).await;
         let done = format!("{}.done", fixture.queue);
@@ -75,7 +70,7 @@ async fn assert_only_poison_dead_lettered(
             loop {
                 let mut child = Command::new(std::env::current_exe().unwrap());
                 child
-                    .args(["--exact", &format!("consumer::crashes::{test}")])
+                    .args(["--ignored", "--exact", &format!("consumer::crashes::{test}")])
                     .stdout(Stdio::null());
                 child
                     .env(CHILD_URL, &broker.url)
@@ -110,12 +105,14 @@ async fn assert_only_poison_dead_lettered(
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn on_rabbitmq_3() {
     assert_only_poison_dead_lettered(testkit::amqp_url(), "on_rabbitmq_3", &[0], 5).await;
 }
 
 // promise: RT-6
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn on_rabbitmq_4() {
     assert_only_poison_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4", &[0], 5).await;
 }
@@ -123,6 +120,7 @@ async fn on_rabbitmq_4() {
 /// With a limit of 3, one crash while a suspect is running dead-letters it.
 // promise: RT-6
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn second_poison_is_not_blamed_on_suspects() {
     let test = "second_poison_is_not_blamed_on_suspects";
     assert_only_poison_dead_lettered(testkit::amqp4_url(), test, &[0, 19], 3).await;

@@ -368,9 +368,10 @@ async fn group_close_shares_one_drain_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn partial_group_start_closes_started_members() {
     for (_, url) in testkit::brokers() {
-        let broker = Broker::rabbitmq(Some(url)).unwrap();
+        let broker = Broker::rabbitmq(url);
         broker
             .run(async |broker| {
                 let fixture = Fixture::new(&broker).await;

@@ -57,7 +57,7 @@ pub(crate) async fn wait_for_resubscribe(consumer: &Consumer, losses: u64) {
     .await;
 }
 
-pub(crate) async fn own_broker(version: BrokerVersion, config: &str) -> Option<OwnBroker> {
+pub(crate) async fn own_broker(version: BrokerVersion, config: &str) -> OwnBroker {
     let options = BrokerOptions { version, config: config.to_owned(), ..BrokerOptions::default() };
     OwnBroker::start_with(options).await
 }
@@ -243,8 +243,8 @@ on_every_rabbitmq! {
 }
 
 async fn waits_for_its_permission(version: BrokerVersion) {
-    let Some(broker) = testkit::VirtualHost::create(version).await else { return };
-    let fixture = Fixture::new(&Broker::rabbitmq(Some(broker.url())).unwrap()).await;
+    let broker = testkit::VirtualHost::create(version).await;
+    let fixture = Fixture::new(&Broker::rabbitmq(broker.url())).await;
     let user = broker.node().add_user().await;
     let may = async |what: &str| {
         broker.ctl(&["set_permissions", &user, what, what, what]).await;
@@ -276,12 +276,14 @@ async fn waits_for_its_permission(version: BrokerVersion) {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn revoked_permission_on_rabbitmq_3_recovers_on_grant() {
     waits_for_its_permission(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn revoked_permission_on_rabbitmq_4_recovers_on_grant() {
     waits_for_its_permission(BrokerVersion::V4).await;
 }

@@ -29,7 +29,7 @@ async fn many_consumers(mq: &Client, queues: &[String]) -> Vec<Consumer> {
 }
 
 async fn assert_many_consumers_recover(version: BrokerVersion) {
-    let Some(mut broker) = own_broker(version, "").await else { return };
+    let mut broker = own_broker(version, "").await;
     let mq = acemq::connect(broker.url()).await.unwrap();
     let queues: Vec<_> = (0..QUEUES).map(|number| format!("orders.{number}")).collect();
     let consumers = many_consumers(&mq, &queues).await;
@@ -62,12 +62,14 @@ async fn assert_many_consumers_recover(version: BrokerVersion) {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn many_consumers_survive_rabbitmq_3_restart_and_kill() {
     assert_many_consumers_recover(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn many_consumers_survive_rabbitmq_4_restart_and_kill() {
     assert_many_consumers_recover(BrokerVersion::V4).await;
 }
@@ -88,6 +90,7 @@ fn process_time() -> Duration {
 // Runs in a child process, so that other tests do not add CPU time.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn connection_without_heartbeats_idles_without_cpu() {
     if let Ok(url) = std::env::var(CHILD) {
         let mq = acemq::connect(url).await.unwrap();
@@ -104,10 +107,8 @@ async fn connection_without_heartbeats_idles_without_cpu() {
         mq.close().await.unwrap();
         return;
     }
-    let Some(broker) = own_broker(BrokerVersion::V3, "heartbeat = 0").await else { return };
-    let name = "consumer::many::connection_without_heartbeats_idles_without_cpu";
-    let child = tokio::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", name, "--nocapture"])
+    let broker = own_broker(BrokerVersion::V3, "heartbeat = 0").await;
+    let child = tokio::process::Command::from(testkit::rerun_this_test())
         .env(CHILD, format!("{}?heartbeat=0", broker.url()))
         .output();
     let child = child.await.unwrap();

@@ -35,12 +35,13 @@ async fn add_virtual_host(node: &Node) -> (String, String) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn message_that_rabbitmq_4_dead_letters_keeps_its_type() {
-    let Some(node) = Node::managed(BrokerVersion::V4).await else { return };
+    let node = Node::managed(BrokerVersion::V4).await;
     let (url, _) = add_virtual_host(&node).await;
     let expiring = BasicProperties::default().with_expiration("1".into());
     publish_plain(&url, Queue::new("orders").classic().dead_letters(), "orders", expiring).await;
-    let fixture = Fixture::new(&Broker::rabbitmq(Some(url)).unwrap()).await;
+    let fixture = Fixture::new(&Broker::rabbitmq(url)).await;
     assert_eq!(destination(&fixture.take("orders.dlq").await), ORIGINAL);
     fixture.mq.close().await.unwrap();
 }
@@ -48,7 +49,7 @@ async fn message_that_rabbitmq_4_dead_letters_keeps_its_type() {
 mod soak {
     use super::*;
 
-    async fn node() -> Option<Node> {
+    async fn node() -> Node {
         let plugins = vec!["rabbitmq_federation", "rabbitmq_shovel"];
         let options = BrokerOptions { version: BrokerVersion::V4, plugins, ..Default::default() };
         Node::shared(options).await
@@ -92,14 +93,16 @@ mod soak {
     }
 
     #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn federated_message_keeps_its_type() {
-        let Some(node) = node().await else { return };
+        let node = node().await;
         assert_eq!(destination(&moved(&node, BasicProperties::default(), false).await), ORIGINAL);
     }
 
     #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn shovelled_message_keeps_its_type_only_as_property() {
-        let Some(node) = node().await else { return };
+        let node = node().await;
         let untyped = BasicProperties::default();
         for (properties, expected) in [
             (untyped.clone(), "orders"),

@@ -87,6 +87,7 @@ fn publish_nested(url: &str, queue: &str, depth: usize) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn deeply_nested_headers_do_not_crash_consumer() {
     for (_, url) in testkit::brokers() {
         let mq = acemq::connect(&*url).await.unwrap();

@@ -104,7 +104,7 @@ async fn only_classic_delay_queues_log_warning() {
 /// One queue on one Erlang scheduler would hide the loss that classic delay queues have here.
 async fn assert_retries_survive_downtime(version: BrokerVersion) {
     let options = BrokerOptions { version, all_schedulers: true, ..BrokerOptions::default() };
-    let Some(mut server) = OwnBroker::start_with(options).await else { return };
+    let mut server = OwnBroker::start_with(options).await;
     let mq = acemq::connect(server.url()).await.unwrap();
     let scheduler = mq.scheduler().await.unwrap();
     // The shortest delay that is spent in the broker by default.
@@ -141,12 +141,14 @@ async fn assert_retries_survive_downtime(version: BrokerVersion) {
 
 // promise: RT-1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn retries_due_while_rabbitmq_3_is_down_arrive() {
     assert_retries_survive_downtime(BrokerVersion::V3).await;
 }
 
 // promise: RT-1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn retries_due_while_rabbitmq_4_is_down_arrive() {
     assert_retries_survive_downtime(BrokerVersion::V4).await;
 }
@@ -157,9 +159,10 @@ mod soak {
     /// Private nodes set `dead_letter_worker_publisher_confirm_timeout` to 5 s. With its default of
     /// three minutes, the retry would miss this test's deadline.
     #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn retry_rejected_by_full_queue_arrives_after_confirm_timeout() {
         for version in [BrokerVersion::V3, BrokerVersion::V4] {
-            let Some(host) = testkit::VirtualHost::create(version).await else { return };
+            let host = testkit::VirtualHost::create(version).await;
             let mq = acemq::connect(host.url()).await.unwrap();
             let queue =
                 Queue::new("orders").classic().retries(in_broker(2, Duration::from_secs(1)));

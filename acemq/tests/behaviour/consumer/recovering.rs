@@ -330,9 +330,10 @@ async fn prefetched_message_is_not_started_after_loss() {
 
 // promise: RT-1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn broker_restart_keeps_retry_delay() {
-    let Some(mut server) = OwnBroker::start().await else { return };
-    let fixture = Fixture::new(&Broker::rabbitmq(Some(server.url())).unwrap()).await;
+    let mut server = OwnBroker::start().await;
+    let fixture = Fixture::new(&Broker::rabbitmq(server.url())).await;
     // Longer than a slow restart, because retries that are due during one are lost. See
     // docs/reference/failures.md.
     let wait = Duration::from_secs(45);

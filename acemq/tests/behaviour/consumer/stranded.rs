@@ -30,6 +30,7 @@ async fn send_with_header(url: &str, queue: &str, name: &str, bytes: usize) {
 
 // promise: RT-3
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn copy_exceeding_frame_max_is_dead_lettered() {
     // A copy would repeat the id as the correlation id. The other header fills the frame.
     let cases = [
@@ -64,7 +65,7 @@ async fn copy_exceeding_frame_max_is_dead_lettered() {
                 fixture.mq.close().await.unwrap();
             }
         };
-        Broker::rabbitmq(Some(url)).unwrap().run(behaviour).await;
+        Broker::rabbitmq(url).run(behaviour).await;
     }
 }
 

@@ -63,6 +63,7 @@ on_every_rabbitmq! {
 
 // promise: HE-1
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn lost_connection_is_down_unready_but_live() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
@@ -97,8 +98,9 @@ async fn lost_connection_is_down_unready_but_live() {
 
 // promise: HE-2
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn hung_connection_is_down_within_timeout() {
-    let Some((_, url)) = brokers().into_iter().next() else { return };
+    let url = testkit::amqp_url();
     let proxy = Proxy::in_front_of(&url).await;
     let step = Duration::from_secs(4);
     let mq = acemq::connect(proxy.url_for(&url)).connect_timeout(step).await.unwrap();

@@ -129,7 +129,7 @@ on_every_rabbitmq! {
 
     async fn pipeline_step_drops_compression_label(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
-        let Some(mut kombu) = Peer::all(&broker).into_iter().nth(1) else { return };
+        let mut kombu = Peer::all(&broker).into_iter().nth(1).unwrap();
         let name = broker.pipeline(&["a", "b"]);
         let line = fixture.mq.pipeline::<Value>(&*name);
         let line = line.step("a", async |order| Ok(Some(order.into_payload()))).last("b", async |_| Ok(()));

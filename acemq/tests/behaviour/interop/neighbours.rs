@@ -49,8 +49,8 @@ struct Shop {
 
 /// Runs on one thread, which then has all logs and metrics.
 async fn in_shop(test: impl AsyncFnOnce(Shop)) {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
-    let Some(neighbour) = Peer::pika(&broker) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
+    let neighbour = Peer::pika(&broker);
     let shop = Shop {
         mq: broker.client().await,
         exchange: broker.exchange("orders"),
@@ -140,6 +140,7 @@ fn with_acemq_type(id: &str, message_type: &str) -> Value {
 
 // promise: ID-29
 #[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
 async fn event_with_copied_id_is_parked_on_rabbitmq_4() {
     in_shop(async |mut shop| {
         let (log, _guard) = logs::of_this_thread();
@@ -170,6 +171,7 @@ async fn event_with_copied_id_is_parked_on_rabbitmq_4() {
 
 // promise: ID-29
 #[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
 async fn copied_type_hides_no_event_and_halts_no_key_on_rabbitmq_4() {
     in_shop(async |mut shop| {
         let consumer = shop.bound(shop.subscribe(&[PLACED, PAID]).ordered()).await;
@@ -187,6 +189,7 @@ async fn copied_type_hides_no_event_and_halts_no_key_on_rabbitmq_4() {
 
 // promise: ID-29
 #[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
 async fn duplicate_is_skipped_after_retry_replay_or_rename_on_rabbitmq_4() {
     in_shop(async |mut shop| {
         const V2: &str = "order.placed.v2";
@@ -230,6 +233,7 @@ async fn duplicate_is_skipped_after_retry_replay_or_rename_on_rabbitmq_4() {
 
 // promise: ID-30
 #[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
 async fn inbox_reports_messages_without_id_or_key_on_rabbitmq_4() {
     in_shop(async |mut shop| {
         let (log, _guard) = logs::of_this_thread();
@@ -270,6 +274,7 @@ async fn inbox_reports_messages_without_id_or_key_on_rabbitmq_4() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
 async fn spring_batch_is_parked_as_such_on_rabbitmq_4() {
     in_shop(async |mut shop| {
         let _consumer = shop.start(&[PAID]).await;
@@ -282,6 +287,7 @@ async fn spring_batch_is_parked_as_such_on_rabbitmq_4() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
 async fn spring_reply_address_is_named_in_reason_on_rabbitmq_4() {
     in_shop(async |mut shop| {
         shop.start(&[PAID]).await.close().await.unwrap();
@@ -299,6 +305,7 @@ async fn spring_reply_address_is_named_in_reason_on_rabbitmq_4() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
 async fn spring_dead_letter_shows_reason_and_destination_on_rabbitmq_4() {
     in_shop(async |mut shop| {
         shop.start(&[PAID]).await.close().await.unwrap();

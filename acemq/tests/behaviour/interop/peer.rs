@@ -20,11 +20,9 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// pika, kombu and amqplib. None if their runtimes are missing and not required.
+    /// pika, kombu and amqplib.
     pub(super) fn all(broker: &Broker) -> Vec<Self> {
-        let (Some(python), Some(modules)) = (testkit::python(), testkit::node_modules()) else {
-            return Vec::new();
-        };
+        let (python, modules) = (testkit::python(), testkit::node_modules());
         let script = format!("{SCRIPTS}/peer.py");
         let mut node = Command::new("node");
         node.arg(format!("{SCRIPTS}/peer.cjs")).env("NODE_PATH", modules);
@@ -36,9 +34,9 @@ impl Peer {
     }
 
     /// pika alone.
-    pub(super) fn pika(broker: &Broker) -> Option<Self> {
-        let mut python = Command::new(testkit::python()?);
-        Some(Self::start("pika", python.args([&format!("{SCRIPTS}/peer.py"), "pika"]), broker))
+    pub(super) fn pika(broker: &Broker) -> Self {
+        let mut python = Command::new(testkit::python());
+        Self::start("pika", python.args([&format!("{SCRIPTS}/peer.py"), "pika"]), broker)
     }
 
     fn start(name: &'static str, command: &mut Command, broker: &Broker) -> Self {

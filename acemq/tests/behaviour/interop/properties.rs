@@ -124,7 +124,7 @@ on_every_rabbitmq! {
 
     async fn millisecond_or_bogus_timestamp_gives_sane_age(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
-        let Some(mut amqplib) = Peer::all(&broker).pop() else { return };
+        let mut amqplib = Peer::all(&broker).pop().unwrap();
         let then = seconds(SystemTime::now() - HOUR);
         for (timestamp, least) in [(then * 1_000, HOUR), (0, Duration::ZERO), (then * 1_000_000, Duration::ZERO)] {
             let properties = json!({ "timestamp": timestamp });

@@ -57,13 +57,14 @@ on_both_versions! {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn management_tls_requires_trusted_certificate() {
     let options = BrokerOptions {
         plugins: vec!["rabbitmq_management"],
         tls: true,
         ..BrokerOptions::default()
     };
-    let Some(broker) = OwnBroker::start_with(options).await else { return };
+    let broker = OwnBroker::start_with(options).await;
     let url = broker.management_url();
     let trusting = Tls::required().authority_file(broker.ca_file());
     let management = Management::at(&url).tls(trusting.clone()).build().unwrap();

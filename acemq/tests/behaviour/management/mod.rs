@@ -8,7 +8,7 @@ mod routes;
 use acemq::management::Management;
 use testkit::{BrokerOptions, BrokerVersion, Node, OwnBroker};
 
-async fn own_broker(version: BrokerVersion) -> Option<OwnBroker> {
+async fn own_broker(version: BrokerVersion) -> OwnBroker {
     OwnBroker::start_with(BrokerOptions {
         version,
         plugins: vec!["rabbitmq_management"],
@@ -36,17 +36,17 @@ macro_rules! on_both_versions {
             async fn behaviour($broker: $kind) $body
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs RabbitMQ"]
             async fn on_rabbitmq_3() {
-                if let Some(broker) = $start(testkit::BrokerVersion::V3).await {
-                    behaviour(broker).await;
-                }
+                let broker = $start(testkit::BrokerVersion::V3).await;
+                behaviour(broker).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs RabbitMQ"]
             async fn on_rabbitmq_4() {
-                if let Some(broker) = $start(testkit::BrokerVersion::V4).await {
-                    behaviour(broker).await;
-                }
+                let broker = $start(testkit::BrokerVersion::V4).await;
+                behaviour(broker).await;
             }
         }
     )*};

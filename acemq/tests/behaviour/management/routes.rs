@@ -6,8 +6,9 @@ use testkit::{BrokerVersion, VirtualHost};
 use super::management;
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn presence_binding_routes_any_value_on_rabbitmq_4() {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let host = VirtualHost::create(BrokerVersion::V4).await;
     let mq = acemq::connect(host.url()).await.unwrap();
     let topology = Topology::from(Exchange::headers("documents"))
         .queue(Queue::new("reports").classic())

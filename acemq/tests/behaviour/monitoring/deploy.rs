@@ -157,7 +157,7 @@ async fn rules_and_dashboard_use_only_scraped_names() {
 }
 
 pub(super) fn promtool(arguments: &[&str]) {
-    let Some(program) = testkit::promtool() else { return };
+    let program = testkit::promtool();
     let mut command = Command::new(program);
     let output = command.args(arguments).current_dir(deploy().join("prometheus")).output().unwrap();
     let said = [output.stdout, output.stderr].concat();
@@ -165,12 +165,14 @@ pub(super) fn promtool(arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn alert_rules_pass_their_tests() {
     promtool(&["check", "config", "prometheus.yml"]);
     promtool(&["test", "rules", "alerts_test.yml"]);
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn dashboard_queries_are_valid_promql() {
     let rules = queries().into_iter().enumerate().map(|(number, query)| {
         let expression = query.expression.replace("$__rate_interval", "1m");

@@ -126,8 +126,9 @@ on_every_broker! {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn default_delivery_limit_skips_a_prefetch_of_messages() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     let test = async |broker: Broker| {
         let mq = broker.client().await;
         let queue = mq.declare_queue(&limited(&broker.name("orders"))).await.unwrap();
@@ -137,8 +138,9 @@ async fn default_delivery_limit_skips_a_prefetch_of_messages() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn policy_lifts_delivery_limit_of_existing_queue() {
-    let Some(host) = testkit::VirtualHost::create(testkit::BrokerVersion::V4).await else { return };
+    let host = testkit::VirtualHost::create(testkit::BrokerVersion::V4).await;
     let mq = acemq::connect(host.url()).await.unwrap();
     mq.declare_queue(&limited("orders")).await.unwrap();
     host.ctl(&["set_policy", "orders", "^orders$", r#"{"delivery-limit":2147483647}"#]).await;

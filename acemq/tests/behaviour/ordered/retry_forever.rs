@@ -186,8 +186,9 @@ mod soak {
     use crate::consumer::ack_timeout::impatient;
 
     #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn consumer_timeouts_beyond_default_delivery_limit_skip_nothing() {
-        let Some(node) = impatient(testkit::BrokerVersion::V4).await else { return };
+        let node = impatient(testkit::BrokerVersion::V4).await;
         let mq = acemq::connect(node.url()).await.unwrap();
         let orders = mq.partitions(testkit::unique("orders"), 1);
         let orders = orders.without_delivery_limit().await.unwrap();

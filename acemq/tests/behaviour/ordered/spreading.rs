@@ -62,10 +62,11 @@ async fn scale_and_deploy(broker: Broker, prefetch: u16) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn replicas_share_partitions_in_order_through_a_deploy() {
     // With the larger prefetch, a closing replica subscribes once more to flush its acks.
     for prefetch in [20, 100] {
-        let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+        let broker = Broker::rabbitmq(testkit::amqp4_url());
         broker.run(|broker| scale_and_deploy(broker, prefetch)).await;
     }
 }
@@ -95,8 +96,9 @@ async fn busy_replicas(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn partitions_that_may_have_a_delivery_limit_do_not_spread() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     let test = async |broker: Broker| {
         assert_eq!(busy_replicas(&broker, DeclarePartitions::without_delivery_limit).await, 1);
         let unchecked = |it: DeclarePartitions| it.without_delivery_limit().declare(false);

@@ -11,6 +11,7 @@ use crate::on_every_broker;
 const SOON: Duration = Duration::from_secs(20);
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn silent_broker_times_out_confirms_and_permits() {
     for (_, url) in brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;

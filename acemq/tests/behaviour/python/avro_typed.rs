@@ -141,8 +141,9 @@ fn in_python(account: &Account) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn typed_values_agree_with_fastavro_in_both_directions() {
-    let Some(mut python) = OtherSide::start() else { return };
+    let mut python = OtherSide::start();
     for seed in 0..100 {
         let rng = &mut Rng::with_seed(seed);
         // Needs both bytes, so that fastavro's shortest form of the decimal is the same.

@@ -40,7 +40,7 @@ fn as_json() -> Value {
 
 /// A round trip in one format. `read` is our body as Python decodes it.
 async fn both_ways(format: &str, codec: impl Encode<Order> + Decode<Order>, read: Value) {
-    let Some(mut python) = OtherSide::start() else { return };
+    let mut python = OtherSide::start();
     let ours = codec.encode(&order()).await.unwrap();
     assert_eq!(python.read(format, &ours, json!({})), read);
     let theirs = python.write(format, as_json(), json!({}));
@@ -49,21 +49,25 @@ async fn both_ways(format: &str, codec: impl Encode<Order> + Decode<Order>, read
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn json_round_trips_with_python() {
     both_ways("json", Json, as_json()).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn yaml_round_trips_with_python() {
     both_ways("yaml", Yaml, as_json()).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn toml_round_trips_with_python() {
     both_ways("toml", Toml, as_json()).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn xml_round_trips_with_python() {
     // All of its scalars are strings.
     let mut read = as_json();
@@ -78,8 +82,9 @@ const SCHEMA: &str = r#"{"type": "record", "name": "Order", "namespace": "shop",
     {"name": "lines", "type": {"type": "array", "items": "string"}}]}"#;
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn avro_round_trips_with_python() {
-    let Some(mut python) = OtherSide::start() else { return };
+    let mut python = OtherSide::start();
     let codec = Avro::fixed(SCHEMA).unwrap();
     let how = json!({ "schema": SCHEMA });
     let ours = codec.encode(&order()).await.unwrap();
@@ -90,8 +95,9 @@ async fn avro_round_trips_with_python() {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn registered_avro_round_trips_with_python() {
-    let Some(mut python) = OtherSide::start() else { return };
+    let mut python = OtherSide::start();
     let registry = MemorySchemaRegistry::new();
     let codec = Avro::registered(SCHEMA, registry.clone()).unwrap();
     let ours = codec.encode(&order()).await.unwrap();
@@ -128,8 +134,9 @@ enum Kind {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn protobuf_round_trips_with_python() {
-    let Some(mut python) = OtherSide::start() else { return };
+    let mut python = OtherSide::start();
     let field = |name: &str, kind| (name.to_owned(), Field { kind: Some(kind) });
     let message = Struct {
         fields: BTreeMap::from([
@@ -152,8 +159,9 @@ async fn protobuf_round_trips_with_python() {
 
 // promise: EN-1
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn encryption_round_trips_with_python() {
-    let Some(mut python) = OtherSide::start() else { return };
+    let mut python = OtherSide::start();
     let key = [9; 32];
     let keys = Keyring::new("2026-ä", key).unwrap();
     let codec = Encrypted::new(Json, keys);

@@ -21,8 +21,8 @@ pub(crate) fn base64(bytes: &[u8]) -> String {
 }
 
 impl OtherSide {
-    pub(crate) fn start() -> Option<Self> {
-        let mut process = Command::new(testkit::python()?)
+    pub(crate) fn start() -> Self {
+        let mut process = Command::new(testkit::python())
             .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/behaviour/python/other_side.py"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -30,7 +30,7 @@ impl OtherSide {
             .unwrap();
         let requests = process.stdin.take().unwrap();
         let replies = BufReader::new(process.stdout.take().unwrap());
-        Some(Self { process, requests, replies })
+        Self { process, requests, replies }
     }
 
     /// Decodes a body in Python.

@@ -38,14 +38,14 @@ async fn publish(url: &str, exchange: &str, key: &str, properties: BasicProperti
 
 async fn on_rabbitmq<F: Future<Output = ()>>(behaviour: impl Fn(Broker) -> F) {
     for url in [testkit::amqp_url(), testkit::amqp4_url()] {
-        if let Some(broker) = Broker::rabbitmq(url) {
-            broker.run(&behaviour).await;
-        }
+        let broker = Broker::rabbitmq(url);
+        broker.run(&behaviour).await;
     }
 }
 
 // promise: RT-4
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn broker_dead_letter_replays_with_original_type() {
     on_rabbitmq(|broker| async move {
         let fixture = Fixture::new(&broker).await;
@@ -77,6 +77,7 @@ async fn broker_dead_letter_replays_with_original_type() {
 
 // promise: RT-4
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn malformed_headers_do_not_block_replay() {
     on_rabbitmq(|broker| async move {
         let fixture = Fixture::new(&broker).await;
@@ -127,6 +128,7 @@ async fn malformed_headers_do_not_block_replay() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn replayed_foreign_message_gets_stable_id() {
     on_rabbitmq(|broker| async move {
         let fixture = Fixture::new(&broker).await;
@@ -158,6 +160,7 @@ async fn replayed_foreign_message_gets_stable_id() {
 
 // promise: RT-4
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn replay_reads_from_quorum_queue() {
     on_rabbitmq(|broker| async move {
         let fixture = Fixture::new(&broker).await;

@@ -22,12 +22,13 @@ use crate::{
 /// Runs a test body on every available RabbitMQ.
 async fn on_rabbitmq<F: Future<Output = ()>>(body: impl Fn(Broker) -> F) {
     for (_, url) in testkit::brokers() {
-        let broker = Broker::rabbitmq(Some(url)).unwrap();
+        let broker = Broker::rabbitmq(url);
         broker.run(&body).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn direct_reply_to_uses_no_queue_or_header() {
     on_rabbitmq(async |broker| {
         let fixture = Fixture::new(&broker).await;
@@ -83,6 +84,7 @@ async fn direct_reply_to_uses_no_queue_or_header() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn one_direct_reply_to_requester_per_client() {
     on_rabbitmq(async |broker| {
         let fixture = Fixture::new(&broker).await;
@@ -104,6 +106,7 @@ async fn one_direct_reply_to_requester_per_client() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn connection_loss_fails_direct_requests_and_recovers() {
     on_rabbitmq(async |broker| {
         let fixture = Fixture::new(&broker).await;
@@ -141,6 +144,7 @@ async fn connection_loss_fails_direct_requests_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn direct_request_waits_for_channel_after_unseen_loss() {
     on_rabbitmq(async |broker| {
         let fixture = Fixture::new(&broker).await;
@@ -180,6 +184,7 @@ async fn direct_request_waits_for_channel_after_unseen_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn direct_reply_to_closed_requester_is_dropped() {
     on_rabbitmq(async |broker| {
         let fixture = Fixture::new(&broker).await;

@@ -105,13 +105,12 @@ on_every_broker! {
         fixture.mq.close().await.unwrap();
     }
 
+}
+
+crate::on_every_rabbitmq! {
     async fn request_during_outage_times_out_as_not_sent(
         broker: Broker
     ) {
-        // The memory broker is never unavailable.
-        if broker.memory.is_some() {
-            return;
-        }
         let fixture = Fixture::new(&broker).await;
         let _responder = fixture.shouter().await;
         let mut proxy = testkit::Proxy::in_front_of(&broker.url).await;

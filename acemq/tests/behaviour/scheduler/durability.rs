@@ -126,8 +126,8 @@ async fn survives_a_restart(version: BrokerVersion) {
 
 async fn restarted(version: BrokerVersion) {
     let options = BrokerOptions { version, ..BrokerOptions::default() };
-    let Some(mut server) = OwnBroker::start_with(options).await else { return };
-    let broker = Broker::rabbitmq(Some(server.url())).unwrap();
+    let mut server = OwnBroker::start_with(options).await;
+    let broker = Broker::rabbitmq(server.url());
     let fixture = Fixture::new(&broker).await;
     let mut arrivals = fixture.receive().await;
     let (begun, wait) = (Instant::now(), Duration::from_secs(12));
@@ -165,12 +165,14 @@ async fn again(mq: &Client) -> Scheduler {
 
 // promise: SC-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn on_rabbitmq_3_delayed_messages_survive_restart() {
     survives_a_restart(BrokerVersion::V3).await;
 }
 
 // promise: SC-6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn on_rabbitmq_4_delayed_messages_survive_restart() {
     survives_a_restart(BrokerVersion::V4).await;
 }

@@ -12,8 +12,9 @@ use crate::{
 const REGIONS: [Option<&str>; 4] = [Some("eu"), Some("us"), None, Some("uk")];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn stream_filter_delivers_only_matching_messages() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     broker.run(filters).await;
 }
 
@@ -61,8 +62,9 @@ async fn filters(broker: Broker) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn filtered_reader_detects_recreated_stream() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     broker.run(made_anew).await;
 }
 
@@ -93,8 +95,9 @@ async fn made_anew(broker: Broker) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn filter_is_rejected_on_broker_without_support() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp_url());
     broker.run(refuses_filters).await;
 }
 

@@ -74,9 +74,9 @@ on_every_rabbitmq! {
 }
 
 async fn outlives_the_ack_timeout(version: BrokerVersion) {
-    let Some(server) = impatient(version).await else { return };
+    let server = impatient(version).await;
     let (logged, _guard) = testkit::logs::of_this_thread();
-    let log = Log::new(&Broker::rabbitmq(Some(server.url())).unwrap()).await;
+    let log = Log::new(&Broker::rabbitmq(server.url())).await;
     log.write(0..5).await;
     let gate = Arc::new(Semaphore::new(0));
     let seen = Arc::new(Mutex::new(Vec::new()));
@@ -109,12 +109,14 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
 
 // promise: BX-9
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn ack_timeout_of_rabbitmq_3_keeps_reader_offset() {
     outlives_the_ack_timeout(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn ack_timeout_of_rabbitmq_4_keeps_reader_offset() {
     outlives_the_ack_timeout(BrokerVersion::V4).await;
 }

@@ -86,10 +86,11 @@ async fn skip_offsets(host: &VirtualHost, stream: &str, count: u64) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn gap_without_retention_is_reported_on_rabbitmq_4() {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let host = VirtualHost::create(BrokerVersion::V4).await;
     let (logged, _guard) = testkit::logs::of_this_thread();
-    let log = Log::new(&Broker::rabbitmq(Some(host.url())).unwrap()).await;
+    let log = Log::new(&Broker::rabbitmq(host.url())).await;
     let (record, mut seen) = recorder();
     let consumer = log.reader().from(StreamOffset::First).start(record).await.unwrap();
     let mut offset_after = async |skipped: u64| {
@@ -125,9 +126,10 @@ async fn uncommit_last_chunk(host: &VirtualHost, stream: &str) {
 
 // promise: BX-9
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn stream_with_uncommitted_end_is_not_taken_for_empty_on_rabbitmq_4() {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
-    let log = Log::new(&Broker::rabbitmq(Some(host.url())).unwrap()).await;
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let log = Log::new(&Broker::rabbitmq(host.url())).await;
     log.write(0..300).await;
     log.write(300..301).await;
     uncommit_last_chunk(&host, &log.stream).await;

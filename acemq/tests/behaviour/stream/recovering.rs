@@ -300,8 +300,8 @@ async fn quiet_from(
 
 async fn survives_a_restart(version: BrokerVersion) {
     let options = BrokerOptions { version, ..BrokerOptions::default() };
-    let Some(mut server) = OwnBroker::start_with(options).await else { return };
-    let broker = Broker::rabbitmq(Some(server.url())).unwrap();
+    let mut server = OwnBroker::start_with(options).await;
+    let broker = Broker::rabbitmq(server.url());
     let log = Log::new(&broker).await;
     log.write(0..3).await;
     let (record, mut seen) = recorder();
@@ -330,23 +330,25 @@ async fn survives_a_restart(version: BrokerVersion) {
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn rabbitmq_3_restart_keeps_reader_offsets() {
     survives_a_restart(BrokerVersion::V3).await;
 }
 
 // promise: BX-9
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn rabbitmq_4_restart_keeps_reader_offsets() {
     survives_a_restart(BrokerVersion::V4).await;
 }
 
 /// Single-threaded, so that the log is captured.
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn old_stream_handlers_do_not_affect_recreated_stream() {
     for url in [testkit::amqp_url(), testkit::amqp4_url()] {
-        if let Some(broker) = Broker::rabbitmq(url) {
-            broker.run(make_the_stream_anew_under_a_handler).await;
-        }
+        let broker = Broker::rabbitmq(url);
+        broker.run(make_the_stream_anew_under_a_handler).await;
     }
 }
 

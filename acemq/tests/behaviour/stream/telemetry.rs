@@ -35,8 +35,9 @@ impl ConsumeInterceptor for Calls {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn interceptors_and_metrics_see_every_attempt() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     let test = async |broker: Broker| {
         let metrics = Metrics::of_this_thread();
         let (log, calls) = (Log::new(&broker).await, Arc::default());
@@ -112,9 +113,10 @@ impl TransactionalCheckpointStore for Database {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn database_outage_raises_store_gauge() {
     const GAUGE: &str = "acemq.consume.waiting.for.store";
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     let test = async |broker: Broker| {
         let metrics = Metrics::of_this_thread();
         let (log, is_up) = (Log::new(&broker).await, Arc::new(AtomicBool::new(false)));

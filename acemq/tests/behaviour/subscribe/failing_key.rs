@@ -26,8 +26,9 @@ async fn health_tells_a_waiting_key_from_a_stopped_queue() {
 
 // Single-threaded, so that the log has every task's warnings.
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn unordered_consumer_of_ordered_queue_warns() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     let (log, _guard) = testkit::logs::of_this_thread();
     let warns = async |broker: Broker| {
         let (declaring, other) = (broker.client().await, broker.client().await);

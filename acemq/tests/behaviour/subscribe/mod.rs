@@ -247,8 +247,9 @@ fn deployed_events() -> impl Iterator<Item = Changed> {
 
 // Single-threaded, so that the log has every task's warnings.
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn rolling_deploy_handles_each_event_once_without_a_warning() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     let (log, _guard) = testkit::logs::of_this_thread();
     let mut expected: Vec<_> = deployed_events().collect();
     expected.sort_by_key(|event| event.0);

@@ -209,15 +209,17 @@ mod soak {
 
     // promise: OR-11
     #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn outage_of_all_replicas_respects_policy_on_rabbitmq_4() {
-        let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+        let host = VirtualHost::create(BrokerVersion::V4).await;
         host.ctl(&["set_operator_policy", "limit", "^billing", r#"{"delivery-limit": 1}"#]).await;
-        outlasts_outage_of_all_replicas(&Broker::rabbitmq(Some(host.url())).unwrap()).await;
+        outlasts_outage_of_all_replicas(&Broker::rabbitmq(host.url())).await;
     }
 
     #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn outage_of_all_replicas_keeps_order_and_attempts_on_rabbitmq_3() {
-        let Some(broker) = Broker::rabbitmq(testkit::amqp_url()) else { return };
+        let broker = Broker::rabbitmq(testkit::amqp_url());
         broker.run(async |broker| outlasts_outage_of_all_replicas(&broker).await).await;
     }
 }

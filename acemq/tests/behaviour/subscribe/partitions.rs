@@ -67,8 +67,9 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn replicas_share_the_partitions_on_rabbitmq_4() {
-    let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) else { return };
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
     let test = async |broker: Broker| {
         let (mq, queue) = (broker.client().await, partitions_of(&broker, "billing", 8));
         let (handled, mut replicas) = (Log::default(), Vec::new());

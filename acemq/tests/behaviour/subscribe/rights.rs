@@ -39,8 +39,9 @@ async fn start(host: &VirtualHost, user: &str) -> (Client, Consumer) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn documented_permissions_suffice_on_rabbitmq_4() {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let host = VirtualHost::create(BrokerVersion::V4).await;
     let user = host.node().add_user().await;
     grant(&host, &user, documented()).await;
     let (mq, consumer) = start(&host, &user).await;
@@ -59,8 +60,9 @@ async fn documented_permissions_suffice_on_rabbitmq_4() {
 
 // promise: HE-14
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn refused_retries_degrade_health_until_permitted_on_rabbitmq_4() {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let host = VirtualHost::create(BrokerVersion::V4).await;
     let user = host.node().add_user().await;
     let [configure, write, read] = documented();
     grant(&host, &user, [configure, &write.replace(r"amq\.default", "orders"), read]).await;

@@ -54,8 +54,9 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn quorum_default_type_keeps_classic_queues_and_dlq() {
-    let Some(server) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let server = VirtualHost::create(BrokerVersion::V4).await;
     let mq = acemq::connect(server.url()).await.unwrap();
     let before = Queue::new("before").classic().dead_letters();
     mq.declare_queue(&before).await.unwrap();

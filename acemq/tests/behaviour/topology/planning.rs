@@ -156,10 +156,9 @@ on_every_rabbitmq! {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn validate_works_without_configure_permission() {
-    let Some(broker) = testkit::VirtualHost::create(testkit::BrokerVersion::V3).await else {
-        return;
-    };
+    let broker = testkit::VirtualHost::create(testkit::BrokerVersion::V3).await;
     let admin = acemq::connect(broker.url()).await.unwrap();
     let topology =
         Topology::new().exchange(Exchange::topic("orders")).queue(Queue::new("orders.new"));

@@ -23,6 +23,7 @@ async fn fail(message: Message<String>) -> Result<Ack, HandlerError> {
 
 // promises: TE-3, TE-4
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn attempts_and_replay_are_children_of_publish() {
     on(every_broker(), async |_, fixture @ Fixture { mq, queue }, traces| {
         let consumer = mq.consumer(queue).retry(RetryPolicy::fixed(2, DELAY));

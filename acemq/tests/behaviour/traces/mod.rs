@@ -15,7 +15,7 @@ const OUTCOME: &str = "messaging.acemq.outcome";
 const ATTEMPT: &str = "messaging.acemq.attempt";
 
 fn rabbitmqs() -> impl Iterator<Item = Broker> {
-    [testkit::amqp_url(), testkit::amqp4_url()].into_iter().filter_map(Broker::rabbitmq)
+    [testkit::amqp_url(), testkit::amqp4_url()].into_iter().map(Broker::rabbitmq)
 }
 
 fn every_broker() -> impl Iterator<Item = Broker> {

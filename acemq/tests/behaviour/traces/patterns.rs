@@ -18,6 +18,7 @@ async fn invert(number: Message<u32>) -> Result<u32, HandlerError> {
 
 // promise: TE-5
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn request_span_covers_publish_responder_and_reply() {
     on(every_broker(), async |_, Fixture { mq, queue }, traces| {
         let _responder = mq.consumer(queue).respond(invert).await.unwrap();
@@ -56,6 +57,7 @@ async fn unanswered_request_span_is_timed_out() {
 
 // promise: TE-5
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn pipeline_step_spans_form_chain() {
     on(every_broker(), async |broker, Fixture { mq, .. }, traces| {
         let name = broker.pipeline(&["a", "b"]);
@@ -97,6 +99,7 @@ async fn scheduled_message_begins_trace_linked_to_scheduling_one() {
 
 // promise: TE-5
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn stream_consumer_continues_each_message_trace() {
     on(rabbitmqs(), async |broker, Fixture { mq, .. }, traces| {
         let log = broker.name("log");

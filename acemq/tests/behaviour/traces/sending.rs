@@ -15,6 +15,7 @@ use crate::consumer::fixture::{Fixture, recorder};
 
 // promises: TE-1, TE-3
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn trace_spans_publish_handler_and_follow_up() {
     on(every_broker(), async |broker, Fixture { mq, queue }, traces| {
         let (exchange, onward) = (broker.exchange("shop"), format!("{queue}.parked"));
@@ -69,6 +70,7 @@ async fn trace_spans_publish_handler_and_follow_up() {
 
 // promise: TE-1
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn each_batch_message_has_own_publish_span() {
     on(every_broker(), async |_, Fixture { mq, queue }, traces| {
         let _consumer = mq.consumer::<u32>(queue).start(recorder().0).await.unwrap();
@@ -116,6 +118,7 @@ async fn failed_or_cancelled_publish_span_has_reason() {
 
 // promise: TE-2
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn relay_continues_record_trace_not_callers() {
     on(every_broker(), async |_, Fixture { mq, queue }, traces| {
         let outbox = MemoryOutboxStore::new();

@@ -133,7 +133,7 @@ async fn audit(hotel: &Hotel, books: &Books, guest: &Guest, seed: u64) {
 }
 
 async fn crash_test(seed: u64, bookings: u64) {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return };
+    let host = VirtualHost::create(BrokerVersion::V4).await;
     let hotel = Hotel::open(host.url());
     let books = Books::open(&hotel).await;
     let mut random = Rng::with_seed(seed);
@@ -167,6 +167,7 @@ async fn crash_test(seed: u64, bookings: u64) {
 
 // promise: SG-17
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn each_ticket_stays_paid_and_other_payments_are_refunded_once() {
     crash_test(1, 40).await;
 }
@@ -174,6 +175,7 @@ async fn each_ticket_stays_paid_and_other_payments_are_refunded_once() {
 mod soak {
     // promise: SG-17
     #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn other_seeds_keep_tickets_paid_and_refund_once() {
         for seed in 2..7 {
             super::crash_test(seed, 60).await;

@@ -29,8 +29,9 @@ const TRANSACTION: &str = "xmin::text";
 const CAN_SHARE: bool = true;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn new_event_type_keeps_order_through_a_deploy() {
-    let Some((mut fleet, _servers)) = start(0).await else { return };
+    let (mut fleet, _servers) = start(0).await;
     let release = Release::Changed(Change::NewType);
     fleet.begin_deploy(release).await;
     fleet.finish_deploy(release).await;
@@ -41,13 +42,15 @@ mod soak {
     use super::{Release, finishes, scenarios, start};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ and PostgreSQL"]
     async fn move_to_shared_transactions_is_exact() {
         scenarios::deploy_sharing().await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ and PostgreSQL"]
     async fn move_to_partitions_is_exact() {
-        let Some((mut fleet, _servers)) = start(0).await else { return };
+        let (mut fleet, _servers) = start(0).await;
         for _ in 0..2 {
             fleet.begin_deploy(Release::Partitioned).await;
             fleet.finish_deploy(Release::Partitioned).await;
@@ -58,6 +61,7 @@ mod soak {
     macro_rules! seeds {
         ($($name:ident: $seed:literal,)*) => {$(
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "soak; needs RabbitMQ and PostgreSQL"]
             async fn $name() {
                 scenarios::deploy_and_roll_back($seed).await;
             }

@@ -25,6 +25,7 @@ const CAN_SHARE: bool = false;
 
 mod soak {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ and MySQL"]
     async fn move_to_shared_transactions_is_exact() {
         super::scenarios::deploy_sharing().await;
     }

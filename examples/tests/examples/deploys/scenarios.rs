@@ -37,9 +37,8 @@ async fn check(fleet: &Fleet, change: Change, stage: &str) {
 }
 
 /// Starts the original release. The servers last as long as the second value.
-pub(super) async fn start(seed: usize) -> Option<(Fleet, impl Sized)> {
-    let (host, database) =
-        (VirtualHost::create(BrokerVersion::V4).await?, Database::create().await?);
+pub(super) async fn start(seed: usize) -> (Fleet, impl Sized) {
+    let (host, database) = (VirtualHost::create(BrokerVersion::V4).await, Database::create().await);
     let servers = Servers {
         broker: host.url(),
         database: database.url().to_owned(),
@@ -47,13 +46,13 @@ pub(super) async fn start(seed: usize) -> Option<(Fleet, impl Sized)> {
         shares: false,
         holds: Arc::default(),
     };
-    Some((Fleet::start(servers, seed as u64).await, (host, database)))
+    (Fleet::start(servers, seed as u64).await, (host, database))
 }
 
 /// The seed selects the change, the load and the order in which replicas are replaced.
 pub(super) async fn deploy_and_roll_back(seed: usize) {
     let change = Change::ALL[seed % Change::ALL.len()];
-    let Some((mut fleet, _servers)) = start(seed).await else { return };
+    let (mut fleet, _servers) = start(seed).await;
     for (stage, release) in [("deploy", Release::Changed(change)), ("rollback", Release::Original)]
     {
         fleet.begin_deploy(release).await;
@@ -84,7 +83,7 @@ pub(super) async fn finishes(fleet: Fleet) {
 
 /// Deploys shared transactions with a new event type, then with partitions.
 pub(super) async fn deploy_sharing() {
-    let Some((mut fleet, _servers)) = start(0).await else { return };
+    let (mut fleet, _servers) = start(0).await;
     for partitions in [None, Some(2)] {
         fleet.begin_deploy(Release::Sharing { partitions }).await;
         fleet.finish_deploy(Release::Sharing { partitions }).await;

@@ -109,8 +109,9 @@ async fn check(database: &Database<H2>, fault: Fault, attempts: u32, runs: u32) 
 
 // promise: BX-17
 #[tokio::test]
+#[ignore = "needs H2"]
 async fn faulty_handler_takes_effect_once() -> Result<()> {
-    let Some(server) = OwnH2::start().await else { return Ok(()) };
+    let server = OwnH2::start().await;
     let database = h2::database(server.url());
     execute(&database, "CREATE TABLE effects (id INT)").await?;
     execute(&database, "CREATE TABLE stock AS SELECT 0 AS units").await?;

@@ -47,20 +47,23 @@ async fn select<C: Connection>(database: &Database<C>, sql: &str) -> Result<Vec<
 
 // promise: BX-17
 #[tokio::test]
+#[ignore = "needs H2"]
 async fn portable_stores_conform_on_h2() -> Result<()> {
-    let Some(server) = OwnH2::start().await else { return Ok(()) };
+    let server = OwnH2::start().await;
     conformance::portable(&h2::database(server.url())).await
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn portable_stores_conform_on_postgres() -> Result<()> {
-    let Some(server) = PostgresDatabase::create().await else { return Ok(()) };
+    let server = PostgresDatabase::create().await;
     conformance::portable(&postgres::database(server.url())).await
 }
 
 // promise: BX-17, BX-18
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn portable_stores_conform_on_mariadb() -> Result<()> {
-    let Some(server) = MariaDbDatabase::create().await else { return Ok(()) };
+    let server = MariaDbDatabase::create().await;
     conformance::portable(&mariadb::database(server.url())).await
 }

@@ -63,8 +63,9 @@ fn refused<T>(result: acemq::Result<T>, kind: ErrorKind, cause: &str) -> Result<
 
 // promise: BX-18
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn buggy_client_claims_nothing() -> Result<()> {
-    let Some(server) = PostgresDatabase::create().await else { return Ok(()) };
+    let server = PostgresDatabase::create().await;
     PortableInbox::new(postgres::database(server.url())).create_table_if_absent().await?;
     for (bug, cause) in [
         (Bug::BindsZero, "64-bit integers"),
@@ -82,11 +83,12 @@ async fn buggy_client_claims_nothing() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn missing_table_or_lax_collation_fails_subscribe() -> Result<()> {
     async fn ignore(_: Message<OrderPlaced>, _: &mut Tx<Postgres>) -> Result<()> {
         Ok(())
     }
-    let Some(server) = PostgresDatabase::create().await else { return Ok(()) };
+    let server = PostgresDatabase::create().await;
     let database = postgres::database(server.url());
     let inbox = PortableInbox::new(database.clone());
     let broker = MemoryBroker::new();
@@ -108,8 +110,9 @@ async fn missing_table_or_lax_collation_fails_subscribe() -> Result<()> {
 
 // promise: BX-18
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn myisam_or_truncating_table_is_refused() -> Result<()> {
-    let Some(server) = MariaDbDatabase::create().await else { return Ok(()) };
+    let server = MariaDbDatabase::create().await;
     let database = mariadb::database(server.url());
     let inbox = PortableInbox::new(database.clone());
     let myisam = format!("{} ENGINE MyISAM CHARSET ascii", inbox.schema_statements()[0]);

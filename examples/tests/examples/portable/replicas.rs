@@ -35,8 +35,9 @@ async fn count(database: &Database<H2>, rows: &str) -> Option<i64> {
 }
 
 #[tokio::test]
+#[ignore = "needs H2"]
 async fn h2_shop_charges_and_ships_order() -> Result<()> {
-    let Some(server) = OwnH2::start().await else { return Ok(()) };
+    let server = OwnH2::start().await;
     let _shop = start(&example("h2_shop"), &server, "memory://shop", 7).await?;
     let database = h2::database(server.url());
     eventually("it ships", DEADLINE, async || count(&database, "shipments").await == Some(1)).await;
@@ -54,9 +55,10 @@ mod soak {
 
     // promise: BX-17
     #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ and H2"]
     async fn three_replicas_stay_exact_through_duplicates_and_kills() -> Result<()> {
-        let Some(mut server) = OwnH2::start().await else { return Ok(()) };
-        let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return Ok(()) };
+        let mut server = OwnH2::start().await;
+        let host = VirtualHost::create(BrokerVersion::V4).await;
         let program = example("h2_shop");
         let database = h2::database(server.url());
         let mq = acemq::connect(host.url()).await?;

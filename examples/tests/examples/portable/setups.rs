@@ -23,8 +23,9 @@ use testkit::{Direction, PostgresDatabase, Proxy, eventually};
 use super::{DEADLINE, OrderPlaced, execute, postgres, record, select};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pool_of_one_relays_and_purges_several_slices_in_order() -> Result<()> {
-    let Some(server) = PostgresDatabase::create().await else { return Ok(()) };
+    let server = PostgresDatabase::create().await;
     let database = postgres::database(server.url()).max_connections(1);
     let outbox = PortableOutbox::new(database.clone()).table("public.events")?;
     for statement in outbox.schema_statements() {
@@ -53,8 +54,9 @@ async fn pool_of_one_relays_and_purges_several_slices_in_order() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn replicas_create_one_table_concurrently() -> Result<()> {
-    let Some(server) = PostgresDatabase::create().await else { return Ok(()) };
+    let server = PostgresDatabase::create().await;
     let replicas = [(); 3].map(|()| PortableInbox::new(postgres::database(server.url())));
     try_join_all(replicas.iter().map(PortableInbox::create_table_if_absent)).await?;
     let indexes = "SELECT COUNT(*) FROM pg_indexes WHERE tablename = 'acemq_portable_inbox'";
@@ -64,8 +66,9 @@ async fn replicas_create_one_table_concurrently() -> Result<()> {
 
 /// The runtime has one thread, on which a blocking call would keep every timeout from firing.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn blocking_client_times_out_and_keeps_its_place() -> Result<()> {
-    let Some(server) = PostgresDatabase::create().await else { return Ok(()) };
+    let server = PostgresDatabase::create().await;
     let database = postgres::database(server.url()).max_connections(1);
     execute(&database, "CREATE TABLE effects (id BIGINT)").await?;
     let mut tx = database.begin().await?;
@@ -89,8 +92,9 @@ async fn blocking_client_times_out_and_keeps_its_place() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn kept_tx_cannot_reach_next_transaction() -> Result<()> {
-    let Some(server) = PostgresDatabase::create().await else { return Ok(()) };
+    let server = PostgresDatabase::create().await;
     let inbox = PortableInbox::new(postgres::database(server.url()).max_connections(1));
     inbox.create_table_if_absent().await?;
     let TransactionClaim::Owned { mut transaction, hold } = inbox.begin("a", DEADLINE).await?
@@ -105,8 +109,9 @@ async fn kept_tx_cannot_reach_next_transaction() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn refused_commit_fails_and_unanswered_one_is_in_doubt() -> Result<()> {
-    let Some(server) = PostgresDatabase::create().await else { return Ok(()) };
+    let server = PostgresDatabase::create().await;
     let mut network = Proxy::in_front_of(server.url()).await;
     let database = postgres::database(&network.url_for(server.url()));
     execute(&database, "CREATE TABLE effects (id BIGINT UNIQUE INITIALLY DEFERRED)").await?;
@@ -129,12 +134,13 @@ async fn refused_commit_fails_and_unanswered_one_is_in_doubt() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn idempotent_consumer_started_in_outage_waits_and_skips_duplicate() -> Result<()> {
     async fn mail(sent: Arc<AtomicU32>, _: Message<OrderPlaced>) -> Result<()> {
         sent.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
-    let Some(server) = PostgresDatabase::create().await else { return Ok(()) };
+    let server = PostgresDatabase::create().await;
     PortableInbox::new(postgres::database(server.url())).create_table_if_absent().await?;
     let mut network = Proxy::in_front_of(server.url()).await;
     let inbox = PortableInbox::new(postgres::database(&network.url_for(server.url())));

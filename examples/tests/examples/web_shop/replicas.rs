@@ -53,10 +53,11 @@ fn acknowledged(replicas: [&Replica; 2]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn effects_happen_once_through_kill_and_broker_restart() {
     let options = BrokerOptions { version: BrokerVersion::V4, ..BrokerOptions::default() };
-    let started = tokio::join!(OwnBroker::start_with(options), OwnPostgres::start());
-    let (Some(mut broker), Some(mut postgres)) = started else { return };
+    let (mut broker, mut postgres) =
+        tokio::join!(OwnBroker::start_with(options), OwnPostgres::start());
     let (amqp, database) = (broker.url(), postgres.url());
     let start = |name: &str| {
         let database = format!("{database}?application_name={name}");

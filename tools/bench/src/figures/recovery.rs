@@ -24,8 +24,7 @@ pub(super) const FIGURES: &[Figure] = &[figure("all receive", "ms", None)];
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
-    let mut broker =
-        OwnBroker::start().await.context("RabbitMQ has to be installed for this figure")?;
+    let mut broker = OwnBroker::start().await;
     let queues = queues(&broker.url(), bench.messages).await?;
     let mut rounds = Vec::with_capacity(bench.rounds);
     for _ in 0..bench.rounds {

@@ -32,8 +32,7 @@ fn address(number: usize) -> Ipv4Addr {
 }
 
 impl Cluster {
-    /// Returns `None`, after printing the reason, if RabbitMQ is not installed.
-    pub(crate) async fn start(count: u8, rabbitmq4: bool) -> Result<Option<Self>> {
+    pub(crate) async fn start(count: u8, rabbitmq4: bool) -> Result<Self> {
         ip("link add name hub address 02:00:00:00:00:01 up type bridge").await?;
         ip(&format!("address add {}/24 dev hub", address(BRIDGE))).await?;
         let mut nodes: Vec<OwnBroker> = Vec::new();
@@ -45,14 +44,14 @@ impl Cluster {
                 host: Some(host(number).await?),
                 ..BrokerOptions::default()
             };
-            let Some(node) = OwnBroker::start_with(options).await else { return Ok(None) };
+            let node = OwnBroker::start_with(options).await;
             // A node that fails to join starts standalone, so check that it joined.
             if let Some(first) = nodes.first() {
                 logged(first, &format!("@{}' up", address(number)), 0).await?;
             }
             nodes.push(node);
         }
-        Ok(Some(Self { nodes }))
+        Ok(Self { nodes })
     }
 
     /// The first node's URL. The driver declares there, so it hosts the classic queues.

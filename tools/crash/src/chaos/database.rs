@@ -20,16 +20,15 @@ pub(super) struct Database {
 }
 
 impl Database {
-    /// Returns `None`, after printing the reason, if PostgreSQL is not installed.
-    pub(super) async fn start() -> Result<Option<Self>> {
-        let Some(mut server) = OwnPostgres::start().await else { return Ok(None) };
+    pub(super) async fn start() -> Result<Self> {
+        let mut server = OwnPostgres::start().await;
         // The workers' pools exceed the default of 100 when a fault leaves them a backlog.
         let mut connection = PgConnection::connect(&server.url()).await?;
         sqlx::raw_sql("ALTER SYSTEM SET max_connections = 300").execute(&mut connection).await?;
         connection.close().await?;
         server.stop().await;
         server.restart().await;
-        Ok(Some(Self { line: Proxy::in_front_of(&server.url()).await, server }))
+        Ok(Self { line: Proxy::in_front_of(&server.url()).await, server })
     }
 
     pub(super) fn url(&self) -> String {

@@ -8,8 +8,9 @@ use crate::DEADLINE;
 manual::block!("how_to_broadcast", 1);
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn every_replica_hears_and_no_queue_stays_on_rabbitmq_4() -> anyhow::Result<()> {
-    let Some(host) = VirtualHost::create(BrokerVersion::V4).await else { return Ok(()) };
+    let host = VirtualHost::create(BrokerVersion::V4).await;
     let mut network = Proxy::in_front_of(&host.url()).await;
     let stopping = acemq::connect(host.url()).await?;
     let vanishing = acemq::connect(network.url_for(&host.url())).await?;

@@ -7,7 +7,7 @@ use testkit::{PostgresDatabase, unique};
 
 /// Delivers one order twice to the consumer that `start` returns.
 async fn books_once(start: impl AsyncFnOnce(&Client, &str) -> Result<Consumer>) -> Result<()> {
-    let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
+    let database = PostgresDatabase::create().await;
     let pool = driver::connect(database.url()).await?;
     sqlx::query("CREATE TABLE bookings (id bigint)").execute(&pool).await?;
     PostgresIdempotency::new(pool.clone()).create_table_if_absent().await?;
@@ -29,6 +29,7 @@ macro_rules! client {
             manual::block!("how_to_database_clients", $number);
 
             #[tokio::test]
+            #[ignore = "needs PostgreSQL"]
             async fn books_once() -> anyhow::Result<()> {
                 super::books_once(async |mq, $url| {
                     let inbox =
@@ -49,6 +50,7 @@ mod with_tokio_postgres {
     manual::block!("how_to_database_clients", 1);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn places_and_books_once() -> anyhow::Result<()> {
         super::books_once(async |mq, url| {
             let pool = Pool::builder(Manager::new(url.parse()?, NoTls)).build()?;

@@ -20,7 +20,7 @@ struct Service {
 }
 
 async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<()> {
-    let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
+    let database = PostgresDatabase::create().await;
     let pool = PgPool::connect(database.url()).await?;
     for tables in [
         include_str!(concat!(env!("OUT_DIR"), "/how_to_workflow_recipes-1.sql")),
@@ -48,6 +48,7 @@ mod fan_out {
     manual::block!("how_to_workflow_recipes", 1);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn report_completes_with_its_last_page() -> anyhow::Result<()> {
         with_service(async |Service { broker, mq, pool, inbox, outbox, store }| {
             let saga = report(mq, outbox, store.clone())?;
@@ -76,6 +77,7 @@ mod fan_out {
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn failed_page_ends_report_ahead_of_backlog() -> anyhow::Result<()> {
         const PAGES: usize = 600;
         with_service(async |Service { mq, pool, inbox, outbox, store, .. }| {
@@ -115,6 +117,7 @@ mod debounce {
     manual::block!("how_to_workflow_recipes", 2);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn each_burst_of_concurrent_changes_is_indexed_once() -> anyhow::Result<()> {
         with_service(async |Service { broker, mq, pool, inbox, outbox, .. }| {
             sqlx::query("INSERT INTO products (id) VALUES ('p-1')").execute(pool).await?;
@@ -145,6 +148,7 @@ mod fairness {
     manual::block!("how_to_workflow_recipes", 3);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn small_tenant_does_not_wait_behind_large_one() -> anyhow::Result<()> {
         with_service(async |Service { mq, pool, outbox, .. }| {
             let mut tx = pool.begin().await?;

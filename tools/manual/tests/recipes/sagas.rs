@@ -13,6 +13,7 @@ mod send_then_wait {
     manual::block!("how_to_saga_recipes", 1);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn only_expensive_orders_wait_and_each_for_its_own_time() -> anyhow::Result<()> {
         with_service(async |Service { broker, mq, inbox, outbox, store, .. }| {
             let saga = review(mq, outbox, store.clone())?;
@@ -58,6 +59,7 @@ mod vote {
     manual::block!("how_to_saga_recipes", 2);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn poll_closes_while_votes_keep_coming_and_counts_each() -> anyhow::Result<()> {
         with_service(async |Service { pool, store, .. }| {
             sqlx::query("INSERT INTO polls (id) VALUES ('lunch')").execute(pool).await?;
@@ -86,6 +88,7 @@ mod children {
     manual::block!("how_to_saga_recipes", 3);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn parent_hears_of_shipped_refused_and_cancelled_children() -> anyhow::Result<()> {
         with_service(async |Service { broker, pool, store, .. }| {
             let (order, shipment) = sagas(store.clone())?;
@@ -118,6 +121,7 @@ mod membership {
     manual::block!("how_to_saga_recipes", 4);
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn each_period_is_charged_until_member_stops() -> anyhow::Result<()> {
         with_service(async |Service { broker, mq, pool, inbox, outbox, store }| {
             sqlx::query("INSERT INTO memberships (id) VALUES ('ada')").execute(pool).await?;

@@ -26,7 +26,7 @@ fn with(mut arguments: Value, name: &str, value: Value) -> Value {
 /// Runs a test on the shared RabbitMQ 4 with a unique name, then deletes the objects that it is
 /// known to create.
 async fn on_broker(test: impl AsyncFnOnce(&mut Driver, &Client, &str)) {
-    let Some(url) = testkit::amqp4_url() else { return };
+    let url = testkit::amqp4_url();
     let (mq, name) = (acemq::connect(&*url).await.unwrap(), testkit::unique("tck"));
     let mut driver = Driver::begin(&url);
     test(&mut driver, &mq, &name).await;
@@ -109,6 +109,7 @@ async fn schedule_outbox_and_claim_check_ops_reach_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn published_envelope_has_defaults_or_given_values() {
     on_broker(async |driver, mq, name| {
         let topology = Topology::from(Exchange::fanout(name)).queue(Queue::new(name).classic());
@@ -151,6 +152,7 @@ async fn published_envelope_has_defaults_or_given_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn nack_and_return_are_different_errors() {
     on_broker(async |driver, mq, name| {
         assert_eq!(driver.kind("publish", message(name, "m")), "unroutable");
@@ -161,6 +163,7 @@ async fn nack_and_return_are_different_errors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn refused_retry_repeats_only_its_message() {
     on_broker(async |driver, mq, name| {
         driver.ok("begin", json!({ "confirms": false }));
@@ -180,6 +183,7 @@ async fn refused_retry_repeats_only_its_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn refused_park_is_requeued() {
     on_broker(async |driver, mq, name| {
         driver.ok("consume", consume(name));
@@ -201,6 +205,7 @@ async fn refused_park_is_requeued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn request_op_answers_fails_or_times_out_without_dlq() {
     on_broker(async |driver, mq, name| {
         mq.declare_queue(&Queue::new(name).classic()).await.unwrap();
@@ -229,6 +234,7 @@ async fn request_op_answers_fails_or_times_out_without_dlq() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn filtered_replay_requeues_rest_before_answering() {
     on_broker(async |driver, mq, name| {
         driver.ok("consume", consume(name));
@@ -245,6 +251,7 @@ async fn filtered_replay_requeues_rest_before_answering() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn stream_ops_declare_and_read() {
     on_broker(async |driver, _, name| {
         driver.ok("declareStream", json!({ "queue": name, "maxAgeMs": 3_600_000 }));
@@ -256,6 +263,7 @@ async fn stream_ops_declare_and_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn hop_is_new_message_and_failure_dead_letters_once() {
     on_broker(async |driver, mq, name| {
         let behaviour = json!({ "b": { "failFirst": { "m2": 9 } } });

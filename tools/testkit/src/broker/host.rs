@@ -4,13 +4,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::shared::{Server, may_start_servers, missing};
-
-const NAMESPACES: Server = Server {
-    name: "namespaces",
-    title: "Linux namespaces and libfaketime",
-    remedy: "be root, with the packages iproute2 and libfaketime",
-};
+use crate::shared::missing;
 
 /// These nodes are reachable only from the caller's namespaces.
 pub(super) const COOKIE: &str = "acemq-test-cluster";
@@ -66,16 +60,12 @@ pub(super) fn mount_disk(folder: &Path) {
     assert!(status.expect("run mount").success(), "mount a tmpfs at {}", folder.display());
 }
 
-/// The path of libfaketime, if it is installed and this process may create namespaces and networks.
-/// Otherwise skips the test and returns `None`.
+/// The path of libfaketime, after checking that this process may create namespaces and networks.
 ///
 /// # Panics
 ///
-/// When either is missing and `ACEMQ_TEST_REQUIRE` lists `namespaces`.
-pub fn namespaces_and_faketime() -> Option<PathBuf> {
-    if !may_start_servers() {
-        return missing(&NAMESPACES);
-    }
+/// When either is missing.
+pub fn namespaces_and_faketime() -> PathBuf {
     let probe = Command::new("unshare")
         .args(["--net", "--pid", "--fork", "--mount-proc", "sh", "-c"])
         .arg("ip link add type bridge && ip link add type veth")
@@ -87,5 +77,10 @@ pub fn namespaces_and_faketime() -> Option<PathBuf> {
         .map(|folder| Path::new(folder).join("faketime/libfaketimeMT.so.1"))
         .find(|library| library.exists())
         .filter(|_| probe.is_ok_and(|status| status.success()))
-        .or_else(|| missing(&NAMESPACES))
+        .unwrap_or_else(|| {
+            missing(
+                "Linux namespaces and libfaketime",
+                "be root, with the packages iproute2 and libfaketime",
+            )
+        })
 }

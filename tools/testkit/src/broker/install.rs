@@ -5,22 +5,11 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use super::BrokerVersion;
-use crate::shared::{Server, may_start_servers, missing, variable};
+use crate::shared::{missing, variable};
 
 /// On Debian and Ubuntu, a link to `<home>/sbin/rabbitmq-server`.
 const SERVER: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
-const DISTRIBUTION: Server = Server {
-    name: "own-rabbitmq",
-    title: "an installed RabbitMQ",
-    remedy: "install the package rabbitmq-server",
-};
-const CONDA: Server = Server {
-    name: "own-rabbitmq4",
-    title: "an installed RabbitMQ 4.x",
-    remedy: "set ACEMQ_TEST_RABBITMQ4_ROOT",
-};
 
 /// An installed RabbitMQ.
 #[derive(Debug)]
@@ -34,13 +23,16 @@ pub(super) struct Install {
 }
 
 impl Install {
-    /// Finds `version`, or skips the test.
-    pub(super) fn find(version: BrokerVersion) -> Option<Self> {
-        let (install, server) = match version {
-            BrokerVersion::V3 => (Self::distribution(), DISTRIBUTION),
-            BrokerVersion::V4 => (Self::conda(), CONDA),
-        };
-        install.filter(|_| may_start_servers()).or_else(|| missing(&server))
+    /// Finds `version`.
+    pub(super) fn find(version: BrokerVersion) -> Self {
+        match version {
+            BrokerVersion::V3 => Self::distribution().unwrap_or_else(|| {
+                missing("an installed RabbitMQ", "install the package rabbitmq-server")
+            }),
+            BrokerVersion::V4 => Self::conda().unwrap_or_else(|| {
+                missing("an installed RabbitMQ 4.x", "set ACEMQ_TEST_RABBITMQ4_ROOT")
+            }),
+        }
     }
 
     fn distribution() -> Option<Self> {

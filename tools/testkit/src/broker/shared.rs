@@ -9,7 +9,7 @@ use crate::run::SharedServer;
 use crate::unique;
 
 impl Node {
-    /// The node that all tests with these options share, or `None` if the test is skipped. The
+    /// The node that all tests with these options share. The
     /// first caller starts it, and it runs until the test run ends.
     ///
     /// Use unique names on it. A test that raises an alarm, closes the connections of others or
@@ -18,15 +18,14 @@ impl Node {
     /// # Panics
     ///
     /// As [`OwnBroker::start_with`] does.
-    pub async fn shared(options: BrokerOptions) -> Option<Self> {
-        let install = Install::find(options.version)?;
+    pub async fn shared(options: BrokerOptions) -> Self {
+        let install = Install::find(options.version);
         let key = BuildHasherDefault::<DefaultHasher>::new().hash_one(format!("{options:?}"));
         let mut shared = SharedServer::lock(&format!("rabbitmq-{key:x}"));
         let address = match shared.address() {
             Some(address) => address,
             None => {
-                let OwnBroker { process, ports, .. } =
-                    OwnBroker::start_with(options.clone()).await?;
+                let OwnBroker { process, ports, .. } = OwnBroker::start_with(options.clone()).await;
                 let [a, b, c, d] = ports.each_ref().map(Port::number);
                 let address = format!("{a} {b} {c} {d} {}", process.home().display());
                 shared.keep(process, address)
@@ -35,12 +34,12 @@ impl Node {
         let mut fields = address.splitn(5, ' ');
         let mut field = || fields.next().expect("four ports and a folder");
         let ports = [(); 4].map(|()| field().parse().expect("a port"));
-        Some(Self::new(install, &options, Path::new(field()), ports))
+        Self::new(install, &options, Path::new(field()), ports)
     }
 
     /// The [shared](Self::shared) node with the management plugin, which hosts every
     /// [`VirtualHost`].
-    pub async fn managed(version: BrokerVersion) -> Option<Self> {
+    pub async fn managed(version: BrokerVersion) -> Self {
         Self::shared(BrokerOptions {
             version,
             plugins: vec!["rabbitmq_management"],
@@ -67,12 +66,12 @@ pub struct VirtualHost {
 }
 
 impl VirtualHost {
-    /// Creates one on [`Node::managed`], or skips the test and returns `None`.
-    pub async fn create(version: BrokerVersion) -> Option<Self> {
-        let host = Self { node: Node::managed(version).await?, name: unique("vhost") };
+    /// Creates one on [`Node::managed`].
+    pub async fn create(version: BrokerVersion) -> Self {
+        let host = Self { node: Node::managed(version).await, name: unique("vhost") };
         host.node.ctl(&["add_vhost", &host.name]).await;
         host.ctl(&["set_permissions", "guest", ".*", ".*", ".*"]).await;
-        Some(host)
+        host
     }
 
     /// The node that hosts it.

@@ -14,10 +14,9 @@ use url::Url;
 const HEADER: &[u8] = b"AMQP\0\0\x09\x01";
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn broker_keeps_data_through_stop_kill_and_restart() {
-    let Some(mut broker) = OwnBroker::start().await else {
-        return;
-    };
+    let mut broker = OwnBroker::start().await;
     assert!(version(&broker.url()).is_some());
 
     broker.ctl(&["add_vhost", "kept"]).await;
@@ -35,13 +34,10 @@ async fn broker_keeps_data_through_stop_kill_and_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn paused_broker_answers_after_resume() {
     let config = "heartbeat = 7".to_owned();
-    let Some(broker) =
-        OwnBroker::start_with(BrokerOptions { config, ..BrokerOptions::default() }).await
-    else {
-        return;
-    };
+    let broker = OwnBroker::start_with(BrokerOptions { config, ..BrokerOptions::default() }).await;
     let heartbeat = broker.ctl(&["eval", "application:get_env(rabbit, heartbeat)."]).await;
     assert_eq!(heartbeat.trim(), "{ok,7}");
 
@@ -57,10 +53,9 @@ async fn paused_broker_answers_after_resume() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn dropped_broker_is_removed() {
-    let Some(broker) = OwnBroker::start().await else {
-        return;
-    };
+    let broker = OwnBroker::start().await;
     let (url, ca) = (broker.url(), broker.ca_file());
     let home = ca.parent().expect("a file in a folder").to_owned();
     assert!(home.is_dir());
@@ -70,12 +65,11 @@ async fn dropped_broker_is_removed() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn v4_broker_starts_with_tls_and_keeps_data() {
     let options =
         BrokerOptions { version: BrokerVersion::V4, tls: true, ..BrokerOptions::default() };
-    let Some(mut broker) = OwnBroker::start_with(options).await else {
-        return;
-    };
+    let mut broker = OwnBroker::start_with(options).await;
     assert_eq!(version(&broker.url()), Some('4'));
     tls_is_trusted(&broker);
     broker.ctl(&["add_vhost", "kept"]).await;
@@ -84,12 +78,10 @@ async fn v4_broker_starts_with_tls_and_keeps_data() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn tls_broker_certificate_is_signed_by_its_ca() {
-    let Some(broker) =
-        OwnBroker::start_with(BrokerOptions { tls: true, ..BrokerOptions::default() }).await
-    else {
-        return;
-    };
+    let broker =
+        OwnBroker::start_with(BrokerOptions { tls: true, ..BrokerOptions::default() }).await;
     tls_is_trusted(&broker);
 }
 

@@ -3,7 +3,7 @@
 use testkit::{BrokerVersion, VirtualHost, unique};
 
 async fn changes_are_exported(version: BrokerVersion) {
-    let Some(host) = VirtualHost::create(version).await else { return };
+    let host = VirtualHost::create(version).await;
     let user = unique("a \"b\" ü");
     host.node().ctl(&["add_user", &user, "secret"]).await;
     host.node().ctl(&["set_user_tags", &user, "policymaker"]).await;
@@ -28,19 +28,22 @@ async fn changes_are_exported(version: BrokerVersion) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn changes_on_rabbitmq_3_are_exported() {
     changes_are_exported(BrokerVersion::V3).await;
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn changes_on_rabbitmq_4_are_exported() {
     changes_are_exported(BrokerVersion::V4).await;
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn list_queues_prints_the_requested_columns() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
-        let Some(host) = VirtualHost::create(version).await else { continue };
+        let host = VirtualHost::create(version).await;
         let declare = format!(
             r#"Name = rabbit_misc:r(<<"{}">>, queue, <<"orders">>),
             element(1, rabbit_amqqueue:declare(Name, true, false, [], none, <<"guest">>))."#,
@@ -54,7 +57,8 @@ async fn list_queues_prints_the_requested_columns() {
 
 #[tokio::test]
 #[should_panic(expected = "no_such_user")]
+#[ignore = "needs RabbitMQ"]
 async fn failed_command_panics() {
-    let host = VirtualHost::create(BrokerVersion::V4).await.expect("no_such_user: left out");
+    let host = VirtualHost::create(BrokerVersion::V4).await;
     host.ctl(&["set_permissions", "nobody", "", "", ""]).await;
 }

@@ -4,11 +4,10 @@ use sqlx::{Connection as _, MySqlConnection};
 use testkit::{MariaDbDatabase, mariadb_url};
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn test_database_is_isolated_and_removed_on_drop() {
-    let Some(database) = MariaDbDatabase::create().await else {
-        return;
-    };
-    let other = MariaDbDatabase::create().await.expect("the server is there");
+    let database = MariaDbDatabase::create().await;
+    let other = MariaDbDatabase::create().await;
     assert_ne!(database.url(), other.url());
     run(database.url(), "CREATE TABLE t (id int)").await.unwrap();
     run(other.url(), "CREATE TABLE t (id int)").await.unwrap();
@@ -19,7 +18,7 @@ async fn test_database_is_isolated_and_removed_on_drop() {
     drop(database);
     drop(open);
     assert!(MySqlConnection::connect(&url).await.is_err());
-    run(&mariadb_url().expect("the server is there"), "SELECT 1").await.unwrap();
+    run(&mariadb_url(), "SELECT 1").await.unwrap();
 }
 
 async fn run(url: &str, statement: &'static str) -> Result<(), sqlx::Error> {

@@ -7,11 +7,10 @@ use testkit::{OwnPostgres, PostgresDatabase, eventually, postgres_url};
 use tokio::time::timeout;
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn test_database_is_isolated_and_removed_on_drop() {
-    let Some(database) = PostgresDatabase::create().await else {
-        return;
-    };
-    let other = PostgresDatabase::create().await.expect("the server is there");
+    let database = PostgresDatabase::create().await;
+    let other = PostgresDatabase::create().await;
     assert_ne!(database.url(), other.url());
     run(database.url(), "CREATE TABLE t (id int)").await.unwrap();
     run(other.url(), "CREATE TABLE t (id int)").await.unwrap();
@@ -22,15 +21,14 @@ async fn test_database_is_isolated_and_removed_on_drop() {
     drop(database);
     drop(open);
     assert!(PgConnection::connect(&url).await.is_err());
-    let server = postgres_url().expect("the server is there");
+    let server = postgres_url();
     run(&server, "SELECT 1").await.unwrap();
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn cluster_keeps_data_through_stop_kill_and_restart() {
-    let Some(mut server) = OwnPostgres::start().await else {
-        return;
-    };
+    let mut server = OwnPostgres::start().await;
     run(&server.url(), "CREATE TABLE t (id int)").await.unwrap();
     run(&server.url(), "INSERT INTO t VALUES (1)").await.unwrap();
     server.stop().await;

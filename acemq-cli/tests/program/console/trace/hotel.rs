@@ -252,9 +252,9 @@ pub(super) struct Hotel {
 }
 
 impl Hotel {
-    pub(super) async fn open() -> Option<Self> {
-        let host = VirtualHost::create(BrokerVersion::V4).await?;
-        Some(Self::start(host).await.expect("the services"))
+    pub(super) async fn open() -> Self {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        Self::start(host).await.expect("the services")
     }
 
     async fn start(host: VirtualHost) -> Result<Self> {

@@ -100,8 +100,9 @@ async fn follow_ups_in_a_busy_outbox_are_found_near_their_cause_and_the_bound_is
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn locked_table_is_a_gap_and_the_server_cancels_the_statement() {
-    let Some(postgres) = PostgresDatabase::create().await else { return };
+    let postgres = PostgresDatabase::create().await;
     let database = Database { url: postgres.url().to_owned(), kind: Kind::Postgres(postgres) };
     database.with_trace_tables().await;
     let mut locker = PgConnection::connect(&database.url).await.unwrap();
@@ -118,8 +119,9 @@ async fn locked_table_is_a_gap_and_the_server_cancels_the_statement() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn keys_are_sampled_under_a_collation_that_ignores_punctuation() {
-    let Some(postgres) = PostgresDatabase::create().await else { return };
+    let postgres = PostgresDatabase::create().await;
     let database = Database { url: postgres.url().to_owned(), kind: Kind::Postgres(postgres) };
     database.with_trace_tables().await;
     // It sorts as en_US.UTF-8 does, which need not be installed.
@@ -138,8 +140,9 @@ async fn keys_are_sampled_under_a_collation_that_ignores_punctuation() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn lagging_standby_gives_neither_waiting_nor_no_match() {
-    let Some(primary) = OwnPostgres::start().await else { return };
+    let primary = OwnPostgres::start().await;
     let mut writer = PgConnection::connect(&primary.url()).await.unwrap();
     let schema = acemq(["outbox", "schema", "--database", &primary.url()]).ended().done().text();
     sqlx::raw_sql(sqlx::AssertSqlSafe(schema)).execute(&mut writer).await.unwrap();
@@ -162,8 +165,9 @@ async fn lagging_standby_gives_neither_waiting_nor_no_match() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn purged_record_is_found_by_its_key_or_its_dead_letter() {
-    let Some(scene) = Scene::new("purged").await else { return };
+    let scene = Scene::new("purged").await;
     let (database, queue) = (sqlite().await, &scene.queue);
     database.key(&format!("{queue}/gone"), "CONFIRMED", "type:placed").await;
     database.published("o-1", queue, 72, "{}", "none").await;

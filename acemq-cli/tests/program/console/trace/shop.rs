@@ -63,14 +63,14 @@ pub(super) struct Shop {
 }
 
 impl Service {
-    async fn create() -> Option<Self> {
-        let database = PostgresDatabase::create().await?;
+    async fn create() -> Self {
+        let database = PostgresDatabase::create().await;
         let pool = PgPool::connect(database.url()).await.expect("a pool");
         let (outbox, inbox) =
             (PostgresOutbox::new(pool.clone()), PostgresIdempotency::new(pool.clone()));
         outbox.create_table_if_absent().await.expect("an outbox");
         inbox.create_table_if_absent().await.expect("an inbox");
-        Some(Self { database, pool, outbox, inbox })
+        Self { database, pool, outbox, inbox }
     }
 
     async fn add(&self, record: acemq::Result<OutboxRecord>) {
@@ -110,15 +110,15 @@ async fn without_inbox(_: Message<Invoiced>) -> Result<(), HandlerError> {
 }
 
 impl Shop {
-    pub(super) async fn open() -> Option<Self> {
-        let (shop, billing) = (Service::create().await?, Service::create().await?);
+    pub(super) async fn open() -> Self {
+        let (shop, billing) = (Service::create().await, Service::create().await);
         let broker = OwnBroker::start_with(BrokerOptions {
             version: BrokerVersion::V4,
             plugins: vec!["rabbitmq_management", "rabbitmq_consistent_hash_exchange"],
             config: "collect_statistics_interval = 500".to_owned(),
             ..BrokerOptions::default()
         })
-        .await?;
+        .await;
         let mq = acemq::connect(broker.url()).await.expect("a client");
         let router = Router::with_state((mq.clone(), billing.outbox.clone())).on_event(bill);
         let bills = mq.subscribe("billing", router).retry(RetryPolicy::fixed(3, HOUR));
@@ -139,7 +139,7 @@ impl Shop {
         ];
         let this = Self { mq, _running: running, shop, billing, broker };
         this.place_orders().await;
-        Some(this)
+        this
     }
 
     async fn place_orders(&self) {

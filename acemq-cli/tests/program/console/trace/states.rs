@@ -81,8 +81,9 @@ impl Shop {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL and Chromium"]
 async fn eight_orders_on_two_services_have_the_right_states() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     for (order, outline, fact) in STORIES {
         shop.until(&[order, "--read-quorum"], outline, fact).await;
     }
@@ -118,7 +119,7 @@ async fn assert_unread_sources_are_named(shop: &Shop) {
 }
 
 async fn assert_console_shows_the_same(shop: &Shop) {
-    let Some(browser) = Browser::start().await else { return };
+    let browser = Browser::start().await;
     let (management, billing) = (shop.broker.management_url(), shop.billing.database.url());
     let mut command = command(&["--management", &management, "--trace-database", billing]);
     let console = Console::start(shop.reaching(&mut command)).await;
@@ -230,7 +231,7 @@ async fn assert_unknown_routes_are_not_called_unbound(shop: &Shop) {
     story.assert_says("exchange hashed is of type x-consistent-hash");
 
     // The broker of the trace is not the one to which the service publishes.
-    let other = VirtualHost::create(BrokerVersion::V4).await.expect("a virtual host");
+    let other = VirtualHost::create(BrokerVersion::V4).await;
     for (order, gap) in [(HANDLED, "has no exchange orders"), (IN_SAGA, "has no queue warehouse")] {
         let (url, management) = (other.url(), other.management_url());
         let story =

@@ -61,6 +61,7 @@ impl Database {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn every_database_is_searched_by_id_text_and_window() {
     const HOSTILE: &str = "x'); DROP TABLE acemq_outbox; -- 100%_$1";
     for database in Database::all().await {

@@ -265,7 +265,7 @@ impl Hotel {
 }
 
 async fn assert_every_claim_is_true(seed: u64) {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let bookings = Vec::from_iter(similar_ids(seed).into_iter().zip(&TRUTHS));
     for &(id, truth) in &bookings {
         hotel.book(Booking { id, fate: truth.fate }).await.expect("booked");
@@ -292,13 +292,15 @@ async fn assert_every_claim_is_true(seed: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn every_claim_about_every_taught_feature_is_true() {
     assert_every_claim_is_true(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn booking_among_25_similar_ids_takes_at_most_40_lines() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     // It is the oldest, so the newest matches are all others.
     hotel.book(Booking { id: 5000, fate: Fate::NoTaxi }).await.unwrap();
     hotel.settled(5000, &NO_TAXI).await;
@@ -350,6 +352,7 @@ async fn booking_among_25_similar_ids_takes_at_most_40_lines() {
 
 mod soak {
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "soak; needs RabbitMQ"]
     async fn every_claim_is_true_with_other_ids() {
         for seed in [0x2f, 0x9c41, 0x7_e3a5] {
             super::assert_every_claim_is_true(seed).await;

@@ -2,13 +2,16 @@
 
 use acemq::{ErrorKind, StreamCheckpointStore};
 
-use super::{Database, database::PAST};
+use super::{
+    Database,
+    database::{self, PAST},
+};
 
 const STREAM: &str = "orders.log";
 
-#[tokio::test]
+#[database::test]
 async fn checkpoint_only_moves_forward() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     assert_eq!(store.load(STREAM, "a").await.unwrap(), None);
     const FURTHEST: u64 = i64::MAX as u64 + 1;
@@ -22,9 +25,9 @@ async fn checkpoint_only_moves_forward() {
 }
 
 // promise: BX-8
-#[tokio::test]
+#[database::test]
 async fn concurrent_load_or_insert_agrees_on_first() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     let mut tasks = tokio::task::JoinSet::new();
     for n in 0..20_u64 {
@@ -45,9 +48,9 @@ async fn concurrent_load_or_insert_agrees_on_first() {
     assert_eq!(store.load(STREAM, "a").await.unwrap(), Some(0));
 }
 
-#[tokio::test]
+#[database::test]
 async fn unchanged_checkpoint_keeps_saved_at() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     let time = async || database.text("saved_at", "FROM acemq_stream_checkpoint").await.unwrap();
     store.save(STREAM, "a", 5).await.unwrap();
@@ -59,9 +62,9 @@ async fn unchanged_checkpoint_keeps_saved_at() {
     assert!(time().await > first);
 }
 
-#[tokio::test]
+#[database::test]
 async fn forget_removes_only_that_reader() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     store.save(STREAM, "a", 41).await.unwrap();
     store.save(STREAM, "b", 5).await.unwrap();
@@ -73,9 +76,9 @@ async fn forget_removes_only_that_reader() {
     assert_eq!(store.load(STREAM, "a").await.unwrap(), Some(0));
 }
 
-#[tokio::test]
+#[database::test]
 async fn concurrent_saves_keep_highest_offset() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     let mut tasks = tokio::task::JoinSet::new();
     for n in 0..40_u64 {
@@ -89,9 +92,9 @@ async fn concurrent_saves_keep_highest_offset() {
 }
 
 // promise: BX-11
-#[tokio::test]
+#[database::test]
 async fn reader_names_are_case_accent_and_space_sensitive() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     let long = "n".repeat(255);
     let names = ["a", "A", "á", "a ", " a", "a'b", "a\\b", "ä\u{308}", "a/b", &*long];
@@ -105,9 +108,9 @@ async fn reader_names_are_case_accent_and_space_sensitive() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn invalid_stream_or_reader_name_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     let long = "n".repeat(256);
     for (name, kind) in
@@ -121,14 +124,14 @@ async fn invalid_stream_or_reader_name_is_rejected() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn checkpoints_work_without_prepared_statements() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.checkpoints().await;
     let pool = database.pool_without_prepared_statements().await;
     let store = super::Checkpoints::new(pool.clone());
     store.save(STREAM, "a", 3).await.unwrap();
     assert_eq!(store.load(STREAM, "a").await.unwrap(), Some(3));
     assert!(store.forget(STREAM, "a").await.unwrap());
-    assert_eq!(super::database::prepared_statements(&pool).await, 0);
+    assert_eq!(database::prepared_statements(&pool).await, 0);
 }

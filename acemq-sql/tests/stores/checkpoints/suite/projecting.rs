@@ -17,7 +17,7 @@ use acemq_sql::HandlerTransaction;
 use sqlx::AssertSqlSafe;
 use testkit::{Proxy, eventually, unique};
 
-use super::{Checkpoints, Database, Db};
+use super::{Checkpoints, Database, Db, database};
 
 const SOON: Duration = Duration::from_secs(60);
 const MOMENT: Duration = Duration::from_millis(20);
@@ -36,18 +36,18 @@ struct Ledger {
 }
 
 impl Ledger {
-    async fn open() -> Option<Self> {
-        Self::open_at(testkit::amqp_url()?).await
+    async fn open() -> Self {
+        Self::open_at(testkit::amqp_url()).await
     }
 
-    async fn open_at(url: String) -> Option<Self> {
-        let database = Database::create().await?;
+    async fn open_at(url: String) -> Self {
+        let database = Database::create().await;
         database.execute("CREATE TABLE effects (number BIGINT NOT NULL)").await;
         let store = database.checkpoints().await;
         let (mq, stream) = (acemq::connect(&*url).await.unwrap(), unique("ledger"));
         let declared = Stream::new(&*stream).max_length_bytes(100_000_000);
         mq.declare_stream(&declared).await.unwrap();
-        Some(Self { database, store, mq, url, stream })
+        Self { database, store, mq, url, stream }
     }
 
     async fn write(&self, numbers: std::ops::Range<u64>) {
@@ -98,11 +98,11 @@ async fn handled_up_to(consumer: &StreamConsumer, offset: u64) {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn handler_writes_and_checkpoint_commit_together() {
     for url in [testkit::amqp_url(), testkit::amqp4_url()] {
-        let Some(url) = url else { continue };
-        let Some(ledger) = Ledger::open_at(url).await else { return };
+        let ledger = Ledger::open_at(url).await;
         ledger.write(0..20).await;
         let consumer = ledger.reader().start_in_transaction(ledger.store.clone(), project);
         let consumer = consumer.await.unwrap();
@@ -124,9 +124,10 @@ async fn handler_writes_and_checkpoint_commit_together() {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn two_processes_sharing_reader_apply_once() {
-    let Some(ledger) = Ledger::open().await else { return };
+    let ledger = Ledger::open().await;
     ledger.write(0..60).await;
     let other = Checkpoints::new(ledger.database.another_pool().await);
     let first = ledger.reader().start_in_transaction(ledger.store.clone(), project).await.unwrap();
@@ -141,9 +142,10 @@ async fn two_processes_sharing_reader_apply_once() {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn late_second_reader_skips_no_pending_message() {
-    let Some(ledger) = Ledger::open().await else { return };
+    let ledger = Ledger::open().await;
     ledger.write(0..10).await;
     let next = || ledger.reader().from(StreamOffset::Next);
     let gate = Arc::new(tokio::sync::Semaphore::new(0));
@@ -175,9 +177,10 @@ async fn late_second_reader_skips_no_pending_message() {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn projection_is_exactly_once_across_kills_and_cuts() {
-    let Some(ledger) = Ledger::open().await else { return };
+    let ledger = Ledger::open().await;
     ledger.write(0..300).await;
     let mut proxy = Proxy::in_front_of(&ledger.url).await;
     let slowly = async |message: Message<u64>, mut transaction: Transaction| {
@@ -211,9 +214,10 @@ async fn projection_is_exactly_once_across_kills_and_cuts() {
     ledger.end().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn failed_projection_rolls_back_and_stops_at_message() {
-    let Some(ledger) = Ledger::open().await else { return };
+    let ledger = Ledger::open().await;
     ledger.write(0..5).await;
     let failing = async |message: Message<u64>, mut transaction: Transaction| {
         take_effect(&mut transaction, *message.payload()).await?;
@@ -250,9 +254,10 @@ async fn failed_projection_rolls_back_and_stops_at_message() {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn stream_waits_while_checkpoint_table_is_missing() {
-    let Some(ledger) = Ledger::open().await else { return };
+    let ledger = Ledger::open().await;
     let consumer =
         ledger.reader().start_in_transaction(ledger.store.clone(), project).await.unwrap();
     ledger.write(0..1).await;
@@ -270,9 +275,9 @@ async fn stream_waits_while_checkpoint_table_is_missing() {
     ledger.end().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offset_before_checkpoint_is_duplicate() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     let begin = async |offset| store.begin("s", READER, offset, MOMENT).await.unwrap();
     let TransactionClaim::Owned { transaction, hold } = begin(5).await else { panic!("the first") };
@@ -302,12 +307,9 @@ async fn offset_before_checkpoint_is_duplicate() {
     assert_eq!(store.load("s", "other").await.unwrap(), None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::server_test(flavor = "multi_thread", worker_threads = 2)]
 async fn locked_checkpoint_wait_is_bounded() {
-    let Some(database) = Database::create().await else { return };
-    if !database.allows_concurrent_writers() {
-        return;
-    }
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     store.save("s", READER, 5).await.unwrap();
     let begin = async |offset, wait| store.begin("s", READER, offset, wait).await.unwrap();
@@ -322,10 +324,11 @@ async fn locked_checkpoint_wait_is_bounded() {
     assert!(matches!(other, TransactionClaim::AlreadyConfirmed), "{other:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::server_test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn aborted_transaction_reruns_without_using_attempt() {
-    let Some(ledger) = Ledger::open().await else { return };
-    let Some(kill) = super::database::KILL else { return ledger.end().await };
+    let ledger = Ledger::open().await;
+    let kill = database::KILL.unwrap();
     ledger.write(0..2).await;
     let runs = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&runs);
@@ -347,9 +350,9 @@ async fn aborted_transaction_reruns_without_using_attempt() {
     ledger.end().await;
 }
 
-#[tokio::test]
+#[database::test]
 async fn invalid_transactional_reader_settings_are_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.checkpoints().await;
     let mq = acemq::connect(format!("memory://{}", unique("ledger"))).await.unwrap();
     let reader = || mq.stream_consumer::<u64>("ledger");

@@ -2,13 +2,13 @@
 
 use acemq::{ErrorKind, StreamCheckpointStore};
 
-use super::{Checkpoints, Database};
+use super::{Checkpoints, Database, database};
 use crate::support::changed;
 
 // promise: SU-1
-#[tokio::test]
+#[database::test]
 async fn missing_checkpoint_table_error_has_working_ddl() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = Checkpoints::new(database.pool.clone()).table("shop_places").unwrap();
     let error = store.load("s", "r").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
@@ -22,9 +22,9 @@ async fn missing_checkpoint_table_error_has_working_ddl() {
 }
 
 // promise: SU-1
-#[tokio::test]
+#[database::test]
 async fn created_checkpoint_table_matches_printed_ddl() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let [made, printed] = ["made_places", "printed_places"]
         .map(|table| Checkpoints::new(database.pool.clone()).table(table).unwrap());
     made.create_table_if_absent().await.unwrap();
@@ -35,9 +35,9 @@ async fn created_checkpoint_table_matches_printed_ddl() {
     assert_eq!(made, database.describe("printed_places").await);
 }
 
-#[tokio::test]
+#[database::test]
 async fn mismatched_checkpoint_table_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for (table, ours, other, fault) in [
         ("a", "last_offset BIGINT NOT NULL, ", "", "missing: last_offset"),
         (
@@ -65,9 +65,9 @@ async fn mismatched_checkpoint_table_is_rejected() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn stores_are_isolated_by_table_and_schema() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let first = database.checkpoints().await;
     let second = Checkpoints::new(database.pool.clone()).table(&"n".repeat(50)).unwrap();
     second.create_table_if_absent().await.unwrap();

@@ -9,14 +9,14 @@ use std::{
 use acemq::{Claim, ErrorKind, IdempotencyStore, Lease};
 
 use super::{
-    database::{Database, FUTURE, Idempotency},
+    database::{self, Database, FUTURE, Idempotency},
     expire, own,
 };
 
 // promise: ID-4, ID-9
-#[tokio::test]
+#[database::test]
 async fn claim_goes_owned_in_progress_confirmed() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let other = Idempotency::new(database.another_pool().await);
     assert!(!store.is_confirmed("k").await.unwrap());
@@ -33,9 +33,9 @@ async fn claim_goes_owned_in_progress_confirmed() {
 }
 
 // promise: ID-11
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[database::test(flavor = "multi_thread", worker_threads = 4)]
 async fn racing_replicas_have_one_owner_per_key() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let other = Idempotency::new(database.another_pool().await);
     let wins = Arc::new(AtomicUsize::new(0));
@@ -62,9 +62,9 @@ async fn racing_replicas_have_one_owner_per_key() {
 }
 
 // promise: ID-11, ID-15
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[database::test(flavor = "multi_thread", worker_threads = 4)]
 async fn racing_replicas_have_one_takeover_of_expired_claim() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let other = Idempotency::new(database.another_pool().await);
     for _ in 0..10 {
@@ -81,9 +81,9 @@ async fn racing_replicas_have_one_takeover_of_expired_claim() {
 }
 
 // promise: ID-15, ID-18
-#[tokio::test]
+#[database::test]
 async fn takeover_warns_for_claim_but_not_confirmation() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let (log, _guard) = testkit::logs::of_this_thread();
     own(&store, "dead").await;
@@ -99,9 +99,9 @@ async fn takeover_warns_for_claim_but_not_confirmation() {
 }
 
 // promise: ID-16, BX-3
-#[tokio::test]
+#[database::test]
 async fn lost_lease_can_confirm_but_not_release_or_renew() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let lost = own(&store, "k").await;
     expire(&database, "k").await;
@@ -117,9 +117,9 @@ async fn lost_lease_can_confirm_but_not_release_or_renew() {
     assert_eq!(store.try_claim("k").await.unwrap(), Claim::AlreadyConfirmed);
 }
 
-#[tokio::test]
+#[database::test]
 async fn release_frees_key_and_confirm_survives_purge() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let lease = own(&store, "k").await;
     store.release(&lease).await.unwrap();
@@ -132,9 +132,9 @@ async fn release_frees_key_and_confirm_survives_purge() {
 }
 
 // promise: BX-2
-#[tokio::test]
+#[database::test]
 async fn lease_and_retention_use_database_clock() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let hours = |n: u64| Duration::from_secs(n * 3_600);
     let store = database.idempotency().await.lease(hours(2)).retention(hours(3));
     let lease = own(&store, "k").await;
@@ -150,9 +150,9 @@ async fn lease_and_retention_use_database_clock() {
 }
 
 // promise: ID-17
-#[tokio::test]
+#[database::test]
 async fn duplicate_after_retention_is_handled_again() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let lease = own(&store, "k").await;
     store.confirm(&lease).await.unwrap();
@@ -161,9 +161,9 @@ async fn duplicate_after_retention_is_handled_again() {
     own(&store, "k").await;
 }
 
-#[tokio::test]
+#[database::test]
 async fn confirm_batch_includes_purged_and_taken_over_keys() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let keys = ["it's", "\\", "b", "taken over", "purged"];
     let mut leases = Vec::new();
@@ -193,9 +193,9 @@ async fn confirm_batch_includes_purged_and_taken_over_keys() {
     assert_eq!(database.count(held).await, 1);
 }
 
-#[tokio::test]
+#[database::test]
 async fn release_without_token_frees_own_claim_and_refuses_another() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let other = Idempotency::new(database.another_pool().await);
     let lease = Lease::new("k", "");

@@ -3,18 +3,18 @@ use std::time::Duration;
 use acemq::{Claim, IdempotencyStore};
 
 use super::{
-    database::{Database, FUTURE, Idempotency, PAST},
+    database::{self, Database, FUTURE, Idempotency, PAST},
     own,
 };
 
 const TWO_HOURS: i64 = 7_200;
 
 // promise: BX-2
-#[tokio::test]
+#[database::server_test]
 async fn lease_and_retention_ignore_host_clock_skew() {
     for ahead in [TWO_HOURS, -TWO_HOURS] {
-        let Some(database) = Database::create().await else { return };
-        let Some(pool) = database.pool_with_clock_skew(ahead).await else { return };
+        let database = Database::create().await;
+        let pool = database.pool_with_clock_skew(ahead).await.unwrap();
         let minute = Duration::from_secs(60);
         database.idempotency().await;
         let store = Idempotency::new(pool.clone()).lease(minute).retention(minute);

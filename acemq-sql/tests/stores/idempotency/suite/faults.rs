@@ -11,9 +11,9 @@ use super::{
 };
 
 // promise: ID-10
-#[tokio::test]
+#[database::test]
 async fn database_failure_is_error_not_claim_result() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     own(&store, "k").await;
     database.execute("DROP TABLE acemq_idempotency").await;
@@ -29,9 +29,9 @@ async fn database_failure_is_error_not_claim_result() {
 }
 
 // promise: ID-10
-#[tokio::test]
+#[database::test]
 async fn lock_timeout_is_error_not_claim_result() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let held = own(&store, "held").await;
     own(&store, "dead").await;
@@ -64,9 +64,9 @@ async fn lock_timeout_is_error_not_claim_result() {
     assert_eq!(store.try_claim("held").await.unwrap(), Claim::AlreadyConfirmed);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[database::test(flavor = "multi_thread", worker_threads = 4)]
 async fn concurrent_claims_and_purges_never_fail() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let other = Idempotency::new(database.another_pool().await);
     let mut tasks = tokio::task::JoinSet::new();
@@ -98,9 +98,9 @@ async fn concurrent_claims_and_purges_never_fail() {
     tokio::time::timeout(Duration::from_secs(120), done).await.unwrap();
 }
 
-#[tokio::test]
+#[database::test]
 async fn works_with_one_connection_and_no_prepared_cache() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.idempotency().await;
     let unprepared = database.pool_without_prepared_statements().await;
     for pool in [database.pool_of_one().await, unprepared.clone()] {
@@ -122,9 +122,9 @@ async fn works_with_one_connection_and_no_prepared_cache() {
 }
 
 /// The network is slow enough that each cancellation hits a different step.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_call_leaves_single_connection_usable() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.idempotency().await;
     let (proxy, pool) = database.distant_pool().await;
     if let Some(proxy) = &proxy {

@@ -1,11 +1,14 @@
 use acemq::{ErrorKind, IdempotencyStore, Lease};
 
-use super::{database::Database, own};
+use super::{
+    database::{self, Database},
+    own,
+};
 
 // promise: BX-11
-#[tokio::test]
+#[database::test]
 async fn keys_are_case_accent_and_space_sensitive() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     for key in ["A1", "a1", "A1 ", "Á1", "A\u{301}1", "Ａ１"] {
         own(&store, key).await;
@@ -13,9 +16,9 @@ async fn keys_are_case_accent_and_space_sensitive() {
     assert_eq!(store.size().await.unwrap(), 6);
 }
 
-#[tokio::test]
+#[database::test]
 async fn invalid_key_is_rejected_not_truncated() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     own(&store, &"k".repeat(255)).await;
     for (key, kind) in [
@@ -31,9 +34,9 @@ async fn invalid_key_is_rejected_not_truncated() {
     assert_eq!(store.size().await.unwrap(), 1);
 }
 
-#[tokio::test]
+#[database::test]
 async fn keys_accept_any_text() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let keys = ["it's", "\\", "\"quoted\" `too`", "$1 ? :name %s", "a\r\nb\t", "\u{1F4E6} посылка"];
     for key in keys {

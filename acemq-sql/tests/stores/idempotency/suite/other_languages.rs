@@ -4,11 +4,11 @@ use std::time::SystemTime;
 
 use acemq::{ErrorKind, IdempotencyStore};
 
-use super::database::{Database, Idempotency, KEY, RAILS_FUTURE, RAILS_PAST};
+use super::database::{self, Database, Idempotency, KEY, RAILS_FUTURE, RAILS_PAST};
 
-#[tokio::test]
+#[database::test]
 async fn foreign_table_is_counted_but_refuses_consumer() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis();
     let (past, future) = (now - 3_600_000, now + 3_600_000);
     let python = format!(

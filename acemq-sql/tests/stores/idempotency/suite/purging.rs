@@ -4,16 +4,16 @@ use acemq::{Claim, IdempotencyStore};
 use testkit::eventually;
 
 use super::{
-    database::{Database, Idempotency, PAST},
+    database::{self, Database, Idempotency, PAST},
     expire, own,
 };
 
 const SOON: Duration = Duration::from_secs(20);
 
 // promise: ID-12, ID-13
-#[tokio::test]
+#[database::test]
 async fn size_counts_expired_keys_until_purge() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let done = own(&store, "done").await;
     store.confirm(&done).await.unwrap();
@@ -33,9 +33,9 @@ async fn size_counts_expired_keys_until_purge() {
     assert_eq!(store.try_claim("alive").await.unwrap(), Claim::InProgress);
 }
 
-#[tokio::test]
+#[database::test]
 async fn long_purge_shares_single_connection() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     for thousand in 0..30 {
         let keys: Vec<_> = (0..1_000)
@@ -56,9 +56,9 @@ async fn long_purge_shares_single_connection() {
     assert_eq!(purging.await.unwrap(), 30_000);
 }
 
-#[tokio::test]
+#[database::test]
 async fn purge_spans_multiple_statements() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.idempotency().await;
     let keys: Vec<_> =
         (0..2_100).map(|n| format!("('k{n}', 'CONFIRMED', {PAST}, {PAST})")).collect();

@@ -1,15 +1,15 @@
 use acemq::{Claim, ErrorKind, IdempotencyStore};
 
 use super::{
-    database::{Database, Idempotency, KEY, LENGTHS_COUNT},
+    database::{self, Database, Idempotency, KEY, LENGTHS_COUNT},
     own,
 };
 use crate::support::changed;
 
 // promise: SU-1
-#[tokio::test]
+#[database::test]
 async fn missing_table_error_has_working_ddl() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = Idempotency::new(database.pool.clone()).table("shop_handled").unwrap();
     let error = store.try_claim("k").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
@@ -22,9 +22,9 @@ async fn missing_table_error_has_working_ddl() {
     assert_eq!(store.size().await.unwrap(), 1);
 }
 
-#[tokio::test]
+#[database::test]
 async fn foreign_table_is_rejected_naming_columns() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database
         .execute(
             "CREATE TABLE acemq_idempotency (message_id VARCHAR(255) PRIMARY KEY, \
@@ -46,9 +46,9 @@ async fn foreign_table_is_rejected_naming_columns() {
     assert!(go.contains("message_id, state, claimed_by"), "{go}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn unsuitable_key_table_is_rejected_with_reason() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for (table, ours, other, fault) in [
         ("a", " PRIMARY KEY", "", "message_id is not its primary key"),
         ("b", "expires_at ", "note VARCHAR(9) NOT NULL, expires_at ", "have no default: note"),
@@ -67,9 +67,9 @@ async fn unsuitable_key_table_is_rejected_with_reason() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn stores_are_isolated_by_table_and_schema() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let first = database.idempotency().await;
     let longest = "n".repeat(50);
     let second = Idempotency::new(database.pool.clone()).table(&longest).unwrap();
@@ -89,9 +89,9 @@ async fn stores_are_isolated_by_table_and_schema() {
 }
 
 // promise: SU-1
-#[tokio::test]
+#[database::test]
 async fn created_table_matches_printed_ddl() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let [made, printed] = ["made_handled", "printed_handled"]
         .map(|table| Idempotency::new(database.pool.clone()).table(table).unwrap());
     made.create_table_if_absent().await.unwrap();
@@ -104,9 +104,9 @@ async fn created_table_matches_printed_ddl() {
 }
 
 // promise: ID-14
-#[tokio::test]
+#[database::test]
 async fn store_rejects_non_identifier_table_or_schema() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = || Idempotency::new(database.pool.clone());
     let name = "handled\"; DROP TABLE orders; --";
     assert_eq!(store().table(name).unwrap_err().kind(), ErrorKind::Config);

@@ -23,8 +23,9 @@ const RESUMED: Duration = Duration::from_secs(10);
 const MESSAGES: usize = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn stores_resume_on_promoted_postgres_standby() {
-    let Some(primary) = OwnPostgres::start().await else { return };
+    let primary = OwnPostgres::start().await;
     let old = PgPool::connect(&primary.url()).await.unwrap();
     create_tables(&old).await;
     let standby = primary.standby().await;
@@ -39,8 +40,9 @@ async fn stores_resume_on_promoted_postgres_standby() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MySQL"]
 async fn stores_fail_over_from_read_only_mysql() {
-    let (Some(first), Some(second)) = (OwnMySql::start(), OwnMySql::start()) else { return };
+    let (first, second) = (OwnMySql::start(), OwnMySql::start());
     let old = MySqlPool::connect(&first.root_url()).await.unwrap();
     let new = MySqlPool::connect(&second.url()).await.unwrap();
     create_tables(&old).await;

@@ -13,8 +13,9 @@ use crate::support::{record, record_to};
 const GUIDE: &str = include_str!("../../../../../docs/how-to/databases.md");
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn documented_grants_suffice_on_postgres() {
-    let Some(server) = OwnPostgres::start().await else { return };
+    let server = OwnPostgres::start().await;
     let owner = PgPool::connect(&server.url()).await.unwrap();
     let url = |user: &str| server.url().replace("acemq_test@", &format!("{user}@"));
     with_documented_grants(&owner, 2, url).await;
@@ -28,8 +29,9 @@ async fn documented_grants_suffice_on_postgres() {
 }
 
 #[tokio::test]
+#[ignore = "needs MySQL"]
 async fn documented_grants_suffice_on_mysql() {
-    let Some(server) = OwnMySql::start() else { return };
+    let server = OwnMySql::start();
     let root = MySqlPool::connect(&server.root_url()).await.unwrap();
     let url = |user: &str| server.root_url().replace("root@", &format!("{user}@"));
     with_documented_grants(&root, 3, url).await;

@@ -32,11 +32,10 @@ async fn assert_sessions_are_clean(pool: &PgPool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn stores_work_in_transaction_pooling_mode() {
-    let Some(database) = PostgresDatabase::create().await else { return };
-    let Some(pooler) = PgBouncer::in_front_of(database.url(), &TRANSACTION_MODE).await else {
-        return;
-    };
+    let database = PostgresDatabase::create().await;
+    let pooler = PgBouncer::in_front_of(database.url(), &TRANSACTION_MODE).await;
     let pool = PgPool::connect(&pooler.url()).await.unwrap();
     create_tables(&pool).await;
     let client = async || {
@@ -55,11 +54,10 @@ async fn stores_work_in_transaction_pooling_mode() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn leader_lock_works_behind_pooler() {
-    let Some(database) = PostgresDatabase::create().await else { return };
-    let Some(pooler) = PgBouncer::in_front_of(database.url(), &TRANSACTION_MODE).await else {
-        return;
-    };
+    let database = PostgresDatabase::create().await;
+    let pooler = PgBouncer::in_front_of(database.url(), &TRANSACTION_MODE).await;
     let pool = PgPool::connect(&pooler.url()).await.unwrap();
     let outbox = PostgresOutbox::new(pool.clone());
     outbox.create_table_if_absent().await.unwrap();
@@ -96,13 +94,14 @@ async fn leader_lock_works_behind_pooler() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn listen_is_refused_only_with_shared_sessions() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let round_robin = [&TRANSACTION_MODE[..], &["server_round_robin = 1"]].concat();
     for (settings, works) in
         [(&TRANSACTION_MODE[..], false), (&round_robin, false), (&[FLOATS], true)]
     {
-        let Some(pooler) = PgBouncer::in_front_of(database.url(), settings).await else { return };
+        let pooler = PgBouncer::in_front_of(database.url(), settings).await;
         let pool = PgPool::connect(&pooler.url()).await.unwrap();
         let outbox = PostgresOutbox::new(pool.clone()).notify(true);
         outbox.create_table_if_absent().await.unwrap();
@@ -119,13 +118,14 @@ async fn listen_is_refused_only_with_shared_sessions() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn unsupported_pooler_error_names_setting() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     create_tables(&PgPool::connect(database.url()).await.unwrap()).await;
     for (settings, fix) in
         [(&[][..], "ignore_startup_parameters"), (&["pool_mode = statement", FLOATS], "pool_mode")]
     {
-        let Some(pooler) = PgBouncer::in_front_of(database.url(), settings).await else { return };
+        let pooler = PgBouncer::in_front_of(database.url(), settings).await;
         let outbox = PostgresOutbox::new(PgPool::connect_lazy(&pooler.url()).unwrap());
         let error = outbox.lead(Duration::ZERO).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
@@ -134,8 +134,9 @@ async fn unsupported_pooler_error_names_setting() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn direct_connection_is_not_detected_as_pooler() {
-    let Some(database) = postgres::Database::create().await else { return };
+    let database = postgres::Database::create().await;
     add(&database.pool, &database.outbox().await, 1).await;
     assert_eq!(postgres::prepared_statements(&database.pool).await, 1);
 }

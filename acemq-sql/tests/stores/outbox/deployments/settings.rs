@@ -25,8 +25,9 @@ async fn set_for_database(pool: &PgPool, setting: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn dotnet_outbox_outside_utc_keeps_leases_and_age() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let pool = PgPool::connect(database.url()).await.unwrap();
     execute(&pool, DOTNET).await;
     for zone in ["America/New_York", "Asia/Tokyo", "-7"] {
@@ -63,8 +64,9 @@ async fn dotnet_outbox_outside_utc_keeps_leases_and_age() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn dotnet_outbox_warns_of_assumed_time_zone() {
-    let Some(server) = OwnPostgres::start().await else { return };
+    let server = OwnPostgres::start().await;
     let owner = PgPool::connect(&server.url()).await.unwrap();
     execute(&owner, &format!("{DOTNET}; CREATE USER relay")).await;
     execute(&owner, "ALTER SYSTEM SET timezone = 'Asia/Tokyo'").await;
@@ -83,9 +85,10 @@ async fn dotnet_outbox_warns_of_assumed_time_zone() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn mark_survives_concurrent_update_at_high_isolation() {
     for level in ["repeatable read", "serializable"] {
-        let Some(database) = PostgresDatabase::create().await else { return };
+        let database = PostgresDatabase::create().await;
         let owner = PgPool::connect(database.url()).await.unwrap();
         set_for_database(&owner, &format!("default_transaction_isolation = '{level}'")).await;
         let pool = PgPool::connect(database.url()).await.unwrap();
@@ -110,10 +113,10 @@ async fn mark_survives_concurrent_update_at_high_isolation() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB and MySQL"]
 async fn mysql_without_autocommit_allows_only_transactions() {
     let (mysql, mariadb) = (MySqlDatabase::create().await, MariaDbDatabase::create().await);
-    for url in mysql.iter().map(MySqlDatabase::url).chain(mariadb.iter().map(MariaDbDatabase::url))
-    {
+    for url in [mysql.url(), mariadb.url()] {
         let pool = MySqlPoolOptions::new().after_connect(|connection, _| {
             let set = sqlx::raw_sql("SET autocommit = 0");
             Box::pin(async move { set.execute(connection).await.map(drop) })
@@ -131,8 +134,9 @@ async fn mysql_without_autocommit_allows_only_transactions() {
 }
 
 #[tokio::test]
+#[ignore = "needs MySQL"]
 async fn mysql_statement_binlog_allows_only_transactions() {
-    let Some(server) = OwnMySql::start() else { return };
+    let server = OwnMySql::start();
     let root = MySqlPool::connect(&server.root_url()).await.unwrap();
     execute(&root, "SET GLOBAL binlog_format = STATEMENT").await;
     let pool = MySqlPool::connect(&server.url()).await.unwrap();

@@ -22,8 +22,9 @@ fn create(table: &str, columns: &str, time: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_supports_uuid_jsonb_and_partitions() {
-    let Some(database) = PostgresDatabase::create().await else { return };
+    let database = PostgresDatabase::create().await;
     let pool = PgPool::connect(database.url()).await.unwrap();
     let plain = "id uuid NOT NULL UNIQUE, headers jsonb NOT NULL, tenant text NOT NULL, \
         seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY";
@@ -43,10 +44,10 @@ async fn postgres_supports_uuid_jsonb_and_partitions() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB and MySQL"]
 async fn mysql_and_mariadb_support_uuid_json_and_partitions() {
     let (mysql, mariadb) = (MySqlDatabase::create().await, MariaDbDatabase::create().await);
-    for url in mysql.iter().map(MySqlDatabase::url).chain(mariadb.iter().map(MariaDbDatabase::url))
-    {
+    for url in [mysql.url(), mariadb.url()] {
         let pool = MySqlPool::connect(url).await.unwrap();
         let plain = "id char(36) NOT NULL UNIQUE, headers json NOT NULL, \
             seq bigint AUTO_INCREMENT PRIMARY KEY";

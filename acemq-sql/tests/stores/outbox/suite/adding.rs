@@ -2,13 +2,16 @@ use std::time::Duration;
 
 use acemq::{ErrorKind, OutboxStore};
 
-use super::{add, database::Database};
+use super::{
+    add,
+    database::{self, Database},
+};
 use crate::support::{claim, ids, record, record_with_body};
 
 // promise: OB-1
-#[tokio::test]
+#[database::test]
 async fn record_commits_or_rolls_back_with_transaction() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     database.execute("CREATE TABLE orders (id VARCHAR(20) PRIMARY KEY)").await;
 
@@ -27,9 +30,9 @@ async fn record_commits_or_rolls_back_with_transaction() {
 }
 
 // promise: OB-2, OB-3
-#[tokio::test]
+#[database::test]
 async fn add_leaves_transaction_open_and_uncommitted() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mut transaction = database.pool.begin().await.unwrap();
     outbox.add(&mut transaction, &record("a")).await.unwrap();
@@ -41,9 +44,9 @@ async fn add_leaves_transaction_open_and_uncommitted() {
 }
 
 // promises: OB-2, OB-30
-#[tokio::test]
+#[database::test]
 async fn add_on_connection_requires_open_transaction() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mut connection = database.pool.acquire().await.unwrap();
     let refused = outbox.add_on_connection(&mut connection, &record("a")).await.unwrap_err();
@@ -61,9 +64,9 @@ async fn add_on_connection_requires_open_transaction() {
 }
 
 // promise: OB-18
-#[tokio::test]
+#[database::test]
 async fn duplicate_add_is_ignored_and_keeps_transaction() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
     let mut transaction = database.pool.begin().await.unwrap();
@@ -76,9 +79,9 @@ async fn duplicate_add_is_ignored_and_keeps_transaction() {
 }
 
 // promise: BX-11
-#[tokio::test]
+#[database::test]
 async fn record_ids_are_case_accent_and_space_sensitive() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let names = ["A1", "a1", "A1 ", "Á1", "A\u{301}1", "Ａ１"];
     add(&database, &outbox, &names.map(record)).await;
@@ -88,18 +91,18 @@ async fn record_ids_are_case_accent_and_space_sensitive() {
     assert_eq!(outbox.pending_count().await.unwrap(), 5);
 }
 
-#[tokio::test]
+#[database::test]
 async fn add_all_spans_multiple_statements() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let records: Vec<_> = (0..2_345).map(|n| record(&format!("r{n}"))).collect();
     add(&database, &outbox, &records).await;
     assert_eq!(outbox.pending_count().await.unwrap(), 2_345);
 }
 
-#[tokio::test]
+#[database::test]
 async fn exported_statement_inserts_same_row() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let record = record_with_body("a", b"\xff");
     let statement = outbox.statement(&record).await.unwrap();
@@ -116,9 +119,9 @@ async fn exported_statement_inserts_same_row() {
 }
 
 // promise: OB-1, OB-27
-#[tokio::test]
+#[database::test]
 async fn add_arms_relay_to_publish_without_poll() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mq = acemq::connect(format!("memory://{}", testkit::unique("sql"))).await.unwrap();
     mq.declare_queue(&acemq::Queue::new("orders.new")).await.unwrap();

@@ -2,13 +2,17 @@ use std::time::Duration;
 
 use acemq::{OutboxRecord, OutboxStore, StoredRecord};
 
-use super::{LEASE, add, database::Database, failure};
+use super::{
+    LEASE, add,
+    database::{self, Database},
+    failure,
+};
 use crate::support::{claim, ids, record, record_with_body};
 
 // promise: OB-9, OB-17
-#[tokio::test]
+#[database::test]
 async fn text_and_binary_bodies_round_trip() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let bodies: [&[u8]; 5] =
         ["{\"name\":\"Grüße\"}".as_bytes(), b"", b"a\0b", b"\xff\x00\xfe", b"\xc3"];
@@ -41,9 +45,9 @@ async fn text_and_binary_bodies_round_trip() {
 }
 
 // promise: OB-9
-#[tokio::test]
+#[database::test]
 async fn multi_megabyte_bodies_round_trip() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let megabytes = |text: &str, n: usize| text.repeat((n << 20) / text.len() + 1).into_bytes();
     let mut binary = megabytes("0123456789abcdef", 3);
@@ -73,9 +77,9 @@ async fn multi_megabyte_bodies_round_trip() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn add_all_splits_large_bodies_across_statements() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let body = vec![b'x'; 1 << 20];
     let records: Vec<_> = (0..20).map(|n| record_with_body(&format!("r{n:02}"), &body)).collect();
@@ -87,9 +91,9 @@ async fn add_all_splits_large_bodies_across_statements() {
 }
 
 // promise: OB-17
-#[tokio::test]
+#[database::test]
 async fn text_columns_accept_any_text() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let texts = [
         "\u{1F4E6} посылка 包裹",

@@ -4,14 +4,14 @@ use acemq::OutboxStore;
 
 use super::{
     add,
-    database::{Database, FUTURE, Outbox, PAST},
+    database::{self, Database, FUTURE, Outbox, PAST},
 };
 use crate::support::{claim, ids, record};
 
 // promise: OB-12
-#[tokio::test]
+#[database::test]
 async fn records_are_claimed_oldest_first() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let names = ["z", "m", "a", "q", "b", "y"];
     let records: Vec<_> = names.iter().map(|name| record(name)).collect();
@@ -22,9 +22,9 @@ async fn records_are_claimed_oldest_first() {
 }
 
 // promise: OB-4
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[database::test(flavor = "multi_thread", worker_threads = 4)]
 async fn racing_relays_never_share_record() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let records: Vec<_> = (0..400).map(|n| record(&format!("r{n}"))).collect();
     add(&database, &outbox, &records).await;
@@ -57,9 +57,9 @@ async fn racing_relays_never_share_record() {
     assert!(holders.values().all(|times| *times == 1));
 }
 
-#[tokio::test]
+#[database::test]
 async fn late_commit_is_not_skipped() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let (early, late) = (record("early"), record("late"));
     if database.allows_concurrent_writers() {
@@ -78,9 +78,9 @@ async fn late_commit_is_not_skipped() {
 }
 
 // promise: OB-4
-#[tokio::test]
+#[database::test]
 async fn expired_lease_can_be_reclaimed() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
     assert_eq!(claim(&outbox, 10).await.len(), 1);
@@ -91,9 +91,9 @@ async fn expired_lease_can_be_reclaimed() {
 }
 
 // promise: BX-2
-#[tokio::test]
+#[database::test]
 async fn outbox_lease_uses_database_clock() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
     outbox.claim_batch(1, Duration::from_secs(7_200)).await.unwrap();
@@ -101,9 +101,9 @@ async fn outbox_lease_uses_database_clock() {
     assert_eq!(database.text("count(*)", &beyond).await.unwrap(), "1");
 }
 
-#[tokio::test]
+#[database::test]
 async fn other_relays_lists_current_claim_holders() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let other = outbox.clone();
     add(&database, &outbox, &[record("a"), record("b")]).await;

@@ -7,7 +7,7 @@ use testkit::{eventually, logs};
 
 use super::{
     LEASE, add,
-    database::{Database, FUTURE, Outbox},
+    database::{self, Database, FUTURE, Outbox},
 };
 
 const WARNING: [&str; 3] = ["WARN", "acemq::outbox::relay::order", "clock"];
@@ -19,9 +19,9 @@ async fn client(broker: &MemoryBroker) -> Client {
 }
 
 // promise: OB-37
-#[tokio::test]
+#[database::test]
 async fn records_from_before_step_are_reported_also_beside_timers() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let broker = MemoryBroker::new();
     let mq = client(&broker).await;
@@ -51,10 +51,10 @@ async fn records_from_before_step_are_reported_also_beside_timers() {
 
 /// The relay may reach the records only after the clock has caught up with them.
 // promise: OB-37
-#[tokio::test]
+#[database::server_test]
 async fn step_between_two_claims_is_reported() {
-    let Some(database) = Database::create().await else { return };
-    let Some(pool) = database.pool_with_clock_skew(7_200).await else { return };
+    let database = Database::create().await;
+    let pool = database.pool_with_clock_skew(7_200).await.unwrap();
     database.outbox().await;
     let broker = MemoryBroker::new();
     let mq = client(&broker).await;

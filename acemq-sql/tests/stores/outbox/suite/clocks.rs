@@ -4,7 +4,7 @@ use acemq::{OutboxRelay, OutboxStore};
 
 use super::{
     add,
-    database::{Database, FUTURE, Outbox, PAST},
+    database::{self, Database, FUTURE, Outbox, PAST},
     failure,
 };
 use crate::support::{claim, ids, record};
@@ -12,11 +12,11 @@ use crate::support::{claim, ids, record};
 const TWO_HOURS: i64 = 7_200;
 
 // promise: BX-2
-#[tokio::test]
+#[database::server_test]
 async fn outbox_leases_ignore_host_clock_skew() {
     for ahead in [TWO_HOURS, -TWO_HOURS] {
-        let Some(database) = Database::create().await else { return };
-        let Some(pool) = database.pool_with_clock_skew(ahead).await else { return };
+        let database = Database::create().await;
+        let pool = database.pool_with_clock_skew(ahead).await.unwrap();
         database.outbox().await;
         let outbox = Outbox::new(pool.clone());
         add(&database, &outbox, &[record("a"), record("b")]).await;
@@ -46,9 +46,9 @@ async fn outbox_leases_ignore_host_clock_skew() {
 }
 
 // promise: OB-27
-#[tokio::test]
+#[database::test]
 async fn poll_finds_row_from_other_process() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mq = acemq::connect(format!("memory://{}", testkit::unique("sql"))).await.unwrap();
     mq.declare_queue(&acemq::Queue::new("orders.new")).await.unwrap();

@@ -12,7 +12,7 @@ use testkit::eventually;
 
 use super::{
     LEASE, add,
-    database::{Database, FUTURE, Outbox, PAST},
+    database::{self, Database, FUTURE, Outbox, PAST},
     failure, placed,
 };
 use crate::support::{claim, ids};
@@ -27,9 +27,9 @@ async fn cancel(database: &Database, outbox: &Outbox, id: &str) -> bool {
 }
 
 // promise: OB-32
-#[tokio::test]
+#[database::test]
 async fn delayed_record_is_never_early_and_blocks_nothing() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let delay = Duration::from_millis(400);
     for order in [Relaxed, PerKey, Strict, PerOrderingKey] {
@@ -62,9 +62,9 @@ async fn delayed_record_is_never_early_and_blocks_nothing() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn scheduled_record_is_neither_pending_nor_late() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let end_of_time = UNIX_EPOCH + Duration::from_secs(1 << 40);
     let records = [
@@ -92,9 +92,9 @@ async fn scheduled_record_is_neither_pending_nor_late() {
 }
 
 // promise: OB-33
-#[tokio::test]
+#[database::test]
 async fn cancel_is_in_time_only_before_first_claim() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let timeout = [placed("timeout").await.after(HOUR)];
     add(&database, &outbox, &timeout).await;
@@ -127,18 +127,18 @@ async fn cancel_is_in_time_only_before_first_claim() {
     assert_eq!(database.count("acemq_outbox").await, 2);
 }
 
-#[tokio::test]
+#[database::test]
 async fn repeated_delayed_record_keeps_first_time() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let (first, repeat) = (placed("a").await.after(HOUR), placed("a").await.after(Duration::ZERO));
     add(&database, &outbox, &[first, repeat, placed("b").await.after(HOUR)]).await;
     assert_eq!(outbox.counts().await.unwrap().scheduled, 2);
 }
 
-#[tokio::test]
+#[database::test]
 async fn statement_for_other_client_keeps_delay() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let statement = outbox.statement(&placed("a").await.after(HOUR)).await.unwrap();
     let query = sqlx::query(sqlx::AssertSqlSafe(statement.sql));
@@ -147,9 +147,9 @@ async fn statement_for_other_client_keeps_delay() {
     assert_eq!(outbox.state_of("a").await.unwrap(), Some(RecordState::Scheduled));
 }
 
-#[tokio::test]
+#[database::test]
 async fn row_from_fast_clock_is_claimed_at_once() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     for order in [Relaxed, PerOrderingKey] {
         database.execute("DELETE FROM acemq_outbox").await;
@@ -160,9 +160,9 @@ async fn row_from_fast_clock_is_claimed_at_once() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn repeated_delayed_record_warns_only_after_it_fired() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let records = [placed("idle").await.after(HOUR), placed("plain").await];

@@ -15,10 +15,10 @@ use super::{
 use crate::support::{claim, ids, record};
 
 // promise: OB-4
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[database::test(flavor = "multi_thread", worker_threads = 4)]
 async fn eight_writers_and_eight_relays_lose_nothing() {
     const RECORDS: usize = 8 * 20 * 2;
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let published = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
     let mut writers = tokio::task::JoinSet::new();
@@ -82,14 +82,11 @@ async fn eight_writers_and_eight_relays_lose_nothing() {
     assert_eq!(outbox.pending_count().await.unwrap(), 0);
 }
 
-#[tokio::test]
+#[database::server_test]
 async fn open_transaction_blocks_no_relay_or_writer() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &["a", "b", "c", "d"].map(record)).await;
-    if !database.allows_concurrent_writers() {
-        return;
-    }
     // With this pool, a lock wait fails immediately.
     let impatient = Outbox::new(database.impatient_pool().await);
     let published = claim(&impatient, 1).await;
@@ -120,9 +117,9 @@ async fn open_transaction_blocks_no_relay_or_writer() {
     assert_eq!(ids(&left), ["b", "d", "e", "open"]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn lock_timeout_is_transient_and_loses_nothing() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
     let impatient = Outbox::new(database.impatient_pool().await);
@@ -162,9 +159,9 @@ async fn lock_timeout_is_transient_and_loses_nothing() {
     assert_eq!(impatient.pending_count().await.unwrap(), 0);
 }
 
-#[tokio::test]
+#[database::test]
 async fn outbox_works_with_one_connection() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let pool = database.pool_of_one().await;
     let outbox = Outbox::new(pool.clone());
     outbox.create_table_if_absent().await.unwrap();
@@ -186,9 +183,9 @@ async fn outbox_works_with_one_connection() {
     assert_eq!(outbox.purge_published(Duration::ZERO).await.unwrap(), 20);
 }
 
-#[tokio::test]
+#[database::test]
 async fn outbox_works_without_prepared_statements() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.outbox().await;
     let pool = database.pool_without_prepared_statements().await;
     let outbox = Outbox::new(pool.clone());
@@ -212,9 +209,9 @@ async fn outbox_works_without_prepared_statements() {
     assert_eq!(database::prepared_statements(&pool).await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_calls_leave_no_open_transaction() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let creator = database.outbox().await;
     let records: Vec<_> = (0..50).map(|n| record(&format!("r{n}"))).collect();
     add(&database, &creator, &records).await;
@@ -238,9 +235,9 @@ async fn cancelled_calls_leave_no_open_transaction() {
 }
 
 /// The network is slow enough that each cancellation hits a different step.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_call_leaves_single_connection_usable() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let near = database.outbox().await;
     add(&database, &near, &[record("a")]).await;
     let (proxy, pool) = database.distant_pool().await;

@@ -5,15 +5,15 @@ use std::time::Duration;
 use acemq::{ErrorKind, OutboxStore};
 use testkit::eventually;
 
-use super::database::{Database, Outbox};
+use super::database::{self, Database, Outbox};
 
 const SOON: Duration = Duration::from_secs(20);
 const NOW: Duration = Duration::ZERO;
 
 // promise: BX-5
-#[tokio::test]
+#[database::test]
 async fn leader_lock_is_exclusive_until_released() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     // A separate pool, as in another process.
     let other = Outbox::new(database.another_pool().await);
@@ -39,11 +39,12 @@ async fn leader_lock_is_exclusive_until_released() {
 }
 
 // promise: BX-5
-#[tokio::test]
+#[database::server_test]
 async fn cut_off_leader_loses_lock_before_it_is_free() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
-    let (Some(proxy), pool) = database.distant_pool().await else { return };
+    let (proxy, pool) = database.distant_pool().await;
+    let proxy = proxy.unwrap();
     let lock = Outbox::new(pool).lead(NOW).await.unwrap().unwrap();
     // Neither side notices that the connection is gone.
     proxy.stall();
@@ -51,9 +52,9 @@ async fn cut_off_leader_loses_lock_before_it_is_free() {
     assert!(lock.is_lost());
 }
 
-#[tokio::test]
+#[database::test]
 async fn leader_lock_needs_no_pool_connection() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.outbox().await;
     let outbox = Outbox::new(database.pool_of_one().await);
     let lock = outbox.lead(NOW).await.unwrap().unwrap();
@@ -61,39 +62,37 @@ async fn leader_lock_needs_no_pool_connection() {
     lock.release().await;
 }
 
-#[tokio::test]
+#[database::test]
 async fn lead_on_missing_table_is_not_found() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = Outbox::new(database.pool.clone()).table("nowhere").unwrap();
     assert_eq!(outbox.lead(NOW).await.unwrap_err().kind(), ErrorKind::NotFound);
 }
 
 // promise: BX-5
-#[tokio::test]
+#[database::server_test]
 async fn ended_session_loses_and_frees_leader_lock() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let lock = outbox.lead(NOW).await.unwrap().unwrap();
-    if !database.end_other_sessions().await {
-        // A file is locked for as long as its process lives.
-        return;
-    }
+    assert!(database.end_other_sessions().await);
     eventually("the lock is lost", SOON, async || lock.is_lost()).await;
     assert!(outbox.lead(SOON).await.unwrap().is_some());
 }
 
-#[tokio::test]
+#[database::test]
 async fn unlimited_wait_acquires_free_leader_lock() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     assert!(outbox.lead(Duration::MAX).await.unwrap().is_some());
 }
 
-#[tokio::test]
+#[database::server_test]
 async fn release_returns_only_after_lock_is_free() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
-    let (Some(mut proxy), pool) = database.distant_pool().await else { return };
+    let (proxy, pool) = database.distant_pool().await;
+    let mut proxy = proxy.unwrap();
     let distant = Outbox::new(pool);
     let lock = distant.lead(NOW).await.unwrap().unwrap();
     // Without this, the server would see the connection close at once.

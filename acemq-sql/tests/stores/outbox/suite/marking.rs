@@ -4,15 +4,15 @@ use acemq::OutboxStore;
 
 use super::{
     LEASE, add,
-    database::{Database, PAST},
+    database::{self, Database, PAST},
     failure,
 };
 use crate::support::{claim, ids, record};
 
 // promise: OB-7, OB-13, OB-26
-#[tokio::test]
+#[database::test]
 async fn failed_record_retries_then_is_stuck_at_maximum() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await.max_attempts(2);
     add(&database, &outbox, &[record("bad"), record("good")]).await;
 
@@ -37,9 +37,9 @@ async fn failed_record_retries_then_is_stuck_at_maximum() {
 }
 
 // promise: OB-15
-#[tokio::test]
+#[database::test]
 async fn last_error_is_cut_at_1000_characters() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await.max_attempts(1);
     add(&database, &outbox, &[record("a")]).await;
     let claimed = claim(&outbox, 1).await;
@@ -51,9 +51,9 @@ async fn last_error_is_cut_at_1000_characters() {
 }
 
 // promise: BX-3
-#[tokio::test]
+#[database::test]
 async fn lost_claim_only_marks_published_permanently() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a")]).await;
     let lost = claim(&outbox, 1).await[0].claim().clone();
@@ -77,9 +77,9 @@ async fn lost_claim_only_marks_published_permanently() {
     assert!(claim(&outbox, 1).await.is_empty());
 }
 
-#[tokio::test]
+#[database::test]
 async fn give_back_uses_no_attempt_and_renew_holds() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a"), record("b")]).await;
     let claims: Vec<_> =

@@ -6,15 +6,15 @@ use acemq::{Discard, OutboxCounts, OutboxStore};
 
 use super::{
     add,
-    database::{Database, FUTURE, PAST},
+    database::{self, Database, FUTURE, PAST},
     failure,
 };
 use crate::support::{claim, ids, record};
 
 // promise: OB-13
-#[tokio::test]
+#[database::test]
 async fn counts_group_records_by_state() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     assert_eq!(outbox.counts().await.unwrap(), OutboxCounts::default());
 
@@ -43,9 +43,9 @@ async fn counts_group_records_by_state() {
 }
 
 // promise: OB-7
-#[tokio::test]
+#[database::test]
 async fn retry_resets_only_exhausted_record() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await.max_attempts(2);
     add(&database, &outbox, &[record("stuck"), record("waiting"), record("claimed")]).await;
     for _ in 0..2 {
@@ -69,9 +69,9 @@ async fn retry_resets_only_exhausted_record() {
     assert_eq!(claimed[0].attempts(), 0);
 }
 
-#[tokio::test]
+#[database::test]
 async fn retry_all_resets_all_exhausted_records() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let records: Vec<_> = (0..2_500).map(|n| record(&format!("r{n:04}"))).collect();
     add(&database, &outbox, &records).await;
@@ -81,9 +81,9 @@ async fn retry_all_resets_all_exhausted_records() {
     assert_eq!(outbox.counts().await.unwrap().waiting, 2_500);
 }
 
-#[tokio::test]
+#[database::test]
 async fn discard_removes_record_unless_claimed() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let names = ["published", "claimed", "waiting", "stuck", "late"];
     add(&database, &outbox, &names.map(record)).await;
@@ -108,9 +108,9 @@ async fn discard_removes_record_unless_claimed() {
     assert_eq!(database.count("acemq_outbox").await, 2);
 }
 
-#[tokio::test]
+#[database::test]
 async fn discard_stuck_spares_record_being_retried() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &["stuck", "retried"].map(record)).await;
     database.execute("UPDATE acemq_outbox SET attempts = 10").await;

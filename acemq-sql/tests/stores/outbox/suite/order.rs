@@ -13,7 +13,7 @@ use acemq::{
 
 use super::{
     LEASE, add,
-    database::{Database, FUTURE, Outbox},
+    database::{self, Database, FUTURE, Outbox},
     failure,
 };
 use crate::support::{claim, ids, record, record_to, record_with_body};
@@ -51,9 +51,9 @@ fn blockers() -> [String; 3] {
 }
 
 // promise: OB-10
-#[tokio::test]
+#[database::test]
 async fn held_record_blocks_its_key_or_all_when_strict() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = outbox_with(&database, &in_turn("ab", 3)).await;
     for blocker in blockers() {
         database.execute(&format!("UPDATE acemq_outbox SET {blocker} WHERE id = 'a2'")).await;
@@ -81,9 +81,9 @@ async fn held_record_blocks_its_key_or_all_when_strict() {
 }
 
 // promise: OB-10
-#[tokio::test]
+#[database::test]
 async fn failed_record_blocks_until_retry_or_discard() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = outbox_with(&database, &in_turn("a", 3)).await.max_attempts(1);
     let first = claim_in(&outbox, PerKey, 1).await;
     outbox.mark_failed(&[failure(first[0].claim(), "no", Duration::ZERO)]).await.unwrap();
@@ -99,9 +99,9 @@ async fn failed_record_blocks_until_retry_or_discard() {
 }
 
 // promise: BX-5
-#[tokio::test]
+#[database::test]
 async fn hot_key_leaves_room_for_other_keys() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let mut records: Vec<_> = (0..400).map(|n| record_to(&format!("m{n:03}"), "m")).collect();
     records.extend("bcnz".chars().map(|key| record_to(&key.to_string(), &key.to_string())));
     let outbox = outbox_with(&database, &records).await;
@@ -114,9 +114,9 @@ async fn hot_key_leaves_room_for_other_keys() {
     assert_eq!(claimed[46..], ["b", "c", "n", "z"]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn hot_keys_are_claimed_round_robin() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let record = |n: usize| record_to(&format!("r{n:03}"), &format!("k{:02}", n % 30));
     let outbox = outbox_with(&database, &(0..600).map(record).collect::<Vec<_>>()).await;
     let mut keys = HashSet::new();
@@ -130,9 +130,9 @@ async fn hot_keys_are_claimed_round_robin() {
 }
 
 // promise: BX-5
-#[tokio::test]
+#[database::test]
 async fn many_keys_are_all_claimed_in_order() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let key = |n: usize| format!("k{:03}", n % 300);
     let records: Vec<_> = (0..900).map(|n| record_to(&format!("r{n:03}"), &key(n))).collect();
     let outbox = outbox_with(&database, &records).await;
@@ -161,9 +161,9 @@ async fn many_keys_are_all_claimed_in_order() {
 }
 
 // promise: BX-5
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[database::test(flavor = "multi_thread", worker_threads = 4)]
 async fn racing_ordered_claims_never_overtake() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = outbox_with(&database, &in_turn("abc", 60)).await;
     // Records that are about to be marked, and so may no longer block a claim.
     let done = Arc::new(Mutex::new(HashSet::new()));
@@ -191,9 +191,9 @@ async fn racing_ordered_claims_never_overtake() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn claim_respects_byte_limit_with_at_least_one() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let sizes = [10, 2_000_000, 400, 500, 600];
     let records: Vec<_> = sizes
         .iter()
@@ -218,9 +218,9 @@ async fn claim_respects_byte_limit_with_at_least_one() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn per_key_order_holds_without_key_index() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("a"), record_to("b", "other"), record("c")]).await;
     assert_eq!(ids(&claim(&outbox, 1).await), ["a"]);

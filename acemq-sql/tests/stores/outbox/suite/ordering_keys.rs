@@ -10,7 +10,7 @@ use testkit::eventually;
 
 use super::{
     LEASE, add,
-    database::{Database, FUTURE, Outbox},
+    database::{self, Database, FUTURE, Outbox},
     failure,
 };
 use crate::support::ids;
@@ -34,9 +34,9 @@ async fn claim(outbox: &Outbox, size: usize) -> Vec<ClaimedRecord> {
 }
 
 // promise: OB-10
-#[tokio::test]
+#[database::test]
 async fn held_record_blocks_only_its_ordering_key() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let records = keyed(["a1", "_1", "b1", "a2", "_2", "b2", "a3"]).await;
     for blocker in [
@@ -53,9 +53,9 @@ async fn held_record_blocks_only_its_ordering_key() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn scan_passes_long_backlog_of_blocked_key() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let blocked = (0..700).map(|n| format!("a{n:03}"));
     let records = keyed(blocked.chain(["b1", "a700", "b2"].map(String::from))).await;
@@ -69,9 +69,9 @@ async fn scan_passes_long_backlog_of_blocked_key() {
     assert_eq!(ids(&claim(&outbox, 10).await), ["b1", "b2"]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn hot_ordering_key_ends_batch_after_100_records() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let records = keyed((0..150).map(|n| format!("a{n:03}")).chain(["b".to_owned()])).await;
     add(&database, &outbox, &records).await;
@@ -79,9 +79,9 @@ async fn hot_ordering_key_ends_batch_after_100_records() {
     assert_eq!(ids(&claim(&outbox, 1_000).await), ["b"]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn continuation_passes_own_claims_but_not_blocked_keys() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &keyed(["a1", "b1", "a2", "b2"]).await).await;
     database.execute("UPDATE acemq_outbox SET attempts = 10 WHERE id = 'a1'").await;
@@ -92,9 +92,9 @@ async fn continuation_passes_own_claims_but_not_blocked_keys() {
 }
 
 // promise: OB-12
-#[tokio::test]
+#[database::test]
 async fn prefetched_batch_never_overtakes_failed_record() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
@@ -130,12 +130,9 @@ async fn with_keys<S: AsRef<str>>(rows: impl IntoIterator<Item = (S, S)>) -> Vec
 }
 
 // promise: OB-12
-#[tokio::test]
+#[database::server_test]
 async fn commit_between_claims_keeps_transaction_order() {
-    let Some(database) = Database::create().await else { return };
-    if !database.allows_concurrent_writers() {
-        return;
-    }
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let records = with_keys([("placed", "a"), ("other", "b"), ("paid", "a")]).await;
     for order in ORDERS {
@@ -159,12 +156,9 @@ async fn commit_between_claims_keeps_transaction_order() {
 }
 
 // promise: OB-10
-#[tokio::test]
+#[database::server_test]
 async fn locked_row_blocks_only_its_key() {
-    let Some(database) = Database::create().await else { return };
-    if !database.allows_concurrent_writers() {
-        return;
-    }
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let records = with_keys([("a1", "a"), ("a2", "a"), ("a3", "a"), ("b1", "b")]).await;
     for (order, expected) in ORDERS.into_iter().zip(["a1a3b1", "a1b1", "a1", "a1b1"]) {
@@ -189,9 +183,9 @@ async fn locked_row_blocks_only_its_key() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn scan_passes_many_distinct_blocked_keys() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let blocked = (0..1_300).map(|n| (format!("stuck{n}"), format!("k{n}")));
     add(&database, &outbox, &with_keys(blocked).await).await;
@@ -201,9 +195,9 @@ async fn scan_passes_many_distinct_blocked_keys() {
     assert_eq!(ids(&claim(&outbox, 10).await), ["free"]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn blocked_key_hides_no_similar_key_or_earlier_record() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let keys = ["a", "A", "a ", "ä", "a\\", "a\"", "a'", "%", "$1"];
     for blocked in keys {
@@ -220,9 +214,9 @@ async fn blocked_key_hides_no_similar_key_or_earlier_record() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn continuation_waits_for_abandoned_claim() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &keyed(["a1", "b1", "a2", "b2"]).await).await;
     assert_eq!(ids(&claim(&outbox, 1).await), ["a1"]);
@@ -231,9 +225,9 @@ async fn continuation_waits_for_abandoned_claim() {
     assert_eq!(ids(&outbox.claim(next).await.unwrap()), ["b2"]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn unreadable_rows_delay_other_keys_by_one_batch() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mq = acemq::connect(format!("memory://{}", testkit::unique("unreadable"))).await.unwrap();
     mq.declare_queue(&Queue::new("d")).await.unwrap();

@@ -11,7 +11,7 @@ use testkit::eventually;
 
 use super::{
     LEASE,
-    database::{BYTES, Database, Outbox, ZONED},
+    database::{self, BYTES, Database, Outbox, ZONED},
     failure,
 };
 use crate::support::{claim, ids, record};
@@ -49,7 +49,7 @@ async fn table(database: &Database, language: &str, ids: &[&str]) -> Outbox {
         database.execute(&format!("ALTER DATABASE {name} SET timezone = 'UTC'")).await;
     }
     // A session in UTC, as those libraries write it.
-    let writer = super::database::Pool::connect(&database.url()).await.unwrap();
+    let writer = database::Pool::connect(&database.url()).await.unwrap();
     for (n, id) in (0..).zip(ids) {
         let time = format!("'2026-01-02 00:00:{n:02}'");
         let body = if BYTES == "BYTEA" { "decode('ff00fe', 'hex')" } else { "x'ff00fe'" };
@@ -70,10 +70,10 @@ async fn table(database: &Database, language: &str, ids: &[&str]) -> Outbox {
 }
 
 // promise: OB-16
-#[tokio::test]
+#[database::test]
 async fn foreign_row_maps_to_message_of_its_library() {
     for language in LANGUAGES {
-        let Some(database) = Database::create().await else { return };
+        let database = Database::create().await;
         let outbox = table(&database, language, &["a"]).await;
         assert_eq!(outbox.inspect(None).await.unwrap().language, Some(language));
         assert!(outbox.waiting_timers(None, 9).await.unwrap().is_empty());
@@ -115,19 +115,19 @@ async fn foreign_row_maps_to_message_of_its_library() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn java_table_without_headers_is_relayed() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = table(&database, "Java", &["a"]).await;
     database.execute("ALTER TABLE acemq_outbox DROP COLUMN headers").await;
     let claimed = claim(&outbox, 1).await;
     assert_eq!(claimed[0].content().unwrap().headers()["x-acemq-id"], "a".into());
 }
 
-#[tokio::test]
+#[database::test]
 async fn foreign_table_supports_full_record_lifecycle() {
     for language in LANGUAGES {
-        let Some(database) = Database::create().await else { return };
+        let database = Database::create().await;
         let outbox = table(&database, language, &["d", "c", "b", "a"]).await.max_attempts(2);
         let before = database.describe("acemq_outbox").await;
         let first = claim(&outbox, 3).await;
@@ -176,9 +176,9 @@ async fn foreign_table_supports_full_record_lifecycle() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn two_relays_publish_each_record_once_in_every_order() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let names: Vec<String> = (0..12).rev().map(|n| format!("r{n:02}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let orders = [RelayOrder::Relaxed, RelayOrder::PerKey, RelayOrder::Strict];
@@ -200,9 +200,9 @@ async fn two_relays_publish_each_record_once_in_every_order() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn table_without_leases_or_with_coarse_times_warns() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = table(&database, "Python", &[]).await;
     let warnings = async |relay| outbox.inspect(relay).await.unwrap().warnings;
     assert!(warnings(None).await.is_empty());
@@ -218,17 +218,17 @@ async fn table_without_leases_or_with_coarse_times_warns() {
     assert_eq!(log.lines_with(&["WARN", "must replace"]).len(), 1);
 }
 
-#[tokio::test]
+#[database::test]
 async fn go_table_keeping_published_rows_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = table(&database, "Go", &["a"]).await;
     database.execute(&format!("ALTER TABLE acemq_outbox ADD published_at {ZONED}")).await;
     assert_eq!(outbox.claim_batch(1, LEASE).await.unwrap_err().kind(), ErrorKind::Config);
 }
 
-#[tokio::test]
+#[database::test]
 async fn ordering_keys_and_delays_are_refused_by_name() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for language in LANGUAGES {
         let outbox = table(&database, language, &["a"]).await;
         let request = acemq::ClaimRequest::new(1, LEASE).order(RelayOrder::PerOrderingKey);

@@ -7,14 +7,14 @@ use acemq::OutboxStore;
 
 use super::{
     add,
-    database::{Database, PAST},
+    database::{self, Database, PAST},
 };
 use crate::support::{claim, record};
 
 // promise: OB-14
-#[tokio::test]
+#[database::test]
 async fn purge_removes_only_old_published_records() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let records: Vec<_> = (0..1_100).map(|n| record(&format!("r{n}"))).collect();
     add(&database, &outbox, &records).await;
@@ -33,9 +33,9 @@ async fn purge_removes_only_old_published_records() {
 }
 
 // promise: OB-14
-#[tokio::test]
+#[database::test]
 async fn purge_does_not_block_writers_or_relays() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     for part in 0..10 {
         let records: Vec<_> = (0..2_000).map(|n| record(&format!("r{part}-{n}"))).collect();

@@ -9,7 +9,7 @@ use acemq::{
 use testkit::eventually;
 
 use super::{
-    database::{Database, Outbox, RAILS},
+    database::{self, Database, Outbox, RAILS},
     records,
 };
 
@@ -39,9 +39,9 @@ async fn stored(database: &Database, outbox: &Outbox) -> Vec<(String, u64)> {
 }
 
 // promise: RC-1
-#[tokio::test]
+#[database::test]
 async fn three_replicas_publish_each_occurrence_once() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.outbox().await;
     let (broker, mut replicas) = (MemoryBroker::new(), Vec::new());
     for _ in 0..3 {
@@ -64,9 +64,9 @@ async fn three_replicas_publish_each_occurrence_once() {
 }
 
 // promise: RC-3
-#[tokio::test]
+#[database::test]
 async fn concurrent_replicas_replace_and_retire_stored_occurrence() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (outbox, mq) = (database.outbox().await, connect(&MemoryBroker::new()).await);
     // Another message, another schedule, and a restart without a change.
     let releases = [("old", DECADE), ("new", DECADE), ("new", 4 * DECADE), ("new", 4 * DECADE)];
@@ -91,9 +91,9 @@ async fn concurrent_replicas_replace_and_retire_stored_occurrence() {
 }
 
 // promise: RC-2
-#[tokio::test]
+#[database::test]
 async fn occurrence_missed_without_replicas_is_published_late() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (outbox, broker) = (database.outbox().await, MemoryBroker::new());
     let mq = connect(&broker).await;
     start(&mq, &outbox, "ticks", SECOND).await.unwrap().close().await.unwrap();
@@ -108,11 +108,11 @@ async fn occurrence_missed_without_replicas_is_published_late() {
 }
 
 // promise: RC-1
-#[tokio::test]
+#[database::server_test]
 async fn occurrences_follow_database_clock() {
     for ahead in [7_200, -7_200] {
-        let Some(database) = Database::create().await else { return };
-        let Some(pool) = database.pool_with_clock_skew(ahead).await else { return };
+        let database = Database::create().await;
+        let pool = database.pool_with_clock_skew(ahead).await.unwrap();
         let (unskewed, mq) = (database.outbox().await, connect(&MemoryBroker::new()).await);
         let _recurring = start(&mq, &Outbox::new(pool), "ticks", 600 * SECOND).await.unwrap();
         let (_, due) = stored(&database, &unskewed).await[0];
@@ -122,17 +122,17 @@ async fn occurrences_follow_database_clock() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn missing_table_fails_at_start() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (outbox, mq) = (Outbox::new(database.pool.clone()), connect(&MemoryBroker::new()).await);
     let error = start(&mq, &outbox, "ticks", SECOND).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn rails_table_holds_occurrence_that_can_be_fast_forwarded() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for statement in RAILS {
         database.execute(statement).await;
     }

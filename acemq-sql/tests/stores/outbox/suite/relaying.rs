@@ -18,7 +18,7 @@ use testkit::eventually;
 
 use super::{
     add,
-    database::{Database, Outbox, PAST},
+    database::{self, Database, Outbox, PAST},
 };
 
 const SOON: Duration = Duration::from_secs(60);
@@ -49,9 +49,9 @@ fn sent(broker: &MemoryBroker) -> usize {
 }
 
 // promise: BX-5
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relays_losing_sessions_keep_records_and_order() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = Outbox::new(database.pool.clone()).indexed_by_key();
     outbox.create_table_if_absent().await.unwrap();
     for order in [PerKey, Strict] {
@@ -88,9 +88,9 @@ async fn relays_losing_sessions_keep_records_and_order() {
 }
 
 // promise: OB-22
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mark_lock_timeout_is_retried_without_duplicate() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
@@ -125,9 +125,9 @@ async fn mark_lock_timeout_is_retried_without_duplicate() {
 }
 
 // promise: OB-10
-#[tokio::test]
+#[database::test]
 async fn mixed_batch_publishes_good_and_explains_bad() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for order in [Relaxed, PerKey] {
         let outbox = database.outbox().await.max_attempts(1);
         let broker = MemoryBroker::new();
@@ -170,9 +170,9 @@ async fn mixed_batch_publishes_good_and_explains_bad() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn two_tables_have_independent_relays() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outboxes = ["first_outbox", "second_outbox"]
         .map(|name| Outbox::new(database.pool.clone()).table(name).unwrap());
     let broker = MemoryBroker::new();
@@ -194,9 +194,9 @@ async fn two_tables_have_independent_relays() {
     mq.close().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn single_connection_pool_serves_every_relay_order() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.outbox().await;
     let outbox = Outbox::new(database.pool_of_one().await);
     for order in [Relaxed, PerKey, Strict] {
@@ -218,9 +218,9 @@ fn start(mq: &Client, outbox: &Outbox, order: RelayOrder) -> OutboxRelay {
     OutboxRelay::builder(mq, outbox.clone()).order(order).poll(Duration::from_millis(50)).start()
 }
 
-#[tokio::test]
+#[database::test]
 async fn allow_unroutable_record_is_marked_published() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mq = acemq::connect(format!("memory://{}", testkit::unique("sql"))).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();

@@ -2,13 +2,17 @@
 
 use acemq::ErrorKind;
 
-use super::{add, database::Database, event, placed};
+use super::{
+    add,
+    database::{self, Database},
+    event, placed,
+};
 use crate::support::{claim, ids};
 
 // promise: OB-18
-#[tokio::test]
+#[database::test]
 async fn add_with_reused_id_is_conflict_naming_both() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[placed("committed").await]).await;
     let mut transaction = database.pool.begin().await.unwrap();
@@ -34,9 +38,9 @@ async fn add_with_reused_id_is_conflict_naming_both() {
 }
 
 // promise: OB-18
-#[tokio::test]
+#[database::test]
 async fn add_all_fails_on_conflict_in_table_or_batch() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[placed("stored").await]).await;
     for id in ["stored", "new"] {
@@ -50,9 +54,9 @@ async fn add_all_fails_on_conflict_in_table_or_batch() {
 }
 
 // promise: OB-18
-#[tokio::test]
+#[database::test]
 async fn repeated_id_with_other_body_is_ignored() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let first = placed("z").await;
     add(&database, &outbox, std::slice::from_ref(&first)).await;
@@ -64,9 +68,9 @@ async fn repeated_id_with_other_body_is_ignored() {
 }
 
 // promise: OB-18
-#[tokio::test]
+#[database::test]
 async fn concurrent_adds_conflict_only_on_other_destination() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     for id in (0..10).map(|n| n.to_string()) {
         let write = async |key| {

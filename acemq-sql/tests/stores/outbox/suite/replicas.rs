@@ -7,16 +7,19 @@ use acemq::{
 };
 use testkit::eventually;
 
-use super::{LEASE, add, database::Database};
+use super::{
+    LEASE, add,
+    database::{self, Database},
+};
 
 /// Enough for several backlog batches.
 const RECORDS: usize = 4_000;
 const KEYS: usize = 200;
 
 // promise: OB-24
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_deploy_under_backlog_publishes_each_record_once() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     for order in [Relaxed, PerOrderingKey] {
         let broker = MemoryBroker::new();

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::{
     add,
-    database::{Database, Outbox, RAILS},
+    database::{self, Database, Outbox, RAILS},
     placed,
 };
 use crate::support::{claim, ids};
@@ -42,9 +42,9 @@ async fn publish(outbox: &Outbox) -> Vec<String> {
 }
 
 // promise: OB-36
-#[tokio::test]
+#[database::test]
 async fn filters_select_same_records_in_repeated_runs() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for statement in RAILS {
         database.execute(statement).await;
     }
@@ -80,9 +80,9 @@ async fn filters_select_same_records_in_repeated_runs() {
 }
 
 // promise: OB-36
-#[tokio::test]
+#[database::test]
 async fn interrupted_run_returns_oldest_first_and_rerun_finishes() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     // The publish times are out of order, and more than a batch of records share one age.
     let mut rng = fastrand::Rng::with_seed(1);
@@ -110,9 +110,9 @@ async fn interrupted_run_returns_oldest_first_and_rerun_finishes() {
 }
 
 // promise: OB-36
-#[tokio::test]
+#[database::test]
 async fn running_relay_publishes_each_record_once_in_order() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let expected: Vec<_> = (0..2_100).rev().map(|n| format!("{n:04}")).collect();
     let rows = expected.iter().zip(0..).map(|(id, n)| row(id, "", "", n, 3_500 - n / 2));

@@ -4,7 +4,7 @@ use acemq::{ErrorKind, OutboxRelay, OutboxStore, Queue};
 
 use super::{
     add,
-    database::{Database, Outbox},
+    database::{self, Database, Outbox},
 };
 use crate::support::{claim, ids, record};
 
@@ -39,9 +39,9 @@ async fn broken_table(database: &Database) -> Outbox {
     outbox
 }
 
-#[tokio::test]
+#[database::test]
 async fn unreadable_row_is_claimed_with_decode_error() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = broken_table(&database).await;
     let claimed = claim(&outbox, 100).await;
     assert_eq!(claimed.len(), BROKEN.len() + 2);
@@ -58,9 +58,9 @@ async fn unreadable_row_is_claimed_with_decode_error() {
 }
 
 // promise: OB-10
-#[tokio::test]
+#[database::test]
 async fn unreadable_rows_fail_without_blocking_others() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = broken_table(&database).await;
     // One failure exhausts a record.
     let outbox = outbox.max_attempts(1);

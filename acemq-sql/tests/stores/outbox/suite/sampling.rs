@@ -6,7 +6,7 @@ use acemq::{OutboxStore, outbox::OutboxSample};
 
 use super::{
     add,
-    database::{Database, FUTURE, PAST},
+    database::{self, Database, FUTURE, PAST},
 };
 use crate::support::record;
 
@@ -15,9 +15,9 @@ fn counts(sample: OutboxSample) -> (u64, u64, u64) {
 }
 
 // promise: TE-12
-#[tokio::test]
+#[database::test]
 async fn sample_separates_backlog_stuck_and_scheduled_within_limit() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     assert_eq!(outbox.sample(100).await.unwrap(), OutboxSample::default());
 
@@ -46,9 +46,9 @@ async fn sample_separates_backlog_stuck_and_scheduled_within_limit() {
     assert!((3_590..3_700).contains(&sample.oldest.unwrap().as_secs()), "{sample:?}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn record_of_writer_with_clock_ahead_is_backlog() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     add(&database, &outbox, &[record("ahead")]).await;
     database.execute(&format!("UPDATE acemq_outbox SET created_at = {FUTURE}")).await;

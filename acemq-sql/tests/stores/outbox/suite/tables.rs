@@ -13,9 +13,9 @@ use super::{
 use crate::support::{self, claim, ids, record};
 
 // promise: OB-16
-#[tokio::test]
+#[database::test]
 async fn rails_table_is_read_and_written_compatibly() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for statement in RAILS {
         database.execute(statement).await;
     }
@@ -82,9 +82,9 @@ async fn rails_table_is_read_and_written_compatibly() {
 }
 
 // promise: OB-16
-#[tokio::test]
+#[database::test]
 async fn foreign_table_is_rejected_naming_columns() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let create = "CREATE TABLE debezium (id VARCHAR(64) PRIMARY KEY, \
                   aggregatetype VARCHAR(255) NOT NULL, payload TEXT NOT NULL)";
     let error = refusal(&database, "debezium", create).await;
@@ -93,9 +93,9 @@ async fn foreign_table_is_rejected_naming_columns() {
 }
 
 // promise: OB-16
-#[tokio::test]
+#[database::test]
 async fn unsuitable_outbox_table_is_rejected_with_reason() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for (table, ours, other, fault) in [
         ("a", "attempts INTEGER NOT NULL", "attempts VARCHAR(9) NOT NULL", "attempts is of type"),
         ("b", "attempts INTEGER NOT NULL", "attempts INTEGER", "attempts must be NOT NULL"),
@@ -107,9 +107,9 @@ async fn unsuitable_outbox_table_is_rejected_with_reason() {
 }
 
 // promise: OB-16
-#[tokio::test]
+#[database::test]
 async fn table_with_required_extra_column_is_relay_only() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let mut tables = vec![(
         "tenants",
         "created_at ",
@@ -146,18 +146,18 @@ async fn table_with_required_extra_column_is_relay_only() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn table_without_unique_id_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let create = changed("shared", " PRIMARY KEY", "");
     let create = format!("{create}; CREATE UNIQUE INDEX by_key ON shared (routing_key, id)");
     let error = refusal(&database, "shared", &create).await;
     assert!(error.contains("no unique index"), "{error}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn optional_extra_columns_are_accepted() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let more = "note VARCHAR(9), colour VARCHAR(9) NOT NULL DEFAULT 'red', created_at ";
     database.execute(&changed("more", "created_at ", more)).await;
     let outbox = Outbox::new(database.pool.clone()).table("more").unwrap();
@@ -185,9 +185,9 @@ fn changed(table: &str, ours: &str, other: &str) -> String {
     support::changed(outbox.schema_statements(), ours, other)
 }
 
-#[tokio::test]
+#[database::test]
 async fn two_outbox_tables_are_isolated() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let orders = database.outbox().await;
     // The longest name, whose indexes have longer ones.
     let longest = "n".repeat(50);
@@ -205,9 +205,9 @@ async fn two_outbox_tables_are_isolated() {
     assert_eq!(too_long.kind(), ErrorKind::Config);
 }
 
-#[tokio::test]
+#[database::test]
 async fn schema_option_selects_table() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (schema, pool) = database.another_schema().await;
     let outbox = Outbox::new(pool.clone()).schema(&schema).unwrap();
     assert_eq!(outbox.pending_count().await.unwrap_err().kind(), ErrorKind::NotFound);
@@ -229,9 +229,9 @@ async fn schema_option_selects_table() {
 }
 
 // promise: SU-1
-#[tokio::test]
+#[database::test]
 async fn missing_table_error_has_working_ddl() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.execute("CREATE TABLE orders (id INTEGER)").await;
     let outbox = Outbox::new(database.pool.clone()).table("shop_outbox").unwrap();
     let mut transaction = database.pool.begin().await.unwrap();
@@ -253,9 +253,9 @@ async fn missing_table_error_has_working_ddl() {
     assert_eq!(ids(&claim(&outbox, 1).await), ["a"]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn indexed_by_key_adds_index_to_existing_table() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.outbox().await;
     let by_key = Outbox::new(database.pool.clone()).indexed_by_key();
     by_key.create_table_if_absent().await.unwrap();
@@ -264,9 +264,9 @@ async fn indexed_by_key_adds_index_to_existing_table() {
 }
 
 // promise: SU-1
-#[tokio::test]
+#[database::test]
 async fn created_table_matches_printed_ddl() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let [made, printed] = ["made_outbox", "printed_outbox"]
         .map(|table| Outbox::new(database.pool.clone()).table(table).unwrap().max_attempts(7));
     made.create_table_if_absent().await.unwrap();
@@ -278,9 +278,9 @@ async fn created_table_matches_printed_ddl() {
     assert!(made.contains("locked_until") && made.contains("TABLE_due"), "{made}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn concurrent_create_table_succeeds_for_every_store() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for round in 0..5 {
         let create = async || {
             let (pool, name) = (|| database.pool.clone(), |store| format!("{store}_{round}"));

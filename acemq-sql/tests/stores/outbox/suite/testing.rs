@@ -10,7 +10,7 @@ use acemq_sql::HandlerTransaction;
 
 use super::{
     add,
-    database::{Database, Db, Outbox},
+    database::{self, Database, Db, Outbox},
     records,
 };
 
@@ -62,28 +62,28 @@ async fn flow(database: &Database, broker: &MemoryBroker) -> usize {
     records(database, &outbox).await.len()
 }
 
-#[tokio::test]
+#[database::test]
 async fn flow_with_transactions_and_timers_is_awaited() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let broker = MemoryBroker::new();
     assert_eq!(flow(&database, &broker).await, 9);
     assert_eq!(payloads(&broker, "bills").await, [30, 10, 60]);
     assert_eq!(payloads(&broker, "timeouts").await, [10, 30]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn transactional_flow_survives_faults() {
     let run = Faults::all().duplicates(0.5).crashes(0.5).seeds(0..2).run(async |broker| {
-        let Some(database) = Database::create().await else { return Ok(()) };
+        let database = Database::create().await;
         assert_eq!(flow(&database, &broker).await, 9);
         Ok(())
     });
     run.await;
 }
 
-#[tokio::test]
+#[database::test]
 async fn records_shows_what_uncommitted_handler_added() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (outbox, mq) = (database.outbox().await, acemq::connect_lazy("memory://unused").unwrap());
     let tx = Tx::for_test(&database.pool).await.unwrap();
     let mut tx = place(&mq, &outbox, 30, tx).await.unwrap();
@@ -96,9 +96,9 @@ async fn records_shows_what_uncommitted_handler_added() {
     database.pool.close().await;
 }
 
-#[tokio::test]
+#[database::test]
 async fn fast_forward_by_exact_delay_makes_record_due() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (outbox, mq) = (database.outbox().await, acemq::connect_lazy("memory://unused").unwrap());
     for (count, by) in (1..).zip([MINUTE; 20].into_iter().chain([Duration::MAX])) {
         let record = mq.publisher("", "timeouts").record(&count).after(MINUTE).await.unwrap();

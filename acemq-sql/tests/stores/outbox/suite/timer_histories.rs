@@ -9,7 +9,7 @@ use acemq::{OutboxStore, RecordClaim};
 use fastrand::Rng;
 
 use super::{
-    database::{Database, Outbox},
+    database::{self, Database, Outbox},
     failure,
 };
 use crate::support::record_with_body;
@@ -99,9 +99,9 @@ impl History<'_> {
 }
 
 // promise: OB-34
-#[tokio::test]
+#[database::test]
 async fn generated_histories_match_reference() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     for seed in 0..5 {
         println!("seed {seed}");

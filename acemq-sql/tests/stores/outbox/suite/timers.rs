@@ -11,7 +11,7 @@ use tokio::{task::JoinSet, time::timeout};
 
 use super::{
     LEASE,
-    database::{Database, Db, Outbox, Pool, RAILS},
+    database::{self, Database, Db, Outbox, Pool, RAILS},
     event, records,
 };
 use crate::support::{claim, record};
@@ -30,9 +30,9 @@ async fn waiting(outbox: &Outbox, name: &str) -> Vec<String> {
 }
 
 // promise: OB-34
-#[tokio::test]
+#[database::test]
 async fn timer_set_again_reaches_idempotent_handler() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let (outbox, broker) = (database.outbox().await, MemoryBroker::new());
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new("trials")).await.unwrap();
@@ -62,9 +62,9 @@ async fn timer_set_again_reaches_idempotent_handler() {
 }
 
 // promise: OB-35
-#[tokio::test]
+#[database::test]
 async fn concurrent_writers_of_adjacent_names_all_commit() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mut writers = JoinSet::new();
     for writer in 0..4 {
@@ -83,12 +83,9 @@ async fn concurrent_writers_of_adjacent_names_all_commit() {
 }
 
 // promise: OB-34, OB-35
-#[tokio::test]
+#[database::server_test]
 async fn racing_transaction_keeps_its_setting_and_blocks_no_other_name() {
-    let Some(database) = Database::create().await else { return };
-    if !database.allows_concurrent_writers() {
-        return;
-    }
+    let database = Database::create().await;
     let (outbox, pool) = (database.outbox().await, &database.pool);
     set(pool, &outbox, "b").await;
     let mut slow = pool.begin().await.unwrap();
@@ -106,9 +103,9 @@ async fn racing_transaction_keeps_its_setting_and_blocks_no_other_name() {
     assert_eq!(waiting(&outbox, "b").await, [next]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn similar_names_are_distinct_under_rails_collation() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     for statement in RAILS {
         database.execute(statement).await;
     }
@@ -125,9 +122,9 @@ async fn similar_names_are_distinct_under_rails_collation() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn invalid_name_or_record_fails_and_keeps_timer() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let id = set(&database.pool, &outbox, "a").await;
     let mut transaction = database.pool.begin().await.unwrap();
@@ -145,9 +142,9 @@ async fn invalid_name_or_record_fails_and_keeps_timer() {
     assert_eq!(waiting(&outbox, "a").await, [id]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn timer_with_long_history_still_moves() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mut transaction = database.pool.begin().await.unwrap();
     for _ in 0..150 {

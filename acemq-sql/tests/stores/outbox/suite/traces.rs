@@ -8,16 +8,16 @@ use tracing::{Instrument as _, info_span};
 
 use super::{
     add,
-    database::{Database, Outbox, Pool},
+    database::{self, Database, Outbox, Pool},
 };
 
 // promise: TE-2
-#[tokio::test]
+#[database::test]
+#[ignore = "needs RabbitMQ"]
 async fn trace_spans_row_relay_handler_and_follow_up() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
-    let memory = MemoryBroker::new();
-    let mq = acemq::connect(testkit::amqp_url().unwrap_or_else(|| memory.url())).await.unwrap();
+    let mq = acemq::connect(testkit::amqp_url()).await.unwrap();
     let (orders, paid) = (testkit::unique("orders"), testkit::unique("paid"));
     mq.declare_queue(&Queue::new(&*orders).exclusive()).await.unwrap();
     let traces = Traces::of_this_thread();
@@ -56,9 +56,9 @@ async fn tick((mq, pool, outbox): (Client, Pool, Outbox), left: u32) -> anyhow::
 }
 
 // promise: TE-13
-#[tokio::test]
+#[database::test]
 async fn timer_that_sets_itself_again_begins_linked_trace_each_time() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();

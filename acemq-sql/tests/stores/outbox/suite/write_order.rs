@@ -6,15 +6,15 @@ use acemq::{ClaimRequest, OutboxRecord, OutboxStore, RelayOrder};
 
 use super::{
     LEASE, add,
-    database::{Database, Outbox, RAILS},
+    database::{self, Database, Outbox, RAILS},
     placed,
 };
 use crate::support::{claim, ids, record};
 
 // promise: OB-12
-#[tokio::test]
+#[database::test]
 async fn serialized_writers_are_claimed_in_commit_order() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     database.execute("CREATE TABLE stock (n INTEGER); INSERT INTO stock VALUES (0)").await;
     let writer = async |name: &str| {
@@ -41,9 +41,9 @@ async fn serialized_writers_are_claimed_in_commit_order() {
 }
 
 // promise: OB-12
-#[tokio::test]
+#[database::test]
 async fn add_add_all_and_statement_keep_call_order() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let mut records = Vec::new();
     for n in 0..1_100 {
@@ -71,9 +71,9 @@ async fn add_add_all_and_statement_keep_call_order() {
 }
 
 // promise: OB-12
-#[tokio::test]
+#[database::test]
 async fn add_uses_database_time_unless_explicit() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     // Its columns have no zone.
     for statement in RAILS {
         database.execute(statement).await;

@@ -3,9 +3,9 @@ use acemq::SagaBegun;
 use super::*;
 
 // promise: SG-5
-#[tokio::test]
+#[database::test]
 async fn saga_result_is_visible_to_other_process() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.sagas().await;
     let saga = three_steps(store.clone());
     let result = saga.run("o-1", &1).await.unwrap();
@@ -19,9 +19,9 @@ async fn saga_result_is_visible_to_other_process() {
 }
 
 // promise: SG-6
-#[tokio::test]
+#[database::test]
 async fn begin_in_transaction_exists_only_on_commit() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.execute("CREATE TABLE effects (id VARCHAR(64) NOT NULL)").await;
     database.sagas().await;
     // The table has not been inspected yet, so the first use is inside the transaction.
@@ -58,9 +58,9 @@ async fn begin_in_transaction_exists_only_on_commit() {
 }
 
 // promise: SG-5
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workers_in_several_processes_share_instances() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.sagas().await;
     let other = Sagas::new(database.another_pool().await);
     let saga = three_steps(store.clone());

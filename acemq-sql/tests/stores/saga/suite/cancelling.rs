@@ -7,14 +7,15 @@ use acemq::{
 use testkit::logs;
 
 use super::{
+    database,
     hotel::{Hotel, Step, TWO_DAYS, Tx, charge, confirmed, refund},
     *,
 };
 
 // promise: SG-19
-#[tokio::test]
+#[database::test]
 async fn cancel_while_waiting_compensates_and_keeps_reason() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     assert_eq!(hotel.cancel("b-1").await, CancelOutcome::Accepted);
@@ -28,9 +29,9 @@ async fn cancel_while_waiting_compensates_and_keeps_reason() {
 }
 
 // promise: SG-19
-#[tokio::test]
+#[database::test]
 async fn cancel_before_first_step_or_after_last_runs_nothing() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let _ = hotel.saga.start("b-2", &100).await.unwrap();
     assert_eq!(hotel.cancel("b-2").await, CancelOutcome::Accepted);
     until(&hotel.store, "b-2", SagaStatus::Compensated).await;
@@ -43,11 +44,11 @@ async fn cancel_before_first_step_or_after_last_runs_nothing() {
 }
 
 // promise: SG-19
-#[tokio::test]
+#[database::server_test]
 async fn cancel_revokes_lease_of_last_transactional_step() {
     // The step commits either before or after another task of its process has claimed the instance.
     for is_claimed_first in [false, true] {
-        let Some(hotel) = Hotel::with_concurrent_writers().await else { return };
+        let hotel = Hotel::open().await;
         let (log, _guard) = logs::of_this_thread();
         hotel.world.pause_at("ticket");
         let _ = hotel.saga.start("b-1", &100).await.unwrap();
@@ -67,9 +68,9 @@ async fn cancel_revokes_lease_of_last_transactional_step() {
 }
 
 // promise: SG-19
-#[tokio::test]
+#[database::test]
 async fn cancel_during_external_step_undoes_it_after_lease() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     hotel.world.pause_at("charge");
     let _worker = hotel.book().await;
     hotel.world.until_paused("charge").await;
@@ -94,9 +95,9 @@ fn charging_first(hotel: &Hotel) -> Numbers {
 }
 
 // promise: SG-19
-#[tokio::test]
+#[database::test]
 async fn cancel_counts_claim_as_started_attempt() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     hotel.saga = charging_first(&hotel);
     hotel.world.pause_at("charge");
     let crashing = hotel.book().await;
@@ -115,9 +116,9 @@ async fn cancel_counts_claim_as_started_attempt() {
 }
 
 // promises: SG-8, SG-19
-#[tokio::test]
+#[database::test]
 async fn failing_compensation_leaves_cancelled_instance_unresolved() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     hotel.world.fail_at("refund");
@@ -131,9 +132,9 @@ async fn failing_compensation_leaves_cancelled_instance_unresolved() {
 }
 
 // promise: SG-19
-#[tokio::test]
+#[database::test]
 async fn cancelled_step_without_undo_is_unresolved() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     hotel.saga = Saga::durable("order", hotel.store.clone())
         .with_state(hotel.world.clone())
         .step("charge", acemq::try_fn(charge))
@@ -148,9 +149,9 @@ async fn cancelled_step_without_undo_is_unresolved() {
 }
 
 // promise: SG-19
-#[tokio::test]
+#[database::test]
 async fn cancel_of_call_longer_than_lease_waits_for_its_timeout() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     let charging = hotel.builder().external_step("charge", charge, refund);
     hotel.saga = charging.timeout(5 * LEASE).build().unwrap();
     hotel.world.pause_at("charge");
@@ -168,9 +169,9 @@ async fn cancel_of_call_longer_than_lease_waits_for_its_timeout() {
 }
 
 // promise: SG-19
-#[tokio::test]
+#[database::test]
 async fn old_replica_cancels_call_of_step_that_it_knows_as_transactional() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     let in_transaction = async |cents: u32, _: Step, _: &mut Tx| anyhow::Ok(cents);
     hotel.saga = hotel.builder().transactional_step("charge", in_transaction).build().unwrap();
     let newer = hotel.builder().external_step("charge", charge, refund).build().unwrap();
@@ -192,9 +193,9 @@ async fn old_replica_cancels_call_of_step_that_it_knows_as_transactional() {
     assert!(!hotel.world.is_charged("b-1"));
 }
 
-#[tokio::test]
+#[database::test]
 async fn release_with_other_steps_cancels_running_step_if_row_has_its_kind() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     hotel.world.pause_at("charge");
     let _old_worker = hotel.book().await;
     hotel.world.until_paused("charge").await;
@@ -215,9 +216,9 @@ async fn release_with_other_steps_cancels_running_step_if_row_has_its_kind() {
 }
 
 // promise: SG-19
-#[tokio::test]
+#[database::test]
 async fn operator_cancels_step_in_retry_delay_and_keeps_its_doubt() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     hotel.saga = Saga::durable("order", hotel.store.clone())
         .with_state(hotel.world.clone())
         .external_step(

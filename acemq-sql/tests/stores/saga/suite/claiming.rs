@@ -7,9 +7,9 @@ fn write(status: SagaStatus, state: &str, next: SagaNext) -> SagaWrite {
 }
 
 // promise: SG-11
-#[tokio::test]
+#[database::test]
 async fn saga_claim_is_exclusive_and_lost_claim_is_fenced() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.sagas().await;
     let first = insert(&store, "1", LEASE).await;
     assert!(first.stored.is_held && first.stored.claims == 0 && first.stored.version == 1);
@@ -57,9 +57,9 @@ async fn saga_claim_is_exclusive_and_lost_claim_is_fenced() {
     assert!(store.claim_due("s", "x", 9, LEASE).await.unwrap().is_empty(), "it is over");
 }
 
-#[tokio::test]
+#[database::test]
 async fn keys_are_compared_byte_for_byte() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.sagas().await;
     let ids = ["A1", "a1", "A1 ", "\u{c1}1", "\u{ff21}1", "e\u{301}", "\u{e9}", "'\\", "a/b"];
     for id in ids {
@@ -71,9 +71,9 @@ async fn keys_are_compared_byte_for_byte() {
 }
 
 // promise: SG-11
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_claims_never_share_instance() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.sagas().await;
     let other = Sagas::new(database.another_pool().await);
     for n in 0..120 {
@@ -107,9 +107,9 @@ async fn concurrent_claims_never_share_instance() {
     assert!(claimed >= 100, "{claimed}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn instances_are_listed_and_purged_by_status_and_age() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.sagas().await;
     for (id, status, next) in [
         ("going", SagaStatus::Running, SagaNext::After(LEASE)),

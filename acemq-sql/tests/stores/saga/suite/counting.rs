@@ -3,9 +3,9 @@ use acemq::{SagaNext, SagaWrite};
 use super::*;
 
 // promise: TE-12
-#[tokio::test]
+#[database::test]
 async fn count_selects_saga_and_status_within_limit() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.sagas().await;
     for id in ["1", "2", "3"] {
         insert(&store, id, LEASE).await;

@@ -7,6 +7,7 @@ use acemq::{
 use testkit::unique;
 
 use super::{
+    database,
     hotel::{Hotel, TWO_DAYS, charge, confirmed, points, refund, ship},
     *,
 };
@@ -19,9 +20,9 @@ fn next_release(hotel: &Hotel) -> Numbers {
 }
 
 // promise: SG-24
-#[tokio::test]
+#[database::test]
 async fn earlier_instances_keep_their_steps_and_ids() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     for id in ["b-1", "b-2"] {
         let _ = hotel.saga.start(id, &100).await.unwrap();
     }
@@ -42,9 +43,9 @@ async fn earlier_instances_keep_their_steps_and_ids() {
 }
 
 // promise: SG-24
-#[tokio::test]
+#[database::test]
 async fn lists_share_slots_and_backlog_starves_none() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let newest = next_release(&hotel);
     for number in 0..6 {
         let _ = hotel.saga.start(&format!("old-{number}"), &1).await.unwrap();
@@ -58,9 +59,9 @@ async fn lists_share_slots_and_backlog_starves_none() {
 }
 
 // promises: SG-14, SG-24
-#[tokio::test]
+#[database::test]
 async fn only_unregistered_list_degrades_health() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let newest = next_release(&hotel);
     // More than a worker lists.
     for number in 0..21 {
@@ -82,9 +83,9 @@ async fn only_unregistered_list_degrades_health() {
 }
 
 // promise: SG-24
-#[tokio::test]
+#[database::test]
 async fn older_replica_serves_what_row_decides_and_else_fails_transiently() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let charged = hotel.builder().external_step("charge", charge, refund);
     let approved = charged.wait_until("approved", TWO_DAYS, confirmed);
     let newer = approved.external_action("points", points).pivot().build().unwrap();
@@ -104,9 +105,9 @@ async fn older_replica_serves_what_row_decides_and_else_fails_transiently() {
     assert_eq!(hotel.cancel("b-1").await, CancelOutcome::AlreadyCompleted);
 }
 
-#[tokio::test]
+#[database::test]
 async fn earlier_saga_with_other_name_or_same_steps_is_config_error() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     for (name, hint) in [("order-1", "another name"), ("order", "twice")] {
         let earlier = Saga::durable(name, hotel.store.clone()).with_state(hotel.world.clone());
         let earlier = earlier.external_step("charge", charge, refund).build().unwrap();

@@ -3,9 +3,9 @@ use acemq::{ErrorKind, SagaWorkerState};
 use super::*;
 
 // promise: SG-7
-#[tokio::test]
+#[database::test]
 async fn database_outage_is_store_error_and_worker_state() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.sagas().await;
     let saga = three_steps(store);
     database.pool.close().await;
@@ -19,9 +19,9 @@ async fn database_outage_is_store_error_and_worker_state() {
     worker.close().await.unwrap();
 }
 
-#[tokio::test]
+#[database::test]
 async fn works_with_one_connection_and_no_prepared_cache() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     database.sagas().await;
     let unprepared = database.pool_without_prepared_statements().await;
@@ -39,9 +39,9 @@ async fn works_with_one_connection_and_no_prepared_cache() {
     drop(outbox);
 }
 
-#[tokio::test]
+#[database::test]
 async fn step_values_round_trip_exactly() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = database.sagas().await;
     let same = |given: (String, f64, u128), _: StepContext| {
         std::future::ready(Ok::<_, HandlerError>(given))

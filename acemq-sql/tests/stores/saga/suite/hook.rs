@@ -3,19 +3,20 @@
 use acemq::saga::{CancelOutcome, FailureCause, NotifyOutcome, SagaResolution, SagaStepStatus};
 
 use super::{
+    database,
     hotel::{Hotel, Step, TWO_DAYS, Tx, charge, refund},
     *,
 };
 
 // promise: SG-21
-#[tokio::test]
+#[database::test]
 async fn hook_runs_once_before_compensations_with_typed_cause() {
     for (cause, step, reason) in [
         (FailureCause::Cancelled, "confirmed", "cancelled: the guest asked"),
         (FailureCause::TimedOut, "confirmed", "the wait timed out"),
         (FailureCause::Refused, "ship", "cancelled: by the carrier"),
     ] {
-        let Some(hotel) = Hotel::with_pivot().await else { return };
+        let hotel = Hotel::with_pivot().await;
         let _worker = hotel.book().await;
         hotel.until_asleep().await;
         match cause {
@@ -39,9 +40,9 @@ async fn hook_runs_once_before_compensations_with_typed_cause() {
 }
 
 // promise: SG-21
-#[tokio::test]
+#[database::test]
 async fn hook_runs_after_cancel_before_first_step_and_not_after_success() {
-    let Some(hotel) = Hotel::with_pivot().await else { return };
+    let hotel = Hotel::with_pivot().await;
     let _ = hotel.saga.start("b-2", &7).await.unwrap();
     assert_eq!(hotel.cancel("b-2").await, CancelOutcome::Accepted);
     let _worker = hotel.ship().await;
@@ -58,9 +59,9 @@ async fn hook_runs_after_cancel_before_first_step_and_not_after_success() {
 }
 
 // promises: SG-8, SG-21
-#[tokio::test]
+#[database::test]
 async fn failing_hook_is_retried_and_then_unresolved() {
-    let Some(hotel) = Hotel::with_pivot().await else { return };
+    let hotel = Hotel::with_pivot().await;
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     hotel.world.fail_at("failed");
@@ -79,9 +80,9 @@ async fn failing_hook_is_retried_and_then_unresolved() {
 }
 
 // promise: SG-21
-#[tokio::test]
+#[database::test]
 async fn abandon_skips_hook() {
-    let Some(hotel) = Hotel::with_pivot().await else { return };
+    let hotel = Hotel::with_pivot().await;
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     let abandoned = hotel.saga.instances().abandon("b-1", "by hand").await.unwrap();
@@ -93,10 +94,10 @@ async fn abandon_skips_hook() {
 }
 
 // promise: SG-21
-#[tokio::test]
+#[database::test]
 async fn exhausted_retries_and_deadline_have_own_causes() {
     for (skipped, cause) in [(LEASE, FailureCause::Failed), (TWO_DAYS, FailureCause::Deadline)] {
-        let Some(mut hotel) = Hotel::open().await else { return };
+        let mut hotel = Hotel::open().await;
         hotel.saga = hotel
             .builder()
             .deadline(TWO_DAYS)
@@ -112,7 +113,7 @@ async fn exhausted_retries_and_deadline_have_own_causes() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn step_reads_saga_input_and_mismatch_strands_instance() {
     async fn adds_input(quote: u32, step: Step, _: &mut Tx) -> anyhow::Result<u32> {
         Ok(quote + step.input::<u32>()?)
@@ -120,7 +121,7 @@ async fn step_reads_saga_input_and_mismatch_strands_instance() {
     async fn expects_text(_: u32, step: Step, _: &mut Tx) -> anyhow::Result<u32> {
         Ok(step.input::<String>()?.parse()?)
     }
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let quote = async |_: u32, _: Step, _: &mut Tx| anyhow::Ok(5);
     let quoted = || hotel.builder().transactional_step("quote", quote);
     let broken = quoted().transactional_step("total", expects_text).build().unwrap();

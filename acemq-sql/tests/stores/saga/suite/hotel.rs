@@ -187,25 +187,20 @@ pub(super) struct Hotel {
 }
 
 impl Hotel {
-    pub(super) async fn open() -> Option<Self> {
-        let database = Database::create().await?;
+    pub(super) async fn open() -> Self {
+        let database = Database::create().await;
         database.execute("CREATE TABLE effects (id VARCHAR(64) NOT NULL)").await;
         database.execute("CREATE TABLE confirmations (id VARCHAR(64) NOT NULL)").await;
         database.execute("CREATE INDEX confirmations_id ON confirmations (id)").await;
         let store = database.sagas().await;
         let world = World::default();
         let saga = booking(store.clone(), &world, LEASE);
-        Some(Self { database, store, world, saga })
-    }
-
-    /// Like [`open`](Self::open), where a caller can write while a step's transaction is open.
-    pub(super) async fn with_concurrent_writers() -> Option<Self> {
-        Self::open().await.filter(|hotel| hotel.database.allows_concurrent_writers())
+        Self { database, store, world, saga }
     }
 
     /// Like [`open`](Self::open), with a deadline, a failure hook and the pivot `ship`.
-    pub(super) async fn with_pivot() -> Option<Self> {
-        let mut hotel = Self::open().await?;
+    pub(super) async fn with_pivot() -> Self {
+        let mut hotel = Self::open().await;
         hotel.saga = hotel
             .builder()
             .deadline(2 * TWO_DAYS)
@@ -219,7 +214,7 @@ impl Hotel {
             .external_action("points", points)
             .build()
             .unwrap();
-        Some(hotel)
+        hotel
     }
 
     pub(super) fn builder(&self) -> DurableSagaBuilder<u32, Sagas, World> {

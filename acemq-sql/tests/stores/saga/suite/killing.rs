@@ -1,6 +1,6 @@
 //! Worker processes that are killed at arbitrary points.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use acemq_sql::HandlerTransaction;
 
@@ -57,19 +57,14 @@ fn orders(pool: &Pool) -> Numbers {
         .unwrap()
 }
 
-/// Does nothing, unless it runs in a child process.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn works_until_it_is_killed() {
-    let Ok(database) = std::env::var(CHILD) else { return };
-    let pool = Pool::connect(&database).await.unwrap();
+async fn work_until_killed(database: &str) {
+    let pool = Pool::connect(database).await.unwrap();
     let _worker = orders(&pool).worker().concurrency(4).poll(Duration::from_millis(50)).start();
     std::future::pending::<()>().await;
 }
 
 fn child(database: &str) -> Child {
-    let test = module_path!().split_once("::").unwrap().1;
-    Command::new(std::env::current_exe().unwrap())
-        .args([&format!("{test}::works_until_it_is_killed"), "--exact", "--nocapture"])
+    testkit::rerun_this_test()
         .env(CHILD, database)
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -78,9 +73,12 @@ fn child(database: &str) -> Child {
 }
 
 // promises: SG-5, SG-16
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_workers_finish_sagas_without_duplicates() {
-    let Some(database) = Database::create().await else { return };
+    if let Ok(database) = std::env::var(CHILD) {
+        return work_until_killed(&database).await;
+    }
+    let database = Database::create().await;
     database.execute("CREATE TABLE effects (id VARCHAR(64) NOT NULL)").await;
     let store = database.sagas().await;
     let saga = orders(&database.pool);

@@ -27,9 +27,9 @@ fn with_a_room(store: Sagas, queue: &str) -> Numbers {
 }
 
 // promises: SG-12, SG-13
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn message_steps_use_relay_and_resume_on_reply() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let store = database.sagas().await.outbox(outbox.clone());
     let mq = acemq::connect(format!("memory://{}", unique("trip"))).await.unwrap();
@@ -107,9 +107,9 @@ async fn futures<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 }
 
 // promise: SG-12
-#[tokio::test]
+#[database::test]
 async fn outbox_message_commits_with_saga_state() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let store = database.sagas().await.outbox(outbox.clone());
     let held = insert(&store, "1", LEASE).await;
@@ -130,9 +130,9 @@ async fn outbox_message_commits_with_saga_state() {
     assert_eq!((found.status, found.is_held), (SagaStatus::Running, true));
 }
 
-#[tokio::test]
+#[database::test]
 async fn step_reusing_message_id_fails_and_sends_nothing() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let outbox = database.outbox().await;
     let saga: Numbers = Saga::durable("order", database.sagas().await.outbox(outbox.clone()))
         .step_by_message::<u32, _, _, _>("room", |_: u32, _| async {

@@ -9,6 +9,7 @@ use acemq::{
 use testkit::logs;
 
 use super::{
+    database,
     hotel::{Hotel, Step, TWO_DAYS, Tx, charge, confirmed, points, refund, ship, ticket},
     *,
 };
@@ -20,9 +21,9 @@ async fn ids(hotel: &Hotel, filter: SagaFilter) -> Vec<String> {
     found.into_iter().map(|instance| instance.id).collect()
 }
 
-#[tokio::test]
+#[database::test]
 async fn misplaced_pivot_or_undo_is_config_error() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let shipping = || hotel.builder().external_action("ship", ship);
     for (built, hint) in [
         (shipping().build(), "call `pivot`"),
@@ -38,9 +39,9 @@ async fn misplaced_pivot_or_undo_is_config_error() {
 }
 
 // promises: SG-22, SG-23
-#[tokio::test]
+#[database::test]
 async fn outage_past_pivot_outlasts_retries_and_deadline_and_refuses_cancel() {
-    let Some(hotel) = Hotel::with_pivot().await else { return };
+    let hotel = Hotel::with_pivot().await;
     hotel.world.set_down("points", true);
     let _worker = hotel.ship().await;
     let failures = async || {
@@ -69,9 +70,9 @@ async fn outage_past_pivot_outlasts_retries_and_deadline_and_refuses_cancel() {
 }
 
 // promise: SG-22
-#[tokio::test]
+#[database::test]
 async fn cancel_is_undecided_while_pivot_is_called_or_in_doubt() {
-    let Some(hotel) = Hotel::with_pivot().await else { return };
+    let hotel = Hotel::with_pivot().await;
     hotel.world.pause_at("ship");
     hotel.world.set_down("ship", true);
     let _worker = hotel.ship().await;
@@ -93,9 +94,9 @@ async fn cancel_is_undecided_while_pivot_is_called_or_in_doubt() {
 }
 
 // promise: SG-22
-#[tokio::test]
+#[database::server_test]
 async fn running_transactional_pivot_is_cancelled() {
-    let Some(mut hotel) = Hotel::with_concurrent_writers().await else { return };
+    let mut hotel = Hotel::open().await;
     let charged = hotel.builder().external_step("charge", charge, refund);
     hotel.saga = charged.transactional_step("ticket", ticket).pivot().build().unwrap();
     hotel.world.pause_at("ticket");
@@ -110,10 +111,10 @@ async fn running_transactional_pivot_is_cancelled() {
 }
 
 // promises: SG-22, SG-23
-#[tokio::test]
+#[database::test]
 async fn refusal_after_doubt_halts_until_operator_decides() {
     for has_happened in [true, false] {
-        let Some(hotel) = Hotel::with_pivot().await else { return };
+        let hotel = Hotel::with_pivot().await;
         hotel.world.fail_at("ship");
         hotel.world.refuse_at("ship");
         let _worker = hotel.ship().await;
@@ -135,9 +136,9 @@ async fn refusal_after_doubt_halts_until_operator_decides() {
 }
 
 // promises: SG-22, SG-23
-#[tokio::test]
+#[database::test]
 async fn refusal_past_pivot_halts_and_is_reported() {
-    let Some(hotel) = Hotel::with_pivot().await else { return };
+    let hotel = Hotel::with_pivot().await;
     let (log, _guard) = logs::of_this_thread();
     // Older healthy rows with the same status must not hide it.
     hotel.store.insert(&NewSaga::new("order/b-0", "order", "x", "{}"), HOUR).await.unwrap();
@@ -162,9 +163,9 @@ async fn refusal_past_pivot_halts_and_is_reported() {
 }
 
 // promise: SG-22
-#[tokio::test]
+#[database::test]
 async fn crashes_at_pivot_halt_despite_deadline() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     let charged = hotel.builder().deadline(HOUR).max_crashes(0).external_step("c", charge, refund);
     hotel.saga = charged.external_action("ship", ship).pivot().build().unwrap();
     hotel.world.pause_at("ship");
@@ -180,9 +181,9 @@ async fn crashes_at_pivot_halt_despite_deadline() {
 }
 
 // promise: SG-22
-#[tokio::test]
+#[database::test]
 async fn unstorable_output_of_pivot_halts() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let unstorable = async |_: u32, _: Step| anyhow::Ok(HashMap::from([((1, 2), 3)]));
     let charged = hotel.builder().external_step("charge", charge, refund);
     let saga = charged.external_action("ship", unstorable).pivot().build().unwrap();
@@ -192,9 +193,9 @@ async fn unstorable_output_of_pivot_halts() {
 }
 
 // promises: SG-18, SG-23
-#[tokio::test]
+#[database::test]
 async fn wait_past_pivot_halts_at_timeout_and_takes_its_event() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     let shipped = hotel.builder().external_action("ship", ship).pivot();
     hotel.saga = shipped
         .wait_until("rated", HOUR, confirmed)
@@ -215,9 +216,9 @@ async fn wait_past_pivot_halts_at_timeout_and_takes_its_event() {
 }
 
 // promise: SG-22
-#[tokio::test]
+#[database::test]
 async fn only_journal_with_pivot_lacks_released_field() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let plain = hotel.builder().transactional_step("ticket", ticket).build().unwrap();
     let marked = hotel.builder().transactional_step("ticket", ticket).pivot().build().unwrap();
     let mut fingerprints = Vec::new();

@@ -10,6 +10,7 @@ use acemq::{
 use futures_util::future::join_all;
 
 use super::{
+    database,
     hotel::{Hotel, TWO_DAYS, Tx, World, add_confirmation, booking},
     *,
 };
@@ -118,9 +119,9 @@ impl TransactionalSagaStore for LosesResponses {
 }
 
 // promise: SG-19
-#[tokio::test]
+#[database::test]
 async fn cancel_after_commit_with_lost_response_undoes_step_once() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let store = LosesResponses::new(hotel.store.clone(), &hotel.world, 1);
     hotel.world.pause_at("response");
     let _ = hotel.saga.start("b-1", &100).await.unwrap();
@@ -134,9 +135,9 @@ async fn cancel_after_commit_with_lost_response_undoes_step_once() {
 }
 
 // promise: SG-18
-#[tokio::test]
+#[database::test]
 async fn notify_after_suspension_with_lost_response_wakes_instance() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let store = LosesResponses::new(hotel.store.clone(), &hotel.world, 1);
     hotel.world.pause_at("check");
     let _ = hotel.saga.start("b-1", &100).await.unwrap();
@@ -219,17 +220,17 @@ async fn race(hotel: &Hotel, pools: [Pool; 3]) {
 }
 
 // promises: SG-18, SG-19
-#[tokio::test]
+#[database::test]
 async fn random_calls_leave_each_booking_whole_or_undone() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let pool = async || hotel.database.another_pool().await;
     race(&hotel, [pool().await, pool().await, pool().await]).await;
 }
 
 // promises: SG-18, SG-19
-#[tokio::test]
+#[database::server_test]
 async fn serializable_calls_and_steps_leave_each_booking_whole_or_undone() {
-    let Some(hotel) = Hotel::with_concurrent_writers().await else { return };
+    let hotel = Hotel::open().await;
     let pool = async || hotel.database.pool_after(SERIALIZABLE).await;
     race(&hotel, [pool().await, pool().await, pool().await]).await;
 }

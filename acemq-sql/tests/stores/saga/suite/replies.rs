@@ -7,7 +7,7 @@ use acemq::{
 };
 use testkit::{logs, unique};
 
-use super::{hotel::Tx, *};
+use super::{database, hotel::Tx, *};
 
 const REPLY_TIMEOUT: Duration = Duration::from_mins(30);
 
@@ -35,12 +35,12 @@ struct Shop {
 }
 
 impl Shop {
-    async fn open() -> Option<Self> {
-        let database = Database::create().await?;
+    async fn open() -> Self {
+        let database = Database::create().await;
         let outbox = database.outbox().await;
         let store = database.sagas().await.outbox(outbox.clone());
         let saga = delivery("order", &store);
-        Some(Self { database, outbox, store, saga })
+        Self { database, outbox, store, saga }
     }
 
     /// Starts an instance, and returns the envelope of a reply once it waits for one.
@@ -77,7 +77,7 @@ impl Shop {
 }
 
 // promise: SG-20
-#[tokio::test]
+#[database::test]
 async fn one_handler_routes_replies_of_renamed_saga() {
     async fn answered(
         saga: Numbers,
@@ -94,7 +94,7 @@ async fn one_handler_routes_replies_of_renamed_saga() {
         }
         Ok(())
     }
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let mq = acemq::connect(format!("memory://{}", unique("shop"))).await.unwrap();
     // The consumer knows only the older saga, as in a replica that awaits its deploy.
     let router = Router::with_state(shop.saga.clone()).on("replies", answered);
@@ -122,9 +122,9 @@ async fn one_handler_routes_replies_of_renamed_saga() {
 }
 
 // promises: SG-19, SG-20
-#[tokio::test]
+#[database::test]
 async fn cancel_or_timeout_sends_undo_and_late_reply_is_ignored() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let _worker = shop.saga.worker().start();
     let replies = [("o-1", shop.ask("o-1").await), ("o-2", shop.ask("o-2").await)];
     let mut tx = shop.database.pool.begin().await.unwrap();
@@ -139,9 +139,9 @@ async fn cancel_or_timeout_sends_undo_and_late_reply_is_ignored() {
     assert_eq!(shop.sent_types().await, "book book unbook unbook");
 }
 
-#[tokio::test]
+#[database::test]
 async fn message_compensation_receives_reply() {
-    let Some(mut shop) = Shop::open().await else { return };
+    let mut shop = Shop::open().await;
     let refuse = async |_: u32, _: StepContext| Err::<u32, _>(acemq::fatal("no"));
     shop.saga = Saga::durable("order", shop.store.clone())
         .message_step("book", book, book)
@@ -156,9 +156,9 @@ async fn message_compensation_receives_reply() {
 }
 
 // promise: SG-20
-#[tokio::test]
+#[database::test]
 async fn reply_that_nothing_would_act_on_is_an_error() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let _worker = shop.saga.worker().start();
     let reply = shop.ask("o-1").await;
     let mut tx = shop.database.pool.begin().await.unwrap();
@@ -181,9 +181,9 @@ async fn reply_that_nothing_would_act_on_is_an_error() {
 }
 
 // promise: SG-20
-#[tokio::test]
+#[database::test]
 async fn refusal_after_recorded_success_is_dead_lettered() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let _worker = shop.saga.worker().start();
     let reply = shop.ask("o-1").await;
     let waiting = until(&shop.store, "o-1", SagaStatus::Waiting).await;
@@ -198,9 +198,9 @@ async fn refusal_after_recorded_success_is_dead_lettered() {
 }
 
 // promises: SG-22, SG-23
-#[tokio::test]
+#[database::test]
 async fn message_pivot_halts_without_resend_and_takes_late_reply() {
-    let Some(mut shop) = Shop::open().await else { return };
+    let mut shop = Shop::open().await;
     let saga = Saga::durable("order", shop.store.clone()).deadline(LEASE);
     shop.saga = saga.message_action("book", book).pivot().build().unwrap();
     let _worker = shop.saga.worker().start();
@@ -226,9 +226,9 @@ async fn message_pivot_halts_without_resend_and_takes_late_reply() {
 }
 
 // promise: SG-23
-#[tokio::test]
+#[database::test]
 async fn refusal_by_reply_past_pivot_halts_and_resume_resends() {
-    let Some(mut shop) = Shop::open().await else { return };
+    let mut shop = Shop::open().await;
     let (log, _guard) = logs::of_this_thread();
     let shipped = Saga::durable("order", shop.store.clone()).external_action("ship", add).pivot();
     shop.saga = shipped.message_action("book", book).build().unwrap();
@@ -246,9 +246,9 @@ async fn refusal_by_reply_past_pivot_halts_and_resume_resends() {
     until(&shop.store, "o-1", SagaStatus::Completed).await;
 }
 
-#[tokio::test]
+#[database::test]
 async fn message_step_warns_once_about_retry_and_missing_record() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let (log, _guard) = logs::of_this_thread();
     let silent = async |_: u32, _: StepContext| anyhow::Ok([]);
     let step = Saga::durable("order", shop.store.clone()).message_step("book", silent, book);

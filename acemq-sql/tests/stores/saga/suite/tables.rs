@@ -3,9 +3,9 @@ use acemq::ErrorKind;
 use super::*;
 
 // promise: SU-1
-#[tokio::test]
+#[database::test]
 async fn missing_table_error_has_working_ddl() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let store = Sagas::new(database.pool.clone()).table("shop_sagas").unwrap();
     let error = store.find("s/1").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
@@ -20,9 +20,9 @@ async fn missing_table_error_has_working_ddl() {
     assert_eq!(database.describe("made_sagas").await, database.describe("shop_sagas").await);
 }
 
-#[tokio::test]
+#[database::test]
 async fn stores_are_isolated_by_table_and_schema() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let first = database.sagas().await;
     let longest = "n".repeat(50);
     let second = Sagas::new(database.pool.clone()).table(&longest).unwrap();
@@ -39,9 +39,9 @@ async fn stores_are_isolated_by_table_and_schema() {
     assert_eq!(too_long.kind(), ErrorKind::Config);
 }
 
-#[tokio::test]
+#[database::test]
 async fn mismatched_saga_table_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database
         .execute("CREATE TABLE acemq_saga (instance VARCHAR(255) PRIMARY KEY, state INTEGER)")
         .await;

@@ -30,17 +30,17 @@ async fn refund(
     Ok(((), transaction))
 }
 
-async fn shop() -> Option<(Database, Sagas)> {
-    let database = Database::create().await?;
+async fn shop() -> (Database, Sagas) {
+    let database = Database::create().await;
     database.execute("CREATE TABLE effects (id VARCHAR(64) NOT NULL)").await;
     let store = database.sagas().await;
-    Some((database, store))
+    (database, store)
 }
 
 // promise: SG-16
-#[tokio::test]
+#[database::test]
 async fn step_writes_messages_and_state_commit_together() {
-    let Some((database, store)) = shop().await else { return };
+    let (database, store) = shop().await;
     let outbox = database.outbox().await;
     let adding = outbox.clone();
     let ship = move |given: u32, step: StepContext, mut transaction: Transaction| {
@@ -67,14 +67,14 @@ async fn step_writes_messages_and_state_commit_together() {
 }
 
 // promise: SG-16
-#[tokio::test]
+#[database::test]
 async fn borrowed_transaction_commits_once_and_errors_are_retried_unless_fatal() {
     async fn pay(given: u32, step: StepContext, tx: &mut Transaction) -> anyhow::Result<u32> {
         take_effect(tx, &step.key()).await?;
         anyhow::ensure!(step.attempt() > 1, "not now");
         Ok(given + 1)
     }
-    let Some((database, store)) = shop().await else { return };
+    let (database, store) = shop().await;
     let what = "refund".to_owned();
     let saga = Saga::durable("order", store)
         .transactional_step("pay", pay)
@@ -98,9 +98,9 @@ async fn borrowed_transaction_commits_once_and_errors_are_retried_unless_fatal()
 }
 
 // promise: SG-16
-#[tokio::test]
+#[database::test]
 async fn failed_transactional_step_rolls_back_without_doubt() {
-    let Some((database, store)) = shop().await else { return };
+    let (database, store) = shop().await;
     let tries = Arc::new(AtomicU32::new(0));
     let trying = Arc::clone(&tries);
     let step = move |given: u32, step: StepContext, mut transaction: Transaction| {
@@ -133,13 +133,9 @@ async fn failed_transactional_step_rolls_back_without_doubt() {
 }
 
 // promises: SG-11, SG-16
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::server_test(flavor = "multi_thread", worker_threads = 2)]
 async fn step_with_lost_lease_commits_nothing() {
-    let Some((database, store)) = shop().await else { return };
-    // SQLite allows no other writer while a step's transaction is open.
-    if !database.allows_concurrent_writers() {
-        return;
-    }
+    let (database, store) = shop().await;
     let gate = Arc::new(tokio::sync::Semaphore::new(0));
     let waiting = Arc::new(AtomicU32::new(0));
     let build = |store: Sagas| {
@@ -172,9 +168,9 @@ async fn step_with_lost_lease_commits_nothing() {
     assert_eq!(database.text("id", "FROM effects").await.as_deref(), Some("#2"));
 }
 
-#[tokio::test]
+#[database::test]
 async fn step_ending_its_transaction_fails_in_doubt() {
-    let Some((database, store)) = shop().await else { return };
+    let (database, store) = shop().await;
     let ends = |given: u32, _: StepContext, mut transaction: Transaction| async move {
         sqlx::raw_sql("COMMIT").execute(&mut *transaction).await?;
         Ok((given, transaction))
@@ -191,12 +187,9 @@ async fn step_ending_its_transaction_fails_in_doubt() {
 }
 
 // promise: SG-16
-#[tokio::test]
+#[database::server_test]
 async fn renew_waits_for_write_in_progress() {
-    let Some((database, store)) = shop().await else { return };
-    if !database.allows_concurrent_writers() {
-        return;
-    }
+    let (_database, store) = shop().await;
     let held = insert(&store, "1", LEASE).await;
     let (mut transaction, hold) = store.open().await.unwrap();
     let sql = "UPDATE acemq_saga SET state = 'committed soon' WHERE instance = 's/1'";
@@ -213,9 +206,9 @@ async fn renew_waits_for_write_in_progress() {
 }
 
 // promise: ID-27
-#[tokio::test]
+#[database::test]
 async fn contended_step_is_deferred_without_using_attempt() {
-    let Some((database, store)) = shop().await else { return };
+    let (database, store) = shop().await;
     // A real error of this database: a lock timeout.
     let (update, impatient) = ("UPDATE effects SET id = 'hot'", database.impatient_pool().await);
     database.execute("INSERT INTO effects (id) VALUES ('hot')").await;

@@ -3,14 +3,15 @@
 use acemq::saga::{FailureCause, NotifyOutcome, SagaFilter, SagaResolution};
 
 use super::{
+    database,
     hotel::{Hotel, Step, TWO_DAYS, Tx, confirmed},
     *,
 };
 
 // promise: SG-18
-#[tokio::test]
+#[database::test]
 async fn events_in_retry_delay_use_no_attempts() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     let waiting = hotel.builder().wait_until("confirmed", TWO_DAYS, confirmed);
     hotel.saga = waiting.retry(acemq::RetryPolicy::fixed(2, LEASE)).build().unwrap();
     hotel.world.set_down("check", true);
@@ -28,9 +29,9 @@ async fn events_in_retry_delay_use_no_attempts() {
 }
 
 // promise: SG-23
-#[tokio::test]
+#[database::test]
 async fn resume_makes_wait_check_again() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     let waits_until = hotel.until_asleep().await.waits_until;
     let operator = hotel.saga.instances();
@@ -43,12 +44,12 @@ async fn resume_makes_wait_check_again() {
 }
 
 // promises: SG-9, SG-15
-#[tokio::test]
+#[database::test]
 async fn stranded_wait_is_listed_and_keeps_deadline() {
     async fn expects_text(_: String, _: Step, _: &mut Tx) -> anyhow::Result<Option<u32>> {
         Ok(None)
     }
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     let timed = hotel.builder().deadline(TWO_DAYS / 2);
     hotel.saga = timed.wait_until("confirmed", TWO_DAYS, confirmed).build().unwrap();
     let worker = hotel.book().await;

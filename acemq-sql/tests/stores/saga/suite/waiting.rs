@@ -9,6 +9,7 @@ use testkit::{logs, traces::Traces, unique};
 use tracing::Instrument as _;
 
 use super::{
+    database,
     hotel::{Hotel, Step, TWO_DAYS, Tx, add_confirmation, add_effect, confirmed},
     *,
 };
@@ -16,9 +17,9 @@ use super::{
 const HOUR: Duration = Duration::from_hours(1);
 
 // promise: SG-18
-#[tokio::test]
+#[database::test]
 async fn wait_holds_no_lease_and_continues_when_notified() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     let waiting = hotel.until(SagaStatus::Waiting).await;
     let step = waiting.current_step().unwrap();
@@ -37,9 +38,9 @@ async fn wait_holds_no_lease_and_continues_when_notified() {
 }
 
 // promise: SG-18
-#[tokio::test]
+#[database::test]
 async fn early_notify_locks_instance_until_its_commit() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     hotel.world.pause_at("charge");
     let _worker = hotel.book().await;
     hotel.world.until_paused("charge").await;
@@ -58,9 +59,9 @@ async fn early_notify_locks_instance_until_its_commit() {
 }
 
 // promise: SG-18
-#[tokio::test]
+#[database::server_test]
 async fn notify_revokes_running_check_without_warning() {
-    let Some(hotel) = Hotel::with_concurrent_writers().await else { return };
+    let hotel = Hotel::open().await;
     let (log, _guard) = logs::of_this_thread();
     hotel.world.pause_at("check");
     let worker = hotel.book().await;
@@ -76,9 +77,9 @@ async fn notify_revokes_running_check_without_warning() {
     assert_eq!(log.lines_with(&["WARN", "acemq"]), [""; 0]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn each_notify_changes_journal_but_not_timeout() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let worker = hotel.book().await;
     let until = hotel.until_asleep().await.waits_until;
     worker.close().await.unwrap();
@@ -98,9 +99,9 @@ async fn each_notify_changes_journal_but_not_timeout() {
     hotel.assert_whole().await;
 }
 
-#[tokio::test]
+#[database::test]
 async fn notify_leaves_earlier_message_step_waiting() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     let nothing = async |_: u32, _: Step| anyhow::Ok([]);
     hotel.saga = Saga::durable("order", hotel.store.clone().outbox(hotel.database.outbox().await))
         .with_state(hotel.world.clone())
@@ -116,9 +117,9 @@ async fn notify_leaves_earlier_message_step_waiting() {
 }
 
 // promise: SG-18
-#[tokio::test]
+#[database::test]
 async fn timeout_checks_once_more() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     hotel.database.execute("INSERT INTO confirmations (id) VALUES ('b-1')").await;
@@ -127,9 +128,9 @@ async fn timeout_checks_once_more() {
 }
 
 // promise: SG-18
-#[tokio::test]
+#[database::server_test]
 async fn notify_during_last_check_is_in_time() {
-    let Some(hotel) = Hotel::with_concurrent_writers().await else { return };
+    let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     hotel.world.pause_at("check");
@@ -141,9 +142,9 @@ async fn notify_during_last_check_is_in_time() {
 }
 
 // promise: SG-18
-#[tokio::test]
+#[database::test]
 async fn timeout_compensates_and_later_event_is_too_late() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     hotel.saga.fast_forward(TWO_DAYS - HOUR).await.unwrap();
@@ -157,13 +158,13 @@ async fn timeout_compensates_and_later_event_is_too_late() {
 }
 
 // promise: SG-18
-#[tokio::test]
+#[database::test]
 async fn on_timeout_supplies_default_and_later_event_is_too_late() {
     async fn check(cents: u32, step: Step, tx: &mut Tx) -> anyhow::Result<Option<u32>> {
         add_effect(tx, &format!("hold {}", step.id())).await?;
         confirmed(cents, step, tx).await
     }
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     hotel.saga = Saga::durable("order", hotel.store.clone())
         .with_state(hotel.world.clone())
         .wait_until("confirmed", TWO_DAYS, check)
@@ -187,9 +188,9 @@ async fn on_timeout_supplies_default_and_later_event_is_too_late() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn deadline_ends_wait_after_last_check() {
-    let Some(mut hotel) = Hotel::open().await else { return };
+    let mut hotel = Hotel::open().await;
     hotel.saga = Saga::durable("order", hotel.store.clone())
         .deadline(HOUR)
         .with_state(hotel.world.clone())
@@ -211,9 +212,9 @@ async fn deadline_ends_wait_after_last_check() {
     until(&hotel.store, "b-2", SagaStatus::Completed).await;
 }
 
-#[tokio::test]
+#[database::test]
 async fn errors_of_check_are_retried_and_do_not_add_up() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     for _ in 0..11 {
@@ -229,9 +230,9 @@ async fn errors_of_check_are_retried_and_do_not_add_up() {
 }
 
 // promises: SG-18, SG-19
-#[tokio::test]
+#[database::test]
 async fn rolled_back_notify_and_cancel_change_nothing() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     let before = hotel.until_asleep().await;
     // This store has not inspected its table, so its first use is inside the transaction.
@@ -244,7 +245,7 @@ async fn rolled_back_notify_and_cancel_change_nothing() {
 }
 
 // promises: SG-18, SG-19
-#[tokio::test]
+#[database::test]
 async fn message_handlers_notify_and_cancel() {
     async fn confirm(saga: Numbers, id: Message<String>, tx: &mut Tx) -> anyhow::Result<()> {
         add_confirmation(tx, id.payload()).await?;
@@ -257,7 +258,7 @@ async fn message_handlers_notify_and_cancel() {
         anyhow::ensure!(outcome == CancelOutcome::Accepted, acemq::fatal("too late"));
         Ok(())
     }
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let inbox = hotel.database.idempotency().await;
     let mq = acemq::connect(format!("memory://{}", unique("hotel"))).await.unwrap();
     let router = || Router::with_state(hotel.saga.clone()).on("yes", confirm).on("no", cancel);
@@ -284,9 +285,9 @@ async fn message_handlers_notify_and_cancel() {
     assert_eq!(hotel.database.count("confirmations").await, 4);
 }
 
-#[tokio::test]
+#[database::test]
 async fn misused_wait_is_config_error() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let saga = || Saga::durable("order", hotel.store.clone()).with_state(hotel.world.clone());
     let same = async |cents: u32, _: Step, _: &mut Tx| anyhow::Ok(cents);
     let mut tx = hotel.database.pool.begin().await.unwrap();
@@ -303,9 +304,9 @@ async fn misused_wait_is_config_error() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn worker_spans_link_to_trace_that_began_instance() {
-    let Some(hotel) = Hotel::open().await else { return };
+    let hotel = Hotel::open().await;
     let traces = Traces::of_this_thread();
     let mut tx = hotel.database.pool.begin().await.unwrap();
     let begin = hotel.saga.begin(&mut tx, "b-1", &100);

@@ -8,9 +8,9 @@ use super::{
     known, versions,
 };
 
-#[tokio::test]
+#[database::test]
 async fn unreachable_registry_is_transient_error() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     avro(&registry, "s", "d").await.unwrap();
     database.pool.close().await;
@@ -28,9 +28,9 @@ async fn unreachable_registry_is_transient_error() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn works_with_one_connection_and_no_prepared_cache() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.schemas().await;
     let unprepared = database.pool_without_prepared_statements().await;
     for (n, pool) in (1..).zip([database.pool_of_one().await, unprepared.clone()]) {
@@ -44,9 +44,9 @@ async fn works_with_one_connection_and_no_prepared_cache() {
     assert_eq!(database::prepared_statements(&unprepared).await, 0);
 }
 
-#[tokio::test]
+#[database::test]
 async fn lock_timeout_is_transient_and_uses_no_id() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     let impatient = Schemas::new(database.impatient_pool().await);
     avro(&impatient, "s", "1").await.unwrap();
@@ -63,9 +63,9 @@ async fn lock_timeout_is_transient_and_uses_no_id() {
 }
 
 /// The network is slow enough that each cancellation hits a different step.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_register_keeps_connection_and_no_id_gap() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.schemas().await;
     let (proxy, pool) = database.distant_pool().await;
     if let Some(proxy) = &proxy {

@@ -4,7 +4,7 @@ use acemq::{Avro, AvroReader, Message, Queue};
 use serde::{Deserialize, Serialize};
 use testkit::eventually;
 
-use super::database::{Database, Schemas};
+use super::database::{self, Database, Schemas};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Order {
@@ -13,9 +13,9 @@ struct Order {
 }
 
 // promise: SR-3
-#[tokio::test]
+#[database::test]
 async fn other_process_decodes_with_registry_only() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     let elsewhere = Schemas::new(database.another_pool().await);
     let mq = acemq::connect(format!("memory://{}", testkit::unique("schemas"))).await.unwrap();

@@ -2,14 +2,14 @@ use acemq::{ErrorKind, RegisteredSchema, SchemaFormat, SchemaRegistry};
 
 use super::{
     AVRO, avro,
-    database::{Database, Schemas},
+    database::{self, Database, Schemas},
     known, versions,
 };
 
 // promise: SR-1
-#[tokio::test]
+#[database::test]
 async fn schema_ids_start_at_one_and_survive_restart() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     assert_eq!(avro(&registry, "shop.Order", "\"string\"").await.unwrap(), 1);
     assert_eq!(avro(&registry, "shop.Order", "\"long\"").await.unwrap(), 2);
@@ -38,9 +38,9 @@ async fn schema_ids_start_at_one_and_survive_restart() {
 }
 
 // promise: SR-2
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[database::test(flavor = "multi_thread", worker_threads = 4)]
 async fn concurrent_registration_yields_one_id_per_schema() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     let other = Schemas::new(database.another_pool().await);
     let mut replicas = tokio::task::JoinSet::new();
@@ -65,9 +65,9 @@ async fn concurrent_registration_yields_one_id_per_schema() {
     assert_eq!(database.count("acemq_schema_registry").await, 20);
 }
 
-#[tokio::test]
+#[database::test]
 async fn subjects_are_case_accent_and_space_sensitive() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     let subjects = ["A1", "a1", "A1 ", "Á1", "A\u{301}1", "Ａ１"];
     for (n, subject) in (1..).zip(subjects) {
@@ -79,9 +79,9 @@ async fn subjects_are_case_accent_and_space_sensitive() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn definition_round_trips_byte_for_byte() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     let long = "x".repeat(100_000);
     for text in ["it's", "\\", "$1 ? :name %s", "a\r\nb\t ", "\u{1F4E6} посылка", &long] {
@@ -96,9 +96,9 @@ async fn definition_round_trips_byte_for_byte() {
     assert!(registry.versions("any\0text").await.unwrap().is_empty());
 }
 
-#[tokio::test]
+#[database::test]
 async fn same_definition_in_other_format_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     avro(&registry, "a", "{}").await.unwrap();
     let error = registry.register("a", &SchemaFormat::JsonSchema, "{}").await.unwrap_err();
@@ -107,9 +107,9 @@ async fn same_definition_in_other_format_is_rejected() {
     assert!(text.contains("as json-schema") && text.contains("as avro, with id 1"), "{text}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn invalid_schema_is_rejected_without_using_id() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     for (subject, definition, kind) in [
         ("", "d", ErrorKind::Config),

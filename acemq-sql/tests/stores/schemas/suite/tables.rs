@@ -2,14 +2,14 @@ use acemq::ErrorKind;
 
 use super::{
     avro,
-    database::{Database, Schemas},
+    database::{self, Database, Schemas},
     known, versions,
 };
 
 // promise: SU-1
-#[tokio::test]
+#[database::test]
 async fn missing_table_error_has_working_ddl() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = Schemas::new(database.pool.clone()).table("shop_schemas").unwrap();
     for statement in registry.schema_statements() {
         let error = avro(&registry, "s", "d").await.unwrap_err();
@@ -29,9 +29,9 @@ async fn missing_table_error_has_working_ddl() {
 }
 
 // promise: SU-1
-#[tokio::test]
+#[database::test]
 async fn created_registry_tables_match_printed_ddl() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let [made, printed] = ["made_schemas", "printed_schemas"]
         .map(|table| Schemas::new(database.pool.clone()).table(table).unwrap());
     made.create_table_if_absent().await.unwrap();
@@ -46,9 +46,9 @@ async fn created_registry_tables_match_printed_ddl() {
     assert_eq!(database.text("last_id", "FROM made_schemas_seq").await.unwrap(), "0");
 }
 
-#[tokio::test]
+#[database::test]
 async fn java_registry_table_is_read_and_extended() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     database
         .execute(
@@ -64,9 +64,9 @@ async fn java_registry_table_is_read_and_extended() {
     assert_eq!(versions(&registry, "org.acemq.Order").await, [(41, 1), (42, 2)]);
 }
 
-#[tokio::test]
+#[database::test]
 async fn missing_sequence_row_is_recreated_after_max_id() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     database.execute("DELETE FROM acemq_schema_registry_seq").await;
     assert_eq!(avro(&registry, "s", "1").await.unwrap(), 1);
@@ -76,9 +76,9 @@ async fn missing_sequence_row_is_recreated_after_max_id() {
     assert_eq!(database.text("last_id", "FROM acemq_schema_registry_seq").await.unwrap(), "3");
 }
 
-#[tokio::test]
+#[database::test]
 async fn stale_sequence_error_names_table() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     avro(&registry, "s", "1").await.unwrap();
     database.execute("UPDATE acemq_schema_registry_seq SET last_id = 0").await;
@@ -88,9 +88,9 @@ async fn stale_sequence_error_names_table() {
     assert_eq!(database.count("acemq_schema_registry").await, 1);
 }
 
-#[tokio::test]
+#[database::test]
 async fn foreign_table_is_rejected_naming_columns() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let registry = database.schemas().await;
     drop(registry);
     for (table, ours, other, fault) in [
@@ -138,9 +138,9 @@ async fn foreign_table_is_rejected_naming_columns() {
     assert!(go.contains("missing: registered_at") && go.contains("no default: version"), "{go}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn mismatched_sequence_table_is_rejected() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     database.schemas().await;
     database.execute("DROP TABLE acemq_schema_registry_seq").await;
     database.execute("CREATE TABLE acemq_schema_registry_seq (next INTEGER PRIMARY KEY)").await;
@@ -150,9 +150,9 @@ async fn mismatched_sequence_table_is_rejected() {
     assert!(error.to_string().contains("missing: only_row, last_id"), "{error}");
 }
 
-#[tokio::test]
+#[database::test]
 async fn stores_are_isolated_by_table_and_schema() {
-    let Some(database) = Database::create().await else { return };
+    let database = Database::create().await;
     let first = database.schemas().await;
     let second = Schemas::new(database.pool.clone()).table(&"n".repeat(50)).unwrap();
     second.create_table_if_absent().await.unwrap();

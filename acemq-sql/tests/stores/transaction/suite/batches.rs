@@ -14,7 +14,7 @@ use testkit::eventually;
 
 use super::{
     Handled, Idempotency, LOCK_WAIT, MOMENT, SERIALIZABLE, SOON, Shop, Transaction,
-    database::{FUTURE, PAST},
+    database::{self, FUTURE, PAST},
     settled, take_effect,
 };
 
@@ -45,9 +45,9 @@ async fn start(shop: &Shop, ids: &[&str]) -> (Consumer, Calls) {
 }
 
 // promise: BX-13, ID-23
-#[tokio::test]
+#[database::test]
 async fn batch_commits_new_messages_and_skips_duplicates() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     shop.write_row("done", "CONFIRMED", FUTURE).await;
     shop.write_row("old", "CONFIRMED", PAST).await;
     shop.write_row("dead", "CLAIMED", PAST).await;
@@ -69,9 +69,9 @@ async fn batch_commits_new_messages_and_skips_duplicates() {
 }
 
 // promise: BX-13, RT-9
-#[tokio::test]
+#[database::test]
 async fn failed_batch_rolls_back_and_others_apply_once() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let (consumer, calls) = start(&shop, &["a", "fail", "b"]).await;
     eventually("one is dead-lettered", SOON, async || shop.ready(".dlq").await == 1).await;
     settled(&consumer, 2).await;
@@ -81,12 +81,9 @@ async fn failed_batch_rolls_back_and_others_apply_once() {
 }
 
 // promise: ID-5
-#[tokio::test]
+#[database::server_test]
 async fn batch_wait_for_other_transaction_is_bounded() {
-    let Some(shop) = Shop::open().await else { return };
-    if !shop.database.allows_concurrent_writers() {
-        return;
-    }
+    let shop = Shop::open().await;
     let other = Idempotency::new(shop.database.another_pool().await);
     let BatchClaim { transaction, hold, keys } =
         other.begin_batch(&[&shop.key("taken")], MOMENT).await.unwrap();
@@ -102,9 +99,9 @@ async fn batch_wait_for_other_transaction_is_bounded() {
 }
 
 // promise: ID-4, ID-10, BX-11
-#[tokio::test]
+#[database::test]
 async fn try_claim_batch_claims_free_and_reports_confirmed() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     shop.write_row("done", "CONFIRMED", FUTURE).await;
     shop.write_row("taken", "CLAIMED", FUTURE).await;
     shop.write_row("old", "CONFIRMED", PAST).await;
@@ -127,9 +124,9 @@ async fn try_claim_batch_claims_free_and_reports_confirmed() {
     assert_eq!(error.kind(), ErrorKind::NotFound);
 }
 
-#[tokio::test]
+#[database::test]
 async fn batch_claims_work_serializable_and_unprepared() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     shop.write_row("done", "CONFIRMED", FUTURE).await;
     let serializable = shop.database.pool_after(SERIALIZABLE).await;
     let unprepared = shop.database.pool_without_prepared_statements().await;
@@ -144,9 +141,9 @@ async fn batch_claims_work_serializable_and_unprepared() {
 }
 
 // promise: ID-11
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overlapping_batches_in_opposite_order_own_each_key_once() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let other = Idempotency::new(shop.database.another_pool().await);
     let commit = async |store: &Idempotency, keys: &[&str]| {
         let claim = store.begin_batch(keys, Duration::from_secs(20)).await.unwrap();

@@ -5,14 +5,14 @@ use testkit::eventually;
 
 use super::{
     Idempotency, MOMENT, SOON, Shop,
-    database::{FUTURE, PAST},
+    database::{self, FUTURE, PAST},
     handle, settled,
 };
 
 // promise: ID-6, ID-15, ID-17, ID-18
-#[tokio::test]
+#[database::test]
 async fn expired_key_is_rehandled_and_takeover_warns() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let (log, _guard) = testkit::logs::of_this_thread();
     shop.write_row("dead", "CLAIMED", PAST).await;
     shop.write_row("old", "CONFIRMED", PAST).await;
@@ -31,9 +31,9 @@ async fn expired_key_is_rehandled_and_takeover_warns() {
 }
 
 // promise: ID-5, ID-6
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn live_lease_defers_message_until_released() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let acemq::Claim::Owned(lease) = shop.store.try_claim(&shop.key("o-1")).await.unwrap() else {
         panic!("a new key")
     };
@@ -49,12 +49,9 @@ async fn live_lease_defers_message_until_released() {
 }
 
 // promise: ID-5, BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::server_test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_in_open_transaction_defers_until_it_ends() {
-    let Some(shop) = Shop::open().await else { return };
-    if !shop.database.allows_concurrent_writers() {
-        return;
-    }
+    let shop = Shop::open().await;
     // Another process.
     let other = Idempotency::new(shop.database.another_pool().await);
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handle).await.unwrap();
@@ -82,9 +79,9 @@ async fn key_in_open_transaction_defers_until_it_ends() {
 }
 
 // promise: ID-10
-#[tokio::test]
+#[database::test]
 async fn begin_failure_is_error_not_claim_result() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let begin = async |store: &Idempotency| store.begin(&shop.key("o-1"), MOMENT).await.map(drop);
     begin(&shop.store).await.unwrap();
     shop.database.execute("DROP TABLE acemq_idempotency").await;

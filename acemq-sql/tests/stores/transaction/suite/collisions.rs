@@ -3,7 +3,11 @@
 use acemq::{Consumer, HandlerError, MemoryIdempotencyStore, Message};
 use testkit::eventually;
 
-use super::{Handled, MOMENT, SOON, Shop, Transaction, database::FUTURE, handle};
+use super::{
+    Handled, MOMENT, SOON, Shop, Transaction,
+    database::{self, FUTURE},
+    handle,
+};
 
 async fn send(shop: &Shop, id: &str, message_type: &str) {
     shop.mq.send_to_queue(&shop.queue, "17").id(id).message_type(message_type).await.unwrap();
@@ -35,9 +39,9 @@ async fn start(shop: &Shop, kind: &str) -> Consumer {
     .unwrap()
 }
 
-#[tokio::test]
+#[database::test]
 async fn same_id_with_other_type_is_parked() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let long = |end| format!("{}.{end}", "ü".repeat(100));
     let types = ["order.created".to_owned(), "it's $1".to_owned(), long(1), long(2)];
     for kind in ["transaction", "batch", "lease", "leases", "memory"] {
@@ -62,18 +66,18 @@ async fn same_id_with_other_type_is_parked() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn key_recorded_without_type_matches_any_type() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     shop.write_row("old", "CONFIRMED", FUTURE).await;
     let consumer = start(&shop, "transaction").await;
     send(&shop, "old", "order.created").await;
     assert_eq!(duplicates(&shop, &consumer, 1, 0).await, 1);
 }
 
-#[tokio::test]
+#[database::test]
 async fn custom_key_deduplicates_across_types() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let consumer = shop.consumer().idempotency_key(|message| message.payload().clone());
     let consumer = consumer.start_in_transaction(shop.store.clone(), handle).await.unwrap();
     send(&shop, "a", "order.created").await;

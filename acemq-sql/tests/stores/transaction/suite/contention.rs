@@ -7,7 +7,8 @@ use testkit::eventually;
 use tokio::sync::RwLock;
 
 use super::{
-    Db, Handled, Idempotency, SERIALIZABLE, SOON, Shop, Transaction, execute, handle, settled,
+    Db, Handled, Idempotency, SERIALIZABLE, SOON, Shop, Transaction, database, execute, handle,
+    settled,
 };
 
 const UPDATE: &str = "UPDATE stock SET n = n + 1 WHERE id = 1";
@@ -65,9 +66,9 @@ impl Shop {
 }
 
 // promise: ID-25
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_timeout_stops_running_statement() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let pool = shop.database.another_pool().await;
     if shop.database.allows_concurrent_writers() {
         shop.assert_timeouts_stop_statements(pool.clone()).await;
@@ -93,10 +94,10 @@ async fn handler_timeout_stops_running_statement() {
 }
 
 // promise: ID-27
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hot_row_under_serializable_commits_every_message() {
     const MESSAGES: u64 = 300;
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     shop.create_stock().await;
     // Reading first makes MySQL deadlock where PostgreSQL fails to serialize.
     let handler = async |_: Message<String>, mut transaction: Transaction| -> Handled {
@@ -124,9 +125,9 @@ async fn hot_row_under_serializable_commits_every_message() {
 }
 
 // promise: ID-28
-#[tokio::test]
+#[database::test]
 async fn small_pool_warns_and_spares_second_connection() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let pool = shop.database.another_pool().await;
     let handler = async |pool: super::Pool, message: Message<String>, transaction: Transaction| {
@@ -145,12 +146,9 @@ async fn small_pool_warns_and_spares_second_connection() {
     assert_eq!(warnings.len(), usize::from(shop.database.allows_concurrent_writers()));
 }
 
-#[tokio::test]
+#[database::server_test]
 async fn pool_too_small_for_all_consumers_together_warns_once() {
-    let Some(shop) = Shop::open().await else { return };
-    if !shop.database.allows_concurrent_writers() {
-        return;
-    }
+    let shop = Shop::open().await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let warnings = || log.lines_with(&["WARN", "waiting for database connections", "pool_size=4"]);
     let pool = shop.database.another_pool().await;

@@ -9,13 +9,13 @@ use acemq::{HandlerError, Message, OutboxStore, RetryPolicy};
 use testkit::eventually;
 use tokio::sync::{Barrier, Notify};
 
-use super::{Handled, SOON, Shop, Transaction, handle, settled, take_effect};
+use super::{Handled, SOON, Shop, Transaction, database, handle, settled, take_effect};
 use crate::support::record;
 
 // promise: BX-8, ID-3
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_error_panic_or_timeout_rolls_back() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let outbox = shop.outbox.clone();
     let handler = move |message: Message<String>, mut transaction: Transaction| {
         let outbox = outbox.clone();
@@ -54,9 +54,9 @@ async fn handler_error_panic_or_timeout_rolls_back() {
     shop.assert_no_open_transaction(&shop.database.pool).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retry_does_not_contend_with_previous_attempt() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
         take_effect(&mut transaction, &message).await?;
         if message.attempt() < 5 {
@@ -74,9 +74,9 @@ async fn retry_does_not_contend_with_previous_attempt() {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropped_consumer_rolls_back_and_next_handles() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let pool = shop.database.another_pool().await;
     let begun = Arc::new(Notify::new());
     let began = Arc::clone(&begun);
@@ -100,9 +100,9 @@ async fn dropped_consumer_rolls_back_and_next_handles() {
     shop.assert_no_open_transaction(&pool).await;
 }
 
-#[tokio::test]
+#[database::test]
 async fn leaked_transaction_is_logged_and_rolled_back() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let kept = Arc::new(Mutex::new(Vec::new()));
     let keep = Arc::clone(&kept);
@@ -133,12 +133,9 @@ async fn leaked_transaction_is_logged_and_rolled_back() {
     shop.assert_no_open_transaction(&pool).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::server_test(flavor = "multi_thread", worker_threads = 2)]
 async fn swapped_transactions_fail_both_handlers() {
-    let Some(shop) = Shop::open().await else { return };
-    if !shop.database.allows_concurrent_writers() {
-        return;
-    }
+    let shop = Shop::open().await;
     let (places, both) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Barrier::new(2)));
     let handler = move |message: Message<String>, mut transaction: Transaction| {
         let (places, both) = (Arc::clone(&places), Arc::clone(&both));

@@ -17,13 +17,14 @@ use testkit::eventually;
 use tokio::sync::{Barrier, Notify};
 
 use super::{
-    Db, Idempotency, KILL, MOMENT, SOON, Shop, Transaction, execute, handle, settled, take_effect,
+    Db, Idempotency, KILL, MOMENT, SOON, Shop, Transaction, database, execute, handle, settled,
+    take_effect,
 };
 
 // promise: BX-7
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_wait_while_table_is_unavailable() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handle).await.unwrap();
     shop.send("o-0").await;
     settled(&consumer, 1).await;
@@ -45,12 +46,9 @@ async fn messages_wait_while_table_is_unavailable() {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::server_test(flavor = "multi_thread", worker_threads = 2)]
 async fn deadlock_reruns_handler_without_using_attempt() {
-    let Some(shop) = Shop::open().await else { return };
-    if !shop.database.allows_concurrent_writers() {
-        return;
-    }
+    let shop = Shop::open().await;
     shop.database.execute("CREATE TABLE stock (id INT PRIMARY KEY, n INT NOT NULL)").await;
     shop.database.execute("INSERT INTO stock VALUES (1, 0), (2, 0)").await;
     let runs = Arc::new(AtomicU32::new(0));
@@ -81,9 +79,9 @@ async fn deadlock_reruns_handler_without_using_attempt() {
     assert_eq!(shop.database.text("sum(n)", "FROM stock").await.unwrap(), "4");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_aborted_during_close_is_rerun() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let (begun, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (began, goes, runs) = (Arc::clone(&begun), Arc::clone(&go), AtomicU32::new(0));
     let handler = move |message: Message<String>, transaction: Transaction| {
@@ -104,9 +102,9 @@ async fn handler_aborted_during_close_is_rerun() {
     assert_eq!((shop.ready("").await, shop.ready(".dlq").await), (0, 0));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn endless_conflict_becomes_handler_failure() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let runs = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&runs);
     let handler = move |message: Message<String>, mut transaction: Transaction| {
@@ -129,9 +127,9 @@ async fn endless_conflict_becomes_handler_failure() {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::server_test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_session_uses_no_attempt_and_doubles_nothing() {
-    let (Some(shop), Some(kill)) = (Shop::open().await, KILL) else { return };
+    let (shop, kill) = (Shop::open().await, KILL.unwrap());
     let runs = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&runs);
     let handler = move |message: Message<String>, mut transaction: Transaction| {
@@ -211,10 +209,10 @@ impl TransactionalStore for LosesAnswer {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unknown_commit_outcome_is_resolved_on_redelivery() {
     for commits in [true, false] {
-        let Some(shop) = Shop::open().await else { return };
+        let shop = Shop::open().await;
         let store =
             LosesAnswer { store: shop.store.clone(), commits, lost: AtomicBool::new(false) };
         let consumer = shop.consumer().start_in_transaction(store, handle).await.unwrap();
@@ -228,9 +226,9 @@ async fn unknown_commit_outcome_is_resolved_on_redelivery() {
 }
 
 /// The network is slow enough that each cancellation hits a different step.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_begin_or_commit_keeps_connection_usable() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let (proxy, pool) = shop.database.distant_pool().await;
     if let Some(proxy) = &proxy {
         proxy.delay(Duration::from_millis(8));

@@ -15,11 +15,11 @@ use super::{
 };
 
 // promise: BX-8, ID-19
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn writes_outbox_and_confirmation_commit_together() {
-    for broker in [Some(format!("memory://{}", unique("tx"))), testkit::amqp_url()] {
-        let Some(broker) = broker else { continue };
-        let Some(shop) = Shop::open_at(&broker).await else { return };
+    for broker in [format!("memory://{}", unique("tx")), testkit::amqp_url()] {
+        let shop = Shop::open_at(&broker).await;
         let shipped = unique("shipped");
         shop.mq.declare_queue(&Queue::new(&*shipped)).await.unwrap();
         let runs = Arc::new(AtomicU32::new(0));
@@ -62,10 +62,10 @@ async fn writes_outbox_and_confirmation_commit_together() {
 }
 
 // promise: BX-8, ID-11
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn racing_deliveries_apply_once_at_any_isolation() {
     const ORDERS: usize = 40;
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     for isolation in ["SELECT 1", super::SERIALIZABLE] {
         shop.database.execute("DELETE FROM effects").await;
         shop.database.execute("DELETE FROM acemq_idempotency").await;
@@ -101,9 +101,9 @@ async fn racing_deliveries_apply_once_at_any_isolation() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_handlers_than_connections_all_complete() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let unprepared = shop.database.pool_without_prepared_statements().await;
     for pool in [shop.database.pool_of_one().await, unprepared.clone()] {
         shop.database.execute("DELETE FROM acemq_idempotency").await;
@@ -132,9 +132,9 @@ async fn more_handlers_than_connections_all_complete() {
     assert_eq!(database::prepared_statements(&unprepared).await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn payload_key_deduplicates_across_message_ids() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let builder = shop.consumer().idempotency_key(|message| message.payload().clone());
     let consumer = builder.start_in_transaction(shop.store.clone(), handle).await.unwrap();
     for id in ["id-1", "id-2"] {
@@ -147,9 +147,9 @@ async fn payload_key_deduplicates_across_message_ids() {
     assert_eq!(shop.database.text("message_id", key).await, Some(shop.key("o-1")));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_keeps_session_lock_wait_and_savepoints() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let handler = async |message: Message<String>, mut transaction: Transaction| {
         if let Some((asked, usual)) = LOCK_WAIT {
             let wait: String = sqlx::query_scalar(asked).fetch_one(&mut *transaction).await?;
@@ -177,9 +177,9 @@ async fn handler_keeps_session_lock_wait_and_savepoints() {
 }
 
 // promise: BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_ending_its_transaction_is_rejected() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
         take_effect(&mut transaction, &message).await?;
         if message.payload() == "savepoint" {
@@ -200,9 +200,9 @@ async fn handler_ending_its_transaction_is_rejected() {
     shop.assert_no_open_transaction(&shop.database.pool).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_transactional_start_fails_with_reason() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let missing = Idempotency::new(shop.database.pool.clone()).table("no_such_table").unwrap();
     let error = shop.consumer().start_in_transaction(missing.clone(), handle).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
@@ -216,9 +216,9 @@ async fn invalid_transactional_start_fails_with_reason() {
     assert_eq!(error.kind(), ErrorKind::Config);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn close_waits_for_handler_and_commit() {
-    let Some(shop) = Shop::open().await else { return };
+    let shop = Shop::open().await;
     let (begun, go) = (Arc::new(tokio::sync::Notify::new()), Arc::new(tokio::sync::Notify::new()));
     let (began, goes) = (Arc::clone(&begun), Arc::clone(&go));
     let handler = move |message, transaction| {

@@ -1,14 +1,14 @@
 //! Consumer processes that are killed at arbitrary points.
 
 use std::{
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
     time::Duration,
 };
 
 use acemq::{Client, ConsumerBuilder, Message, OutboxStore, StartConsumer};
 use testkit::eventually;
 
-use super::{Idempotency, Outbox, Pool, SOON, Shop, Transaction, take_effect};
+use super::{Idempotency, Outbox, Pool, SOON, Shop, Transaction, database, take_effect};
 
 /// Tells a child process where to consume: the broker, the queue and the database.
 const CHILD: &str = "ACEMQ_TEST_TRANSACTION_CHILD";
@@ -34,11 +34,8 @@ fn start(mq: &Client, consumer: ConsumerBuilder<String>, pool: &Pool) -> StartCo
     consumer.start_in_transaction(Idempotency::new(pool.clone()), handler)
 }
 
-/// Does nothing, unless it runs in a child process.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn consumes_until_it_is_killed() {
-    let Ok(task) = std::env::var(CHILD) else { return };
-    let [broker, queue, database] = *task.split(' ').collect::<Vec<_>>() else { return };
+async fn consume_until_killed(task: &str) {
+    let [broker, queue, database] = task.split(' ').collect::<Vec<_>>().try_into().unwrap();
     let pool = Pool::connect(database).await.unwrap();
     let mq = acemq::connect(broker).await.unwrap();
     let _consumer = start(&mq, mq.consumer::<String>(queue), &pool).await.unwrap();
@@ -46,9 +43,7 @@ async fn consumes_until_it_is_killed() {
 }
 
 fn child(task: &str) -> Child {
-    let test = module_path!().split_once("::").unwrap().1;
-    Command::new(std::env::current_exe().unwrap())
-        .args([&format!("{test}::consumes_until_it_is_killed"), "--exact", "--nocapture"])
+    testkit::rerun_this_test()
         .env(CHILD, task)
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -57,10 +52,14 @@ fn child(task: &str) -> Child {
 }
 
 // promise: BX-8, ID-19, ID-18
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn killed_consumers_apply_each_effect_once() {
-    let Some(broker) = testkit::amqp_url() else { return };
-    let Some(shop) = Shop::open_at(&broker).await else { return };
+    if let Ok(task) = std::env::var(CHILD) {
+        return consume_until_killed(&task).await;
+    }
+    let broker = testkit::amqp_url();
+    let shop = Shop::open_at(&broker).await;
     let ids: Vec<_> = (0..ORDERS).map(|n| format!("o-{n}")).collect();
     for id in &ids {
         // A resend, as after a lost confirm.

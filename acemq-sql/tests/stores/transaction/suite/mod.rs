@@ -39,17 +39,17 @@ pub(super) struct Shop {
 }
 
 impl Shop {
-    pub(super) async fn open() -> Option<Self> {
+    pub(super) async fn open() -> Self {
         Self::open_at(&format!("memory://{}", unique("shop"))).await
     }
 
-    pub(super) async fn open_at(broker: &str) -> Option<Self> {
-        let database = Database::create().await?;
+    pub(super) async fn open_at(broker: &str) -> Self {
+        let database = Database::create().await;
         database.execute("CREATE TABLE effects (id VARCHAR(64) NOT NULL)").await;
         let (store, outbox) = (database.idempotency().await, database.outbox().await);
         let (mq, queue) = (acemq::connect(broker).await.unwrap(), unique("orders"));
         mq.declare_queue(&Queue::new(&*queue).dead_letters()).await.unwrap();
-        Some(Self { database, store, outbox, mq, queue })
+        Self { database, store, outbox, mq, queue }
     }
 
     pub(super) fn consumer(&self) -> ConsumerBuilder<String> {

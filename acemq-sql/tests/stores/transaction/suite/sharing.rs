@@ -7,7 +7,9 @@ use sqlx::{AssertSqlSafe, Connection as _};
 use testkit::eventually;
 use tokio::sync::Semaphore;
 
-use super::{COMMITS, Db, Idempotency, LOCK_WAIT, Pool, SOON, Shop, Transaction, settled};
+use super::{
+    COMMITS, Db, Idempotency, LOCK_WAIT, Pool, SOON, Shop, Transaction, database, settled,
+};
 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");
 const IS_MYSQL: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"MySQL");
@@ -57,10 +59,10 @@ async fn handle(
 }
 
 impl Sharing {
-    async fn start() -> Option<Self> {
-        let shop = Shop::open().await?;
+    async fn start() -> Self {
+        let shop = Shop::open().await;
         let pool = shop.database.pool.clone();
-        Some(Self::on(shop, pool).await)
+        Self::on(shop, pool).await
     }
 
     pub(in super::super) async fn on(mut shop: Shop, pool: Pool) -> Self {
@@ -75,17 +77,17 @@ impl Sharing {
     /// Handles one batch. On a busy machine a handler can exceed the time limit, so this repeats
     /// until none has.
     pub(in super::super) async fn in_time(
-        start: impl AsyncFn() -> Option<Self>,
+        start: impl AsyncFn() -> Self,
         orders: &str,
         (acknowledged, rejected): (u64, u64),
-    ) -> Option<Self> {
+    ) -> Self {
         for _ in 0..50 {
             let (log, _logging) = testkit::logs::of_this_thread();
-            let it = start().await?;
+            let it = start().await;
             it.batch(orders).await;
             it.settled(acknowledged, rejected).await;
             if log.lines_with(&["a handler took longer"]).is_empty() {
-                return Some(it);
+                return it;
             }
         }
         panic!("no batch ran in time");
@@ -122,30 +124,30 @@ impl Sharing {
 }
 
 // promise: BX-13
-#[tokio::test]
+#[database::test]
 async fn shared_transaction_commits_once_and_skips_duplicates() {
     let start = async || {
-        let it = Sharing::start().await?;
-        it.shop.write_row("done", "CONFIRMED", super::database::FUTURE).await;
-        Some(it)
+        let it = Sharing::start().await;
+        it.shop.write_row("done", "CONFIRMED", database::FUTURE).await;
+        it
     };
-    let Some(it) = Sharing::in_time(start, "a done savepoint a b", (5, 0)).await else { return };
+    let it = Sharing::in_time(start, "a done savepoint a b", (5, 0)).await;
     assert_eq!((it.calls(), it.effects().await), ("a savepoint b".into(), "a b savepoint".into()));
     assert_eq!(it.consumer.counters().duplicates, 2);
 }
 
 // promise: BX-13, BX-14
-#[tokio::test]
+#[database::test]
 async fn failed_shared_transaction_rolls_back_and_others_apply_once() {
-    let Some(it) = Sharing::in_time(Sharing::start, "a fail b", (2, 1)).await else { return };
+    let it = Sharing::in_time(Sharing::start, "a fail b", (2, 1)).await;
     assert_eq!(it.calls(), if IS_MYSQL { "a fail b" } else { "a fail a fail b" });
     assert_eq!(it.effects().await, "a b");
 }
 
 // promise: BX-14
-#[tokio::test]
+#[database::test]
 async fn handler_cannot_commit_keys_of_other_messages() {
-    let Some(it) = Sharing::in_time(Sharing::start, "a commit b", (2, 1)).await else { return };
+    let it = Sharing::in_time(Sharing::start, "a commit b", (2, 1)).await;
     assert_eq!(it.calls(), if IS_MYSQL { "a commit b" } else { "a commit a commit b" });
     // By itself it does commit, and is dead-lettered for that.
     assert_eq!(it.effects().await, "a b commit");
@@ -153,26 +155,26 @@ async fn handler_cannot_commit_keys_of_other_messages() {
 }
 
 // promise: BX-14
-#[tokio::test]
+#[database::test]
 async fn own_rollback_in_shared_transaction_dead_letters_one_message() {
-    let Some(it) = Sharing::in_time(Sharing::start, "a rollback b", (2, 1)).await else { return };
+    let it = Sharing::in_time(Sharing::start, "a rollback b", (2, 1)).await;
     assert_eq!(it.effects().await, "a b");
     assert!(it.shop.dead_letter_reason().await.contains("has ended the transaction"));
 }
 
-#[tokio::test]
+#[database::test]
 async fn only_mysql_warns_that_it_cannot_share() {
     let (log, _logging) = testkit::logs::of_this_thread();
-    let Some(it) = Sharing::start().await else { return };
+    let it = Sharing::start().await;
     it.batch("a b").await;
     it.settled(2, 0).await;
     assert_eq!(log.lines_with(&["cannot share transactions"]).len(), usize::from(IS_MYSQL));
 }
 
-#[tokio::test]
+#[database::test]
 async fn swallowed_error_in_shared_transaction_loses_no_other_write() {
     for orders in ["a b swallow", "a swallow b"] {
-        let Some(it) = Sharing::start().await else { return };
+        let it = Sharing::start().await;
         it.batch(orders).await;
         // PostgreSQL aborts the transaction at the error.
         let expected = if IS_POSTGRES { "a b" } else { "a b swallow" };
@@ -185,10 +187,10 @@ async fn swallowed_error_in_shared_transaction_loses_no_other_write() {
     }
 }
 
-#[tokio::test]
+#[database::test]
 async fn shared_transaction_leaves_session_unchanged() {
     for (orders, acknowledged, rejected) in [("a b", 2, 0), ("a fail", 1, 1)] {
-        let Some(shop) = Shop::open().await else { return };
+        let shop = Shop::open().await;
         let pool = shop.database.pool_of_one().await;
         let it = Sharing::on(shop, pool.clone()).await;
         it.batch(orders).await;

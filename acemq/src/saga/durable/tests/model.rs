@@ -298,6 +298,7 @@ mod soak {
     use super::*;
 
     #[tokio::test(start_paused = true)]
+    #[ignore = "soak"]
     async fn every_scenario_holds_for_more_seeds() {
         for seed in 100..300 {
             for scenario in [LONG_OUTAGES, REPLICAS, CRASHES] {

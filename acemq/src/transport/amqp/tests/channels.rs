@@ -94,21 +94,23 @@ async fn exhaust_channels(url: &str, most: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn url_channel_max_rejects_only_extra_channel() {
     for (_, url) in testkit::brokers() {
         exhaust_channels(&format!("{url}?channel_max=4"), 4).await;
     }
 }
 
-async fn own(version: BrokerVersion, config: &str) -> Option<OwnBroker> {
+async fn own(version: BrokerVersion, config: &str) -> OwnBroker {
     let config = config.to_owned();
     OwnBroker::start_with(BrokerOptions { version, config, ..BrokerOptions::default() }).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn broker_channel_max_rejects_only_extra_channel() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
-        let Some(broker) = own(version, "channel_max = 8").await else { continue };
+        let broker = own(version, "channel_max = 8").await;
         exhaust_channels(&broker.url(), 8).await;
         // The lower of the client's and the broker's limit applies.
         exhaust_channels(&format!("{}?channel_max=3", broker.url()), 3).await;
@@ -118,8 +120,9 @@ async fn broker_channel_max_rejects_only_extra_channel() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn zero_channel_max_is_unlimited() {
-    let Some(broker) = own(BrokerVersion::V4, "channel_max = 0").await else { return };
+    let broker = own(BrokerVersion::V4, "channel_max = 0").await;
     let link = dial(&format!("{}?channel_max=0", broker.url())).await;
     let queue = declare(&link, Headers::new()).await;
     let subscribed = (0..100).map(|_| link.subscribe(of(&queue)));
@@ -129,8 +132,9 @@ async fn zero_channel_max_is_unlimited() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn publish_without_a_channel_for_the_exchange_check_is_sent_unchecked() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     let link = dial(&format!("{url}?channel_max=1")).await;
     let key = testkit::unique("key");
     let failure = verdict(send(&link, message("amq.direct", &key, "m-1"))).await.unwrap_err();
@@ -144,8 +148,9 @@ async fn publish_without_a_channel_for_the_exchange_check_is_sent_unchecked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn empty_queue_name_on_a_reused_channel_names_no_queue() {
-    let Some(url) = testkit::amqp4_url() else { return };
+    let url = testkit::amqp4_url();
     let link = dial(&url).await;
     let queue = declare(&link, Headers::new()).await;
     link.delete_queue("").await.unwrap();
@@ -159,6 +164,7 @@ async fn empty_queue_name_on_a_reused_channel_names_no_queue() {
 /// Churns channels with consumers that are closed, cancelled midway or closed by the broker, and
 /// with requests that succeed, fail or are dropped.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn channel_churn_leaks_no_channels() {
     const TURNS: usize = 5_000;
     for (_, url) in testkit::brokers() {
@@ -223,9 +229,10 @@ async fn channel_churn_leaks_no_channels() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn vhost_limits_are_limit_reached_errors() {
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
-        let Some(broker) = own(version, "").await else { continue };
+        let broker = own(version, "").await;
         let link = dial(&broker.url()).await;
         let first = declare(&link, Headers::new()).await;
         broker.ctl(&["set_vhost_limits", "-p", "/", r#"{"max-queues": 1}"#]).await;
@@ -269,8 +276,9 @@ async fn vhost_limits_are_limit_reached_errors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn node_connection_max_is_limit_reached() {
-    let Some(broker) = own(BrokerVersion::V4, "connection_max = 1").await else { return };
+    let broker = own(BrokerVersion::V4, "connection_max = 1").await;
     let link = dial(&broker.url()).await;
     let error = AmqpTransport::new(&broker.url()).unwrap().dial(options()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::LimitReached, "{error:?}");

@@ -43,6 +43,7 @@ async fn requeued_after_close(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn acked_messages_are_not_redelivered_after_close() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -60,6 +61,7 @@ async fn acked_messages_are_not_redelivered_after_close() {
 
 /// Each ack has its own frame, because the oldest delivery stays unsettled.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn close_ordered_loses_no_ack_and_keeps_order() {
     const COUNT: usize = 1_200;
     for (_, url) in testkit::brokers() {
@@ -115,6 +117,7 @@ async fn close_ordered_loses_no_ack_and_keeps_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn single_acks_reach_the_broker_without_further_traffic() {
     const PREFETCH: u16 = 64;
     for (_, url) in testkit::brokers() {
@@ -141,6 +144,7 @@ async fn single_acks_reach_the_broker_without_further_traffic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn deleted_queue_ends_only_its_consumer() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -161,6 +165,7 @@ async fn deleted_queue_ends_only_its_consumer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn cancelled_consumer_drains_buffer_then_ends() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -192,6 +197,7 @@ async fn cancelled_consumer_drains_buffer_then_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn dropped_consumer_requeues_and_ignores_stale_acks() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -219,6 +225,7 @@ async fn dropped_consumer_requeues_and_ignores_stale_acks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn broker_channel_close_is_lost_with_reason() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -237,6 +244,7 @@ async fn broker_channel_close_is_lost_with_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn channel_ids_are_reused_after_crossed_close() {
     for (_, url) in testkit::brokers() {
         let link = dial(&format!("{url}?channel_max=4")).await;
@@ -253,8 +261,9 @@ async fn channel_ids_are_reused_after_crossed_close() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn exclusive_consumer_blocks_second_consumer() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     let link = dial(&url).await;
     let queue = declare(&link, Headers::new()).await;
     let exclusive = Subscription {

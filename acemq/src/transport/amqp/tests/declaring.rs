@@ -27,6 +27,7 @@ fn conflict(error: &Error) -> (&str, &str, &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn queue_conflict_names_differing_property() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -59,6 +60,7 @@ async fn queue_conflict_names_differing_property() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn exchange_type_mismatch_is_conflict() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -84,6 +86,7 @@ async fn exchange_type_mismatch_is_conflict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn missing_queue_is_not_found_but_deletable() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -119,6 +122,7 @@ async fn missing_queue_is_not_found_but_deletable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn foreign_exclusive_queue_is_refused() {
     for (_, url) in testkit::brokers() {
         let (link, other) = (dial(&url).await, dial(&url).await);
@@ -136,6 +140,7 @@ async fn foreign_exclusive_queue_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn failed_declare_does_not_affect_in_flight_sends() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -154,8 +159,9 @@ async fn failed_declare_does_not_affect_in_flight_sends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn oversized_queue_name_is_rejected_locally() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     let link = dial(&url).await;
     let long = "x".repeat(256);
     let error = link.declare_queue(&spec(&long)).await.unwrap_err();
@@ -166,8 +172,9 @@ async fn oversized_queue_name_is_rejected_locally() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn cancelled_requests_leak_no_channels() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     // Room for the publishing channel and three more.
     let link = dial(&format!("{url}?channel_max=4")).await;
     for _ in 0..50 {
@@ -184,8 +191,9 @@ async fn cancelled_requests_leak_no_channels() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn not_found_does_not_leak_to_reused_channel() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     // So few channel numbers that they are reused constantly.
     let link = dial(&format!("{url}?channel_max=20")).await;
     for _ in 0..100 {

@@ -90,9 +90,10 @@ async fn unreachable_host_is_connect_error() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn refused_login_distinguishes_password_and_vhost() {
     for version in [testkit::BrokerVersion::V3, testkit::BrokerVersion::V4] {
-        let Some(broker) = Node::managed(version).await else { continue };
+        let broker = Node::managed(version).await;
         broker.ctl(&["add_vhost", "shop"]).await;
         let at = broker.url();
         let at = at.split_once('@').unwrap().1;
@@ -125,6 +126,7 @@ async fn refused_login_distinguishes_password_and_vhost() {
 const CHILD: &str = "ACEMQ_TEST_TLS_CHILD_URL";
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn server_certificate_needs_host_and_trusted_ca() {
     if let Ok(url) = std::env::var(CHILD) {
         // In the child process, which trusts the broker's CA.
@@ -136,16 +138,14 @@ async fn server_certificate_needs_host_and_trusted_ca() {
         return;
     }
     let options = BrokerOptions { tls: true, ..BrokerOptions::default() };
-    let Some(broker) = Node::shared(options).await else { return };
+    let broker = Node::shared(options).await;
     let url = broker.tls_url();
     let error = refused(&url).await;
     assert_eq!(error.kind(), ErrorKind::Tls, "{error:?}");
     // The plain port does not speak TLS.
     let error = refused(&broker.url().replace("amqp://", "amqps://")).await;
     assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
-    let name = "transport::amqp::tests::dialling::server_certificate_needs_host_and_trusted_ca";
-    let child = tokio::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", name, "--nocapture"])
+    let child = tokio::process::Command::from(testkit::rerun_this_test())
         .env(CHILD, &url)
         .env("SSL_CERT_FILE", broker.ca_file())
         .output();
@@ -154,8 +154,9 @@ async fn server_certificate_needs_host_and_trusted_ca() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn stalled_peer_fails_publishes_and_consumers() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     let proxy = Proxy::in_front_of(&url).await;
     let link = dial(&format!("{}?heartbeat=1", proxy.url_for(&url))).await;
     let queue = declare(&link, Headers::new()).await;
@@ -184,6 +185,7 @@ async fn stalled_peer_fails_publishes_and_consumers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn lost_connection_ends_link_and_releases_permits() {
     for (_, url) in testkit::brokers() {
         let mut proxy = Proxy::in_front_of(&url).await;
@@ -217,8 +219,9 @@ async fn lost_connection_ends_link_and_releases_permits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn dropped_or_closed_link_closes_socket() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     let broker = url.split_once('@').unwrap().1.split('/').next().unwrap().to_owned();
     for close in [true, false] {
         // A local proxy, to observe both sockets closing.
@@ -243,8 +246,9 @@ async fn dropped_or_closed_link_closes_socket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn link_closes_cleanly_right_after_consumers() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     let other = dial(&url).await;
     let queue = declare(&other, Headers::new()).await;
     for _ in 0..20 {
@@ -265,8 +269,9 @@ async fn link_closes_cleanly_right_after_consumers() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
 fn link_fails_fast_after_runtime_shutdown() {
-    let Some(url) = testkit::amqp_url() else { return };
+    let url = testkit::amqp_url();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (link, channel) = runtime.block_on(async {
         let link = dial(&url).await;
@@ -284,8 +289,9 @@ fn link_fails_fast_after_runtime_shutdown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn alarm_blocks_link_and_close_is_bounded() {
-    let Some(broker) = OwnBroker::start().await else { return };
+    let broker = OwnBroker::start().await;
     let link = dial(&broker.url()).await;
     let queue = declare(&link, Headers::new()).await;
     let mut state = link.state();

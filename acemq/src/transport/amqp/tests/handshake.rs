@@ -60,6 +60,7 @@ async fn handshake_failure_names_cause() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn oversized_token_names_initial_frame_max() {
     let token = "t".repeat(9_000);
     for (_, url) in testkit::brokers() {

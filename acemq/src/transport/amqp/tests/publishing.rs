@@ -8,6 +8,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn published_message_arrives_unchanged() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -59,6 +60,7 @@ async fn assert_returns_match_publishes(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn unroutable_return_is_never_misattributed() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -79,6 +81,7 @@ async fn unroutable_return_is_never_misattributed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn missing_exchange_fails_only_its_messages() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -110,6 +113,7 @@ async fn missing_exchange_fails_only_its_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn exchange_deleted_mid_burst_spares_other_messages() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -186,6 +190,7 @@ async fn fanout(link: &Arc<dyn Link>, queue: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn every_header_type_round_trips() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -252,6 +257,7 @@ async fn between_neighbours(link: &Arc<dyn Link>, queue: &str, poison: Outgoing)
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn invalid_publish_is_rejected_before_write() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -293,6 +299,7 @@ async fn invalid_publish_is_rejected_before_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn headers_just_under_frame_max_are_published() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -321,6 +328,7 @@ async fn headers_just_under_frame_max_are_published() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn broker_refusal_fails_only_offending_publish() {
     for (_, url) in testkit::brokers() {
         let transport = AmqpTransport::new(&url).unwrap();
@@ -359,6 +367,7 @@ async fn broker_refusal_fails_only_offending_publish() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn empty_and_large_bodies_round_trip() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -382,6 +391,7 @@ async fn empty_and_large_bodies_round_trip() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn full_queue_nacks_publish() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -399,6 +409,7 @@ async fn full_queue_nacks_publish() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn publishes_from_one_task_keep_order() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;

@@ -57,6 +57,7 @@ async fn pass_on(client: TlsStream<TcpStream>, broker: TcpStream) -> io::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn tls_link_close_sends_close_notify() {
     for (_, url) in testkit::brokers() {
         let authority = Authority::new("the authority");

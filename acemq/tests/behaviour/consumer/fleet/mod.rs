@@ -23,13 +23,13 @@ fn replica_entry() -> String {
 }
 
 async fn on_rabbitmq_4(test: impl AsyncFnOnce(Broker)) {
-    if let Some(broker) = Broker::rabbitmq(testkit::amqp4_url()) {
-        broker.run(|broker| test(broker)).await;
-    }
+    let broker = Broker::rabbitmq(testkit::amqp4_url());
+    broker.run(|broker| test(broker)).await;
 }
 
 // promise: RT-7
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn retries_after_a_reconnect_cause_no_redelivery() {
     if let Ok(config) = std::env::var(CONFIG) {
         return replica::run(serde_json::from_str(&config).unwrap()).await;
@@ -83,7 +83,6 @@ async fn five_restarts(
 }
 
 async fn restarts_keep_order(broker: Broker, queue: (usize, fn(Queue) -> Queue)) {
-    let Some(_) = testkit::python() else { return };
     for signal in [Signal::TERM, Signal::KILL] {
         let run = |kind| five_restarts(&broker, kind, queue, signal);
         let (pika, plain, ordered) =
@@ -100,12 +99,14 @@ async fn restarts_keep_order(broker: Broker, queue: (usize, fn(Queue) -> Queue))
 
 // promise: OR-6
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn restarts_of_the_only_consumer_keep_order_like_pika() {
     on_rabbitmq_4(async |broker| restarts_keep_order(broker, (1, |queue| queue)).await).await;
 }
 
 // promise: OR-6
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn restarts_of_a_single_active_consumer_keep_order_like_pika() {
     let queue = Queue::single_active_consumer;
     on_rabbitmq_4(async |broker| restarts_keep_order(broker, (REPLICAS, queue)).await).await;
@@ -113,6 +114,7 @@ async fn restarts_of_a_single_active_consumer_keep_order_like_pika() {
 
 // promise: RT-6
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn twelve_unrelated_crashes_dead_letter_nothing() {
     on_rabbitmq_4(async |broker| {
         let hang = tempfile::NamedTempFile::new().unwrap();
@@ -137,6 +139,7 @@ async fn twelve_unrelated_crashes_dead_letter_nothing() {
 
 // promise: RT-6
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn poison_is_dead_lettered_alone_by_every_kind_of_consumer() {
     async fn run(broker: &Broker, kind: Kind) {
         let config = Config { kind, work_millis: 5, ..Config::default() };
@@ -159,6 +162,7 @@ async fn poison_is_dead_lettered_alone_by_every_kind_of_consumer() {
 
 // promise: RT-3
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn unavailable_dlq_loses_and_blocks_nothing() {
     on_rabbitmq_4(async |broker| {
         let mut fleet = Fleet::new(&broker, Config::default(), |it| it.delivery_limit(3)).await;

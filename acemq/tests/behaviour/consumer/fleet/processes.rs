@@ -84,11 +84,13 @@ impl Fleet {
         let config = serde_json::to_string(&self.config).unwrap();
         let mut command;
         if self.config.kind == Kind::Pika {
-            command = Command::new(testkit::python().unwrap());
+            command = Command::new(testkit::python());
             command.args([concat!(env!("CARGO_MANIFEST_DIR"), "/tests/peers/replica.py"), &config]);
         } else {
             command = Command::new(std::env::current_exe().unwrap());
-            command.args(["--exact", &super::replica_entry(), "--nocapture"]).env(CONFIG, config);
+            command
+                .args(["--ignored", "--exact", &super::replica_entry(), "--nocapture"])
+                .env(CONFIG, config);
         }
         command.env("ACEMQ_SKIP_MESSAGES", &self.skip_messages);
         self.replicas.push(command.stdout(Stdio::null()).kill_on_drop(true).spawn().unwrap());

@@ -32,6 +32,7 @@ async fn assert_only_one_skipped(mut fleet: Fleet) {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn rolling_restart_skips_only_the_listed_message() {
     on_rabbitmq_4(async |broker| {
         let (mut fleet, entry) = blocked_by(&broker, Kind::RetryForever, HOPELESS).await;
@@ -49,6 +50,7 @@ async fn rolling_restart_skips_only_the_listed_message() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn listed_message_that_crashes_the_process_joins_no_batch() {
     on_rabbitmq_4(async |broker| {
         let (mut fleet, entry) = blocked_by(&broker, Kind::RetryForeverInBatches, POISON).await;
@@ -61,6 +63,7 @@ async fn listed_message_that_crashes_the_process_joins_no_batch() {
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn one_restart_skips_every_message_of_a_key_or_type() {
     on_rabbitmq_4(async |broker| {
         let config = Config { kind: Kind::RetryForever, ..Config::default() };
