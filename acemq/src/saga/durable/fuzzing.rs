@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use super::{cause::FailureCause, journal::Journal};
+use super::journal::{Journal, cause::FailureCause};
 
 /// Checks that any journal that parses can be finished, whether its steps succeed or fail, and
 /// round-trips after every action.

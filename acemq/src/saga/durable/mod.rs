@@ -4,82 +4,57 @@
 //! [`DurableSaga::run`] or a worker's `poller` claims it, and `runner` takes it through the steps
 //! of its `definition`. Start reading at `Runner::run`. `notify`, `cancel` and `route_reply` change the
 //! row from the caller's transaction, as `locked` explains.
+//!
+//! A folder imports only from those listed before it:
+//!
+//! - `store`: the row, and the traits that persist it.
+//! - `journal`: an instance's progress, and the decisions on it that need no I/O.
+//! - `steps`: a saga's steps, their functions and what those receive.
+//! - `engine`: leases an instance, runs its attempts and saves their outcomes.
+//! - `instances`: lists and resolves instances, for operators.
+//! - `worker`: polls for due instances, and reports its health.
+//! - `calls`: `run`, `notify`, `cancel` and the other calls of an application.
+//! - `builder`: adds each kind of step, and validates the list.
 
-mod attempt;
 mod builder;
-mod cancel;
-mod cancellation;
-mod cause;
-mod claims;
-mod context;
-mod default_retries;
-mod definition;
+mod calls;
 mod engine;
-mod entry;
-mod filter;
 #[cfg(all(any(test, fuzzing), feature = "_management"))]
 pub(crate) mod fuzzing;
-mod gauges;
-mod halt;
-mod hook;
-mod input;
-mod instance;
 mod instances;
 mod journal;
-mod journal_json;
-mod key;
-mod lease;
-mod locked;
-mod memory;
-mod message_step;
-mod notify;
-mod pivot;
-mod poller;
-mod presets;
-mod progress;
-mod reply;
-mod result;
-mod retired;
-mod retry_budget;
-mod route_reply;
-mod runner;
-mod saga;
-mod signal;
-mod status;
-mod step_fn;
+mod steps;
 mod store;
-mod stranded;
-mod testing;
 #[cfg(test)]
 mod tests;
-mod transaction;
-mod transactional_attempt;
-mod transition;
-mod validation;
-mod wait_step;
 mod worker;
-mod worker_state;
 
 pub use self::{
-    builder::{DurableSagaBuilder, DurableStepBuilder},
-    cancel::CancelOutcome,
-    cause::FailureCause,
-    context::StepContext,
-    filter::SagaFilter,
-    hook::SagaFailure,
-    instance::{SagaInstance, SagaStep, SagaStepStatus, StepAttempts},
-    instances::{SagaInstances, SagaResolution},
-    memory::MemorySagaStore,
-    message_step::MessageStep,
-    notify::NotifyOutcome,
-    presets::TransactionalStep,
-    reply::ReplyOutcome,
-    saga::{DurableSaga, SagaBegun},
-    status::SagaStatus,
+    builder::{
+        DurableSagaBuilder, DurableStepBuilder, hook::SagaFailure, message_step::MessageStep,
+        presets::TransactionalStep,
+    },
+    calls::{
+        cancel::CancelOutcome,
+        notify::NotifyOutcome,
+        reply::ReplyOutcome,
+        saga::{DurableSaga, SagaBegun},
+    },
+    instances::{
+        SagaInstances, SagaResolution,
+        filter::SagaFilter,
+        instance::{SagaInstance, SagaStep, SagaStepStatus, StepAttempts},
+    },
+    journal::cause::FailureCause,
+    steps::context::StepContext,
     store::{
         ClaimedSaga, NewSaga, SagaClaim, SagaNext, SagaQuery, SagaStore, SagaWrite, StoredSaga,
+        memory::MemorySagaStore,
+        status::SagaStatus,
+        transaction::{JoinsTransaction, TransactionalSagaStore},
     },
-    transaction::{JoinsTransaction, TransactionalSagaStore},
-    worker::{SagaWorker, SagaWorkerBuilder},
-    worker_state::{SagaWorkerCounters, SagaWorkerState},
+    worker::{
+        SagaWorker, SagaWorkerBuilder,
+        worker_state::{SagaWorkerCounters, SagaWorkerState},
+    },
 };

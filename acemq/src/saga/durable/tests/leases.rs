@@ -5,7 +5,7 @@ use std::future::pending;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{store::Down, *};
-use crate::saga::durable::{
+use crate::saga::durable::engine::{
     lease::{Fencing, LeasedInstance, SaveError},
     retry_budget::RetryBudget,
 };

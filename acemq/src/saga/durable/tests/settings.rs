@@ -81,7 +81,7 @@ async fn duration_max_age_lists_and_purges_nothing() {
 fn default_reply_timeout_outlasts_relay_leases_and_subscriber_retries() {
     let relays = 2 * crate::OutboxRelay::DEFAULT_LEASE;
     let slowest = relays + crate::consume::Presets::longest_handling();
-    assert!(message_step::DEFAULT_REPLY_TIMEOUT > slowest, "{slowest:?}");
+    assert!(builder::message_step::DEFAULT_REPLY_TIMEOUT > slowest, "{slowest:?}");
 }
 
 #[test]

@@ -1,0 +1,9 @@
+//! The handle of a durable saga, and the calls that an application makes on it.
+
+pub(super) mod cancel;
+mod locked;
+pub(super) mod notify;
+pub(super) mod reply;
+mod route_reply;
+pub(super) mod saga;
+mod testing;

@@ -1,0 +1,220 @@
+//! An attempt whose effects commit in one transaction with the saga's progress.
+
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use tokio::time::{Instant, timeout};
+
+use super::{
+    attempt::{Attempt, AttemptOutcome},
+    lease::{Fencing, WriteStatus},
+    retry_budget::RetryBudget,
+    transition::Transition,
+};
+use crate::saga::durable::{
+    journal::{cause::FailureCause, progress::Failure},
+    steps::step_fn::{CallOutcome, StepTransaction, TransactionalFn},
+    store::{SagaNext, SagaStore},
+};
+use crate::{
+    error::{Error, ErrorKind, HandlerError, chain},
+    handler::CommitError,
+    runtime::{Backoff, store_call::bounded_as},
+    saga::attempts::{AttemptError, guarded},
+};
+
+/// The number of runs after which a conflict defers the step or fails the attempt.
+const MAX_RUNS: u32 = 5;
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(80);
+/// After this, the transaction is dropped, and ends with its connection.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay for a step that keeps conflicting with other transactions.
+const DEFERRAL: Duration = Duration::from_secs(1);
+
+pub(crate) struct TransactionalAttempt<'a, S> {
+    attempt: Attempt<'a, S>,
+    function: &'a dyn TransactionalFn<S>,
+    input: &'a str,
+    /// The timeout of each run.
+    timeout: Duration,
+    budget: RetryBudget,
+}
+
+/// The outcome of one transaction.
+enum RunOutcome {
+    Ended(AttemptOutcome),
+    Failed(HandlerError),
+    /// The database rolled it back. A rerun uses no attempt.
+    Conflict(HandlerError),
+}
+
+impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
+    pub(crate) fn new(
+        attempt: Attempt<'a, S>,
+        function: &'a dyn TransactionalFn<S>,
+        input: &'a str,
+        budget: RetryBudget,
+    ) -> Self {
+        Self { timeout: attempt.timeout(), attempt, function, input, budget }
+    }
+
+    /// Runs the function in a transaction, and reruns it after a conflict.
+    pub(crate) async fn run(&self) -> AttemptOutcome {
+        let Attempt { instance, action, .. } = self.attempt;
+        let engine = instance.engine;
+        let (mut runs, mut backoff) = (1, Backoff::new(MIN_BACKOFF, MAX_BACKOFF));
+        let error = loop {
+            let started = Instant::now();
+            let error = match instance.while_renewing(Fencing::Fenced, self.run_once()).await {
+                None => return AttemptOutcome::LeaseLost,
+                Some(RunOutcome::Ended(outcome)) => return outcome,
+                Some(RunOutcome::Failed(error)) => break error,
+                Some(RunOutcome::Conflict(error)) => error,
+            };
+            if runs == MAX_RUNS {
+                // A longer run may have conflicted with its own lease renewal, and always will.
+                if started.elapsed() < instance.definition.settings.renewal_interval()
+                    && self.function.is_contention(&engine.store, error.cause())
+                {
+                    return self.defer();
+                }
+                break error;
+            }
+            tracing::info!(
+                saga = %engine.saga, id = %instance.id, runs, reason = %error,
+                "the database rolled back the transaction of {}; retrying", action.noun()
+            );
+            backoff.pause().await;
+            runs += 1;
+        };
+        self.attempt.fail_with(&error, false)
+    }
+
+    /// Begins a transaction, calls the function, and commits or rolls back.
+    async fn run_once(&self) -> RunOutcome {
+        let store = &self.attempt.instance.engine.store;
+        let began_at = self.attempt.instance.now();
+        let begin = || self.function.begin(store, self.timeout);
+        let mut transaction = match self.budget.retry("begin a transaction", begin).await {
+            Ok(transaction) => transaction,
+            Err(error) => return RunOutcome::Ended(AttemptOutcome::StoreFailed(error)),
+        };
+        let call = async { transaction.call(self.input, self.attempt.context()).await };
+        let result = guarded(self.timeout, call).await;
+        match result {
+            Ok(CallOutcome::Output(None)) => {
+                roll_back(transaction).await;
+                RunOutcome::Ended(self.attempt.after_fruitless_check(began_at))
+            }
+            Ok(CallOutcome::Output(_)) if self.attempt.injects_rerun() => {
+                roll_back(transaction).await;
+                RunOutcome::Ended(self.attempt.rerun())
+            }
+            Ok(CallOutcome::Output(Some(output))) => self.commit(transaction, output).await,
+            Ok(CallOutcome::UnreadableInput(error)) => {
+                let outcome = self.attempt.on_unreadable_input(&error);
+                roll_back(transaction).await;
+                RunOutcome::Ended(outcome)
+            }
+            Ok(CallOutcome::UnwritableOutput(error)) => {
+                roll_back(transaction).await;
+                self.fail_for_good(format!("the step's output cannot be stored: {error}"), false)
+            }
+            Err(AttemptError { error, in_doubt: was_interrupted }) => {
+                let is_conflict = transaction.is_conflict(error.cause());
+                // After a timeout or panic a statement may be running, so it is only dropped.
+                let is_lost = !was_interrupted && roll_back(transaction).await;
+                // A rerun would forget the doubt.
+                if (is_conflict || is_lost) && !error.is_fatal() && !error.is_in_doubt() {
+                    RunOutcome::Conflict(error)
+                } else {
+                    RunOutcome::Failed(error)
+                }
+            }
+        }
+    }
+
+    /// Commits the step's writes together with the transition.
+    async fn commit(
+        &self,
+        transaction: Box<dyn StepTransaction<S> + '_>,
+        output: String,
+    ) -> RunOutcome {
+        let Attempt { instance, action, .. } = self.attempt;
+        let engine = instance.engine;
+        let mut journal = instance.journal.clone();
+        journal.record_success(action, output, instance.now());
+        let write = instance.definition.next_write(
+            &mut journal,
+            instance.now(),
+            self.attempt.is_stopping(),
+        );
+        let transition = Transition { journal, write };
+        let sent_at = Instant::now();
+        let committed = |transition| RunOutcome::Ended(AttemptOutcome::Committed(transition));
+        let claim = instance.claim.current();
+        instance.claim.record_sent(&transition.write);
+        let commit = || transaction.commit(&claim, &transition.write).map(Ok);
+        let error = match bounded_as("commit a step", commit).await {
+            Ok(Ok(true)) => {
+                instance.claim.record_lease(sent_at);
+                return committed(transition);
+            }
+            // The check below finds out whether this process has the newer token.
+            Ok(Ok(false)) => CommitError::Unknown(Error::new(
+                ErrorKind::Store,
+                "cannot commit a step: the lease has expired or was revoked",
+            )),
+            Ok(Err(error)) => error,
+            Err(error) => CommitError::Unknown(error),
+        };
+        let (CommitError::RolledBack(cause) | CommitError::Unknown(cause)) = &error;
+        tracing::info!(
+            saga = %engine.saga, id = %instance.id, error = %cause,
+            "the commit of {} failed or has an unknown outcome", action.noun()
+        );
+        let (error, in_doubt) = match error {
+            CommitError::RolledBack(error) => (error, false),
+            CommitError::Unknown(error) => {
+                match instance.verify_write(&transition.write, self.budget).await {
+                    Ok(WriteStatus::Applied) => return committed(transition),
+                    // After a permanent error, the step may have ended the transaction itself.
+                    Ok(WriteStatus::NotApplied) => (error, true),
+                    Ok(WriteStatus::ClaimLost) => {
+                        return RunOutcome::Ended(AttemptOutcome::LeaseLost);
+                    }
+                    Err(error) => return RunOutcome::Ended(AttemptOutcome::StoreFailed(error)),
+                }
+            }
+        };
+        if error.is_transient() {
+            RunOutcome::Conflict(HandlerError::transient(error))
+        } else {
+            self.fail_for_good(chain(&error), in_doubt && !action.is_compensation())
+        }
+    }
+
+    /// Fails without a retry, although the function has not refused.
+    fn fail_for_good(&self, reason: String, in_doubt: bool) -> RunOutcome {
+        RunOutcome::Ended(self.attempt.fail(Failure::fatal(FailureCause::Failed, reason, in_doubt)))
+    }
+
+    /// Releases the instance briefly, without using an attempt.
+    fn defer(&self) -> AttemptOutcome {
+        let Attempt { instance, action, .. } = self.attempt;
+        tracing::info!(
+            saga = %instance.engine.saga, id = %instance.id,
+            "{} keeps conflicting with other transactions; deferring it", action.noun()
+        );
+        let mut journal = instance.journal.clone();
+        journal.cancel_attempt(action);
+        let write = journal.to_write(Some(action), SagaNext::After(DEFERRAL));
+        AttemptOutcome::Unsaved(Transition { journal, write })
+    }
+}
+
+/// Returns whether the connection was lost.
+async fn roll_back<S>(transaction: Box<dyn StepTransaction<S> + '_>) -> bool {
+    timeout(ROLLBACK_TIMEOUT, transaction.roll_back()).await.unwrap_or(false)
+}

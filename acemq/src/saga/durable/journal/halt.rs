@@ -1,0 +1,38 @@
+//! Reports an instance that can neither continue nor be undone.
+
+use super::{Journal, cause::FailureCause};
+use crate::error::{Error, ErrorKind};
+
+/// The step at which an instance has halted.
+pub(crate) struct Halt<'j> {
+    step: &'j str,
+    cause: FailureCause,
+    reason: &'j str,
+}
+
+impl<'j> Halt<'j> {
+    /// `None` unless the instance has halted.
+    pub(crate) fn of(journal: &'j Journal) -> Option<Self> {
+        let entry = &journal.steps[journal.current_step().filter(|_| journal.halted)?];
+        let cause = journal.cause().unwrap_or(FailureCause::Failed);
+        Some(Self { step: &entry.name, cause, reason: entry.action.reason() })
+    }
+
+    pub(crate) fn log(&self, key: &str) {
+        let Self { step, cause, reason } = self;
+        tracing::error!(
+            key, step, %cause, reason,
+            "saga halted; nothing is undone, because its pivot may have happened. Fix the cause and \
+             run `acemq saga resume`"
+        );
+    }
+
+    pub(crate) fn to_error(&self, key: &str) -> Error {
+        let Self { step, reason, .. } = self;
+        let text = format!(
+            "cannot finish saga {key}: it has halted at the step \"{step}\": {reason}; nothing is \
+             undone, because its pivot may have happened. Fix the cause and run `acemq saga resume`"
+        );
+        Error::new(ErrorKind::Halted, text)
+    }
+}
