@@ -18,10 +18,15 @@ const ACYCLIC: [&str; 7] =
 const DRIVER_LAYERS: [&str; 9] =
     ["frame", "address", "error", "limits", "connection", "channel", "link", "dial", "fuzzing"];
 
+/// The layers within `saga::durable`, lowest first.
+const SAGA_LAYERS: [&str; 9] =
+    ["store", "journal", "steps", "engine", "instances", "worker", "calls", "builder", "fuzzing"];
+
 #[test]
 fn imports_follow_layers_without_cycles() {
     let graph = layered("acemq", &["tests", "conformance"]);
-    check_driver_layers(&file_graph(&graph, "crate::transport::amqp"));
+    check_layers(&file_graph(&graph, "crate::transport::amqp"), &DRIVER_LAYERS);
+    check_layers(&file_graph(&graph, "crate::saga::durable"), &SAGA_LAYERS);
     for root in ACYCLIC {
         check_acyclic(file_graph(&graph, &format!("crate::{root}")));
     }
@@ -67,10 +72,10 @@ fn layered(package: &str, test_modules: &[&str]) -> Graph {
     graph
 }
 
-fn check_driver_layers(files: &Graph) {
+fn check_layers(files: &Graph, layers: &[&str]) {
     let layer = |file: &ModulePath| match file.get(3) {
-        Some(name) => DRIVER_LAYERS.iter().position(|layer| layer == name).expect("a known layer"),
-        None => DRIVER_LAYERS.len(),
+        Some(name) => layers.iter().position(|layer| layer == name).expect("a known layer"),
+        None => layers.len(),
     };
     for (file, imports) in files {
         for import in imports {
