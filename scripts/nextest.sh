@@ -23,7 +23,7 @@ prepare_nextest() {
     PATH=$nextest_home/bin:$PATH
 }
 
-# ./test and ./test --quick build only the library and the demo, with the features that they test.
+# ./test builds only the library and the demo, with the features that it tests.
 library=(--package=acemq --package=acemq-sql --package=order-flow --features=order-flow/postgres)
 library_targets='acemq/unit --lib
 acemq/behaviour --test=behaviour
@@ -31,7 +31,11 @@ acemq-sql/unit --lib
 acemq-sql/stores --test=stores
 order-flow/demo --test=demo'
 
-tests_workspace() { [[ $tier != default && $tier != quick ]]; }
+tests_workspace() { [ "$tier" != default ]; }
+
+# Includes the ignored tests, except those that write the records of a release or need the previous one.
+every_test=(--include-ignored --skip released::print --skip generate:: --skip rollback::
+    --skip round::second --skip saga_worker::)
 
 # Prints cargo's flags for the targets of this tier, or for those that can contain a name.
 # Without a flag, cargo builds the whole workspace with its examples.
@@ -54,11 +58,13 @@ build_tests() {
     flags=$(target_flags "$@" | sort -u)
     [ -n "$flags" ] || [ $# -eq 0 ] || fail "no test matches $*"
     for flag in $flags; do selection+=("$flag"); done
-    cargo-nextest nextest list "${selection[@]}" --cargo-quiet \
+    cargo-nextest nextest list "${selection[@]}" \
         --list-type binaries-only --message-format json >"${scratch:?}/binaries.json"
 }
 
-nextest() { cargo-nextest nextest "$1" --binaries-metadata "$scratch/binaries.json" "${@:2}"; }
+nextest() {
+    cargo-nextest nextest "$1" --binaries-metadata "$scratch/binaries.json" "${@:2}" -- "${every_test[@]}"
+}
 
 # Prints each test of a profile as "PACKAGE/TARGET::PATH FILTERSET". The target of unit tests is `unit`.
 list_tests() {
@@ -79,43 +85,47 @@ default_tier_has() {
     for name in "$@"; do
         [ "$name" != doctests ] && [ -n "$(target_flags "$name")" ] || return 1
     done
-    step "Build" build_tests "$@"
+    step "Build" with_progress build_tests "$@"
     list_tests default >"$scratch/tests" || exit
     for name in "$@"; do [ -n "$(matching "$name")" ] || return 1; done
 }
 
-# Fails if ./test runs a test that CI does not, or if ./test NAME would not build a test's target.
-check_selection() {
-    list_tests default | grep -F "$(cut -d' ' -f1 <<<"$library_targets" | sed 's/$/::/')" | sort >"$scratch/default"
-    list_tests ci | sort >"$scratch/ci"
-    comm -23 "$scratch/default" "$scratch/ci" | cut -d' ' -f1 | sed 's/^/not in --ci: /' | { ! grep .; } &&
-        list_tests all | cut -d' ' -f1 | python3 "$scripts/test_targets.py" --check
+# Fails if ./test NAME would not build a test's target.
+check_selection() { list_tests all | cut -d' ' -f1 | python3 "$scripts/test_targets.py" --check; }
+
+# Runs a profile: run_profile PROFILE [OPTION…]
+run_profile() {
+    local run=(nextest run --test-threads "$RUST_TEST_THREADS" --profile "$@")
+    if [ -n "${times?}" ]; then "${run[@]}" --status-level pass 2>&1; else with_progress "${run[@]}"; fi
 }
 
-# Runs a tier, or its tests whose ID contains a name: run_tests PROFILE TIMES [NAME…]
+# Runs a tier, or its tests whose ID contains a name: run_tests PROFILE [NAME…]
 run_tests() {
-    local options=(--profile "$1" --test-threads "$RUST_TEST_THREADS") name filter status=0
-    if [ -n "$2" ] || [ $# -gt 2 ]; then options+=(--status-level pass); fi
-    [ $# -eq 2 ] || list_tests "$1" >"$scratch/tests" || return
-    for name in "${@:3}"; do
+    local filters=() name
+    [ $# -eq 1 ] || list_tests "$1" >"$scratch/tests" || return
+    for name in "${@:2}"; do
         matching "$name" >"$scratch/filters"
         [ -s "$scratch/filters" ] || fail "no test matches $name"
-        while read -r filter; do options+=("-E$filter"); done <"$scratch/filters"
+        mapfile -t -O ${#filters[@]} filters <"$scratch/filters"
     done
+    times=$times${2:+yes} run_profile "$1" "${filters[@]/#/-E}"
+}
 
-    # A test without its server returns early, which nextest counts as a pass.
-    local left_out=$scratch/left-out
-    : >"$left_out"
-    ACEMQ_TEST_LEFT_OUT=$left_out nextest run "${options[@]}" 2>&1 || status=$?
-    if [ -s "$left_out" ]; then
-        if tests_workspace || [ $# -gt 2 ]; then sort -u "$left_out"; fi
-        echo "$(cut -d' ' -f3 "$left_out" | sort -u | grep -c .) of the passed tests lacked a server, and ran without it or not at all."
-    fi
-    return $status
+# Runs the tests of ./test with only the servers that it has, so that CI notices if one needs more.
+run_default_tier() {
+    hide_other_servers
+    run_profile default
+}
+
+# Runs the tests that this tier adds to ./test.
+run_other_tiers() {
+    local filters
+    list_tests default >"$scratch/default" && list_tests "$tier" >"$scratch/tests" || return
+    mapfile -t filters < <(grep -vxFf "$scratch/default" "$scratch/tests" | cut -d' ' -f2)
+    run_profile "$tier" "${filters[@]/#/-E}"
 }
 
 # Repeats the stores' suites, which are compiled only for MariaDB, on MySQL.
 run_suites_on_mysql() {
-    ACEMQ_TEST_MYSQL_AS_MARIADB=1 nextest run --profile all --test-threads "$RUST_TEST_THREADS" \
-        -E 'binary(stores) & test(/::mariadb::(server|setup|suite)::/)' 2>&1
+    ACEMQ_TEST_MYSQL_AS_MARIADB=1 run_profile all -E 'binary(stores) & test(/::mariadb::(server|setup|suite)::/)'
 }

@@ -46,7 +46,7 @@ require_gnu_tools() {
     done
     [ -z "$lacking" ] || fail "These tools are missing: ${lacking#, }.
 On macOS, run brew install bash coreutils util-linux, and put bash, coreutils' libexec/gnubin and
-util-linux's bin first on PATH. ./test --quick needs none of them."
+util-linux's bin first on PATH. cargo test needs none of them."
 }
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
@@ -138,7 +138,13 @@ start_own_servers() {
     # Most tests of RabbitMQ 3 run on any version. The tier leaves out the others by name.
     : "${ACEMQ_TEST_AMQP_URL:=$ACEMQ_TEST_AMQP4_URL}"
     export ACEMQ_TEST_AMQP_URL ACEMQ_TEST_AMQP4_URL ACEMQ_TEST_POSTGRES_URL
-    export ACEMQ_TEST_REQUIRE=rabbitmq,rabbitmq4,postgres ACEMQ_TEST_NO_SERVERS=1
+    hide_other_servers
+}
+
+# Makes a test fail if it needs more than the shared RabbitMQ and PostgreSQL.
+hide_other_servers() {
+    unset ACEMQ_TEST_{MARIADB_URL,MYSQL_URL,NODE_MODULES,PROMTOOL,PYTHON}
+    export ACEMQ_TEST_NO_SERVERS=1
 }
 
 stop_servers() {
@@ -171,7 +177,7 @@ start_shared_servers() {
     export ACEMQ_TEST_AMQP_URL ACEMQ_TEST_AMQP4_URL ACEMQ_TEST_POSTGRES_URL ACEMQ_TEST_MARIADB_URL
 }
 
-# Whether this is ./test --ci or --all. Only these run the checks and the console's browser tests.
+# Whether this is ./test --ci or --all. Only these run the checks.
 runs_checks() { [[ ${tier:-} == ci || ${tier:-} == all ]]; }
 
 # The same, plus the tools that only the tests need.
@@ -181,10 +187,11 @@ start_servers() {
     prepare_node
     prepare_mysql
     prepare_promtool
-    if can_install; then install_packages_for pgbouncer h2; fi
+    if can_install; then install_packages_for pgbouncer h2 chromium; fi
     if can_install; then install_nginx; fi
-    if runs_checks && can_install; then install_packages_for chromium; fi
-    require_servers
+    prepare_chaos || say NOTE "the tests of clusters need root and network namespaces"
+    if rabbitmq4_is_installed; then export ACEMQ_TEST_RABBITMQ4_ROOT=$rabbitmq4_root; fi
+    print_servers
 }
 
 # Sets `missing` to the servers that are neither configured nor reachable.
@@ -222,35 +229,13 @@ prepare_chaos() {
     in_namespaces sh -c 'ip link add type bridge && ip link add type veth'
 }
 
-# Lists the servers without which a test fails: all of the shared ones, and for tests
-# that start their own the programs that are installed here.
-require_servers() {
-    local require=rabbitmq,rabbitmq4,postgres,mariadb,mysql,python,node
-    if [ -x /usr/lib/rabbitmq/bin/rabbitmq-server ]; then
-        require+=,own-rabbitmq
-    fi
-    if compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null; then
-        require+=,own-postgres
-    fi
-    [ -z "${ACEMQ_TEST_MYSQL_ROOT:-}" ] || require+=,own-mysql
-    [ ! -x /usr/sbin/pgbouncer ] || require+=,pgbouncer
-    [ -n "$(packages_for h2)" ] || require+=,h2
-    [ -z "${ACEMQ_TEST_PROMTOOL:-}" ] || require+=,promtool
-    [ ! -x /usr/sbin/nginx ] || require+=,nginx
-    if runs_checks; then require+=,chromium; fi
-    if prepare_chaos; then require+=,namespaces; fi
-    if rabbitmq4_is_installed; then
-        export ACEMQ_TEST_RABBITMQ4_ROOT=$rabbitmq4_root
-        require+=,own-rabbitmq4
-    fi
-    export ACEMQ_TEST_REQUIRE=$require
+print_servers() {
     local name
     for name in AMQP AMQP4 POSTGRES MARIADB; do
         name=ACEMQ_TEST_${name}_URL
         # Without the credentials.
         say "${!name%%:*}" "$name at ${!name##*@}"
     done
-    say required "$require"
     local version
     version=$(broker_version "$rabbitmq_port") || true
     if [ "$ACEMQ_TEST_AMQP_URL" = "amqp://guest:guest@127.0.0.1:$rabbitmq_port" ]; then
@@ -275,19 +260,18 @@ print_own_servers_plan() {
 # Prints what a tier of ./test will install, start and create. Changes nothing.
 print_plan() {
     local tier=$1 missing=() needs=() packages name
-    case $tier in
-    quick) return ;;
-    default) print_own_servers_plan && return ;;
-    esac
+    if [ "$tier" = default ]; then
+        print_own_servers_plan
+        return
+    fi
     if [ "$tier" != lints ]; then
         find_missing
-        needs=("${missing[@]}" pgbouncer h2 nginx)
+        needs=("${missing[@]}" pgbouncer h2 nginx chromium)
         if python_is_missing || mysql_is_missing; then needs+=(python); fi
         if node_is_missing; then needs+=(node); fi
         if in_namespaces true; then needs+=(chaos); fi
     fi
     [ "$tier" = selected ] || needs+=(shellcheck python node)
-    if runs_checks; then needs+=(chromium); fi
     [ "$tier" != all ] || needs+=(valgrind)
     packages=$(packages_for "${needs[@]}" | sort -u | paste -sd' ' -)
     if can_install && [ -n "$packages" ]; then say "will install" "with apt: $packages"; fi

@@ -33,7 +33,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: /bin/bash ./test --quick
+      - run: cargo test --locked
       - run: cargo run --locked -p acemq-cli -- --version
 
   # The other tests need testkit, which is Unix only.
