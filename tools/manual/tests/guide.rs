@@ -4,6 +4,7 @@
 
 mod broadcast;
 mod clients;
+mod permissions;
 mod recipes;
 
 use std::time::Duration;

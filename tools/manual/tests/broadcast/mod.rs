@@ -1,5 +1,7 @@
 //! Runs the recipe for an event that every replica hears.
 
+mod outage;
+
 use acemq::management::Management;
 use testkit::{BrokerVersion, Proxy, VirtualHost, eventually};
 
