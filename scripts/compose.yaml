@@ -22,9 +22,11 @@ services:
     image: postgres:17
     ports: ["127.0.0.1:5432:5432"]
     environment:
-      POSTGRES_USER: acemq_test
       POSTGRES_PASSWORD: acemq_test
-      POSTGRES_DB: acemq_test
+    # The user may create databases. A superuser could not test missing privileges.
+    configs:
+      - source: postgres-user
+        target: /docker-entrypoint-initdb.d/user.sql
     healthcheck:
       test: pg_isready --host 127.0.0.1 --username acemq_test
       interval: 2s
@@ -45,6 +47,10 @@ services:
       retries: 60
 
 configs:
+  postgres-user:
+    content: |
+      CREATE ROLE acemq_test LOGIN CREATEDB PASSWORD 'acemq_test';
+      CREATE DATABASE acemq_test OWNER acemq_test;
   mariadb-user:
     content: |
       CREATE DATABASE acemq_test;
