@@ -1,21 +1,21 @@
-//! Compares the API of the last three releases, which includes that of the older ones, with `docs/api`.
+//! Compares `released/api`, the record of what any release has promised, with `docs/api`.
 
 use std::{collections::BTreeSet, fs, path::Path};
-
-use crate::{FIFTH, FOURTH, SIXTH, released};
 
 /// The prefix of items with `#[doc(hidden)]`.
 const HIDDEN: &str = "hidden ";
 
-/// Drops the modules from our own paths, since rustdoc lists an item where it is documented and not
-/// everywhere it can be imported. `management` stays: its names repeat those of other modules.
+/// Drops the modules from our own paths. A signature names a type by any one of its public paths, or
+/// by the private file that defines it, and both may change. [`public_paths`] covers the modules.
+/// `management` stays: its names repeat those of other modules.
 fn normalize(line: &str) -> String {
     let is_module = |name: &str| {
-        name != "management" && name.chars().all(|c| c.is_ascii_lowercase() || c == '_')
+        name != "management" && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_'))
     };
     let mut normal = String::new();
     for part in line.split_inclusive("::") {
-        let is_ours = normal.ends_with("acemq::") || normal.ends_with("acemq_sql::");
+        let is_ours =
+            ["acemq::", "acemq::management::", "acemq_sql::"].iter().any(|it| normal.ends_with(it));
         if !(is_ours && part.strip_suffix("::").is_some_and(is_module)) {
             normal.push_str(part);
         }
@@ -38,22 +38,7 @@ fn sort_auto_bounds(line: String) -> String {
     format!("{item} where {}", bounds.join(", "))
 }
 
-/// Puts the default in place of the stores' parameter `D`, which programs before 0.1.2 leave out.
-fn with_default_source(line: &str) -> String {
-    if !line.contains("acemq_sql::Sql") {
-        return line.to_owned();
-    }
-    line.replace(", D: acemq_sql::TransactionSource<DB>", "")
-        .replace("TransactionSource<DB>>::", "TransactionSource>::")
-        .replace(
-            "<D as acemq_sql::TransactionSource>::Transaction",
-            "acemq_sql::HandlerTransaction<DB>",
-        )
-        .replace("<D as acemq_sql::TransactionSource>::Hold", "acemq_sql::TransactionHold<DB>")
-        .replace("<DB, D>", "<DB>")
-}
-
-/// The compiler checks what `with_default_source` assumes.
+/// Programs before 0.1.2 leave out the stores' parameter `D`, whose default the listing does not show.
 #[expect(dead_code, reason = "it only has to compile")]
 fn default_source_has_released_types<DB: acemq_sql::SqlDatabase>() {
     use std::marker::PhantomData;
@@ -78,27 +63,7 @@ fn default_source_has_released_types<DB: acemq_sql::SqlDatabase>() {
     );
 }
 
-/// Puts the default in place of the sagas' parameter `State`, which programs before 0.1.3 leave out.
-fn with_default_state(line: &str) -> String {
-    let generic = ["DurableSagaBuilder", "DurableStepBuilder", "StepContext", "TransactionalStep"];
-    let mut line = line.to_owned();
-    if !generic.iter().any(|name| line.contains(name)) {
-        return line;
-    }
-    for bounds in [
-        ": core::marker::Send + core::marker::Sync + 'static",
-        ": core::marker::Send + core::marker::Sync",
-        ": core::marker::Sync + core::marker::Send",
-        "",
-    ] {
-        for before in [" where ", ", "] {
-            line = line.replace(&format!("{before}State{bounds}"), "");
-        }
-    }
-    line.replace("<State>", "")
-}
-
-/// The compiler checks what `with_default_state` assumes.
+/// Programs before 0.1.3 leave out the sagas' parameter `State`.
 #[expect(dead_code, reason = "it only has to compile")]
 fn default_state_has_released_types(
     store: acemq::MemorySagaStore,
@@ -116,6 +81,25 @@ fn reply_outcome_is_send_and_sync() -> impl Send + Sync {
 /// The path at the start of `text`, without generics or a trailing colon.
 fn path(text: &str) -> &str {
     text.split([' ', '<', '(']).next().unwrap_or(text).trim_end_matches(':')
+}
+
+/// Every path that a program can import: those of the items directly in a public module.
+fn public_paths<'a>(lines: impl Iterator<Item = &'a str> + Clone) -> BTreeSet<&'a str> {
+    let modules: BTreeSet<_> = lines.clone().filter_map(|it| it.strip_prefix("pub mod ")).collect();
+    let declared = lines.filter_map(|line| {
+        let (_attributes, declaration) = line.split_once("pub ")?;
+        declaration.split(' ').find(|word| word.contains("::")).map(path)
+    });
+    declared
+        .filter(|path| path.rsplit_once("::").is_some_and(|(parent, _)| modules.contains(parent)))
+        .collect()
+}
+
+/// The released paths whose item was removed or moved to another module.
+fn lost_paths<'a>(old: &'a str, new: &'a str) -> Vec<&'a str> {
+    let old = public_paths(old.lines().filter(|line| !line.starts_with(HIDDEN)));
+    let new = public_paths(new.lines().map(|line| line.trim_start_matches(HIDDEN)));
+    old.difference(&new).copied().collect()
 }
 
 /// The first release had this narrower bound, which the newest listing does not show.
@@ -172,17 +156,46 @@ fn breaking_changes(old: &str, new: &str) -> Vec<String> {
 
 #[test]
 fn released_api_has_no_breaking_changes() {
-    let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/api");
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     for file in ["acemq.txt", "acemq-sql.txt"] {
-        let listing = fs::read_to_string(current.join(file)).unwrap();
-        let with_state = listing.lines().map(with_default_state).collect::<Vec<_>>().join("\n");
-        let with_both = with_state.lines().map(with_default_source).collect::<Vec<_>>().join("\n");
-        for (release, new) in [(FOURTH, with_both), (FIFTH, with_state), (SIXTH, listing)] {
-            let old = fs::read_to_string(released(release, "api").join(file)).unwrap();
-            let changes = breaking_changes(&old, &new);
-            assert!(changes.is_empty(), "{file} breaks {release}:\n{}", changes.join("\n"));
-        }
+        let old = fs::read_to_string(package.join("released/api").join(file)).unwrap();
+        let new = fs::read_to_string(package.join("../../docs/api").join(file)).unwrap();
+        let lost = lost_paths(&old, &new);
+        assert!(lost.is_empty(), "{file} lacks released paths:\n{}", lost.join("\n"));
+        let changes = breaking_changes(&old, &new);
+        assert!(changes.is_empty(), "{file} has breaking changes:\n{}", changes.join("\n"));
     }
+}
+
+#[test]
+fn moving_public_item_is_reported() {
+    let modules = "pub mod acemq\npub mod acemq::consume\npub mod acemq::publish\n";
+    for (item, path) in [
+        ("pub struct acemq::consume::Router<S, K: acemq::Kind>", "acemq::consume::Router"),
+        ("#[non_exhaustive] pub enum acemq::consume::Ack", "acemq::consume::Ack"),
+        ("pub trait acemq::consume::Store: core::marker::Send", "acemq::consume::Store"),
+        ("pub type acemq::consume::Tag = u64", "acemq::consume::Tag"),
+        ("pub const acemq::consume::LIMIT: u8", "acemq::consume::LIMIT"),
+        ("pub async fn acemq::consume::start(u8)", "acemq::consume::start"),
+        ("pub mod acemq::consume::router", "acemq::consume::router"),
+    ] {
+        let old = format!("{modules}{item}\n");
+        let moved = item.replace("consume", "publish");
+        assert_eq!(lost_paths(&old, &format!("{modules}{moved}")), [path]);
+        assert!(lost_paths(&old, &format!("{old}{moved}")).is_empty(), "re-exported {path}");
+        assert!(lost_paths(&old, &format!("{modules}{HIDDEN}{item}")).is_empty(), "hidden {path}");
+    }
+}
+
+#[test]
+fn moving_private_file_is_not_reported() {
+    let old = "pub mod acemq_sql\n\
+               impl acemq::saga::private::SagaStore for acemq_sql::Store\n\
+               pub fn acemq_sql::routes() -> acemq::management::private::Routes\n\
+               pub fn acemq_sql::private::Open<T>::close(self)\n";
+    let new = old.replace("private", "folder::file_2");
+    assert!(lost_paths(old, &new).is_empty());
+    assert!(breaking_changes(old, &new).is_empty());
 }
 
 #[test]
@@ -209,5 +222,4 @@ fn only_breaking_changes_are_reported() {
     let with_hidden = format!("{old}hidden required acemq::Store::get");
     assert_eq!(breaking_changes(old, &with_hidden).len(), 1);
     assert!(breaking_changes(&with_hidden, &with_hidden).is_empty());
-    assert!(breaking_changes(old, &old.replace("acemq::", "acemq::topic::store::")).is_empty());
 }
