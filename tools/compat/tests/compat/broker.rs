@@ -14,11 +14,13 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn queued_messages_arrive_on_rabbitmq_3() -> Result<()> {
     upgrade(BrokerVersion::V3).await
 }
 
 #[tokio::test]
+#[ignore = "needs RabbitMQ"]
 async fn queued_messages_arrive_on_rabbitmq_4() -> Result<()> {
     upgrade(BrokerVersion::V4).await
 }
@@ -26,7 +28,7 @@ async fn queued_messages_arrive_on_rabbitmq_4() -> Result<()> {
 async fn upgrade(version: BrokerVersion) -> Result<()> {
     // A private broker, because the scheduler's queues have fixed names.
     let options = BrokerOptions { version, ..BrokerOptions::default() };
-    let Some(broker) = OwnBroker::start_with(options).await else { return Ok(()) };
+    let broker = OwnBroker::start_with(options).await;
     let releases = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
     try_join_all(releases.map(|release| upgrade_from(release, &broker))).await.map(drop)
 }

@@ -15,30 +15,15 @@ use sqlx::{MySql, Pool, Postgres, Sqlite};
 use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE,
+    DEADLINE, parcels, portable,
     service::{
-        self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, TYPES, headers,
-        order,
+        self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, TYPES, emit,
     },
     snapshot::Snapshot,
     visits,
 };
 
 const HOUR: Duration = Duration::from_secs(3_600);
-
-/// Sends, schedules or records the order `$id` with the envelope that the tests expect.
-macro_rules! emit {
-    ($to:ident.$how:ident($($first:expr)?) $(.$option:ident($value:expr))*, $id:expr) => {
-        $to.$how($($first,)? &order($id))
-            $(.$option($value))*
-            .id($id)
-            .message_type("OrderPlaced")
-            .version(3)
-            .correlation_id("checkout")
-            .headers(headers())
-            .await?
-    };
-}
 
 fn fixture(name: &str) -> Result<PathBuf> {
     let directory = PathBuf::from(env::var_os("ACEMQ_FIXTURES").context("set ACEMQ_FIXTURES")?);
@@ -50,7 +35,7 @@ fn fixture(name: &str) -> Result<PathBuf> {
 #[ignore = "writes fixtures"]
 async fn messages() -> Result<()> {
     let claims = service::claim_check(fixture("claims")?).threshold(16);
-    let broker = OwnBroker::start().await.context("RabbitMQ is required")?;
+    let broker = OwnBroker::start().await;
     let mq = acemq::connect(broker.url()).client_name("shop").await?;
     service::declare(&mq).await?;
     let large = mq.publisher("", "large").codec(claims);
@@ -133,24 +118,46 @@ async fn crash(broker: &OwnBroker, mq: &acemq::Client) -> Result<()> {
 #[tokio::test]
 #[ignore = "writes fixtures"]
 async fn databases() -> Result<()> {
+    let tables = env::var("ACEMQ_FIXTURE_TABLES").unwrap_or_default();
+    let tables: Vec<_> = tables.split_whitespace().collect();
+
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("shop.db");
     let url = format!("sqlite:{}?mode=rwc", file.display());
-    write::<Sqlite>("sqlite.sql", &url, Command::new("sqlite3").arg(file).arg(".dump")).await?;
+    // The wildcard adds a table's indexes.
+    let patterns: Vec<_> = tables.iter().map(|table| format!("{table}%")).collect();
+    let mut dump = Command::new("sqlite3");
+    dump.arg(file).arg(format!(".dump {}", patterns.join(" ")));
+    write::<Sqlite>("sqlite.sql", &url, &mut dump).await?;
 
-    let postgres = PostgresDatabase::create().await.context("PostgreSQL is required")?;
-    let mut dump = Command::new("pg_dump");
-    dump.args(["--inserts", "--no-owner", postgres.url()]);
+    let postgres = PostgresDatabase::create().await;
+    let mut dump = pg_dump(postgres.url());
+    dump.args(tables.iter().map(|table| format!("--table={table}")));
     write::<Postgres>("postgres.sql", postgres.url(), &mut dump).await?;
 
-    let mariadb = MariaDbDatabase::create().await.context("MariaDB is required")?;
+    let mariadb = MariaDbDatabase::create().await;
     let url = url::Url::parse(mariadb.url())?;
     let mut dump = Command::new("mariadb-dump");
     dump.args(["--compact", "--skip-extended-insert", "--default-character-set=utf8mb4"])
         .args(["--host", url.host_str().context("no host")?, "--user", url.username()])
         .args(["--port", &url.port().unwrap_or(3306).to_string(), &url.path()[1..]])
+        .args(tables)
         .env("MYSQL_PWD", url.password().unwrap_or_default());
     write::<MySql>("mariadb.sql", mariadb.url(), &mut dump).await
+}
+
+#[tokio::test]
+#[ignore = "writes fixtures"]
+async fn portable_tables() -> Result<()> {
+    let postgres = PostgresDatabase::create().await;
+    portable::leave(postgres.url(), "").await?;
+    save("portable.sql", &mut pg_dump(postgres.url()))
+}
+
+fn pg_dump(url: &str) -> Command {
+    let mut dump = Command::new("pg_dump");
+    dump.args(["--inserts", "--no-owner", "--dbname", url]);
+    dump
 }
 
 async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Result<()> {
@@ -165,8 +172,13 @@ async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Re
     fill_doubts(&pool).await?;
     service::strand(&pool).await?;
     visits::leave(&pool, &mq, "").await?;
+    parcels::leave(&pool, "").await?;
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;
+    save(name, dump)
+}
+
+fn save(name: &str, dump: &mut Command) -> Result<()> {
     let output = dump.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     // Without comments, and without directives for the databases' own clients.

@@ -3,7 +3,9 @@
 mod api;
 mod broker;
 mod generate;
+mod parcels;
 mod paths;
+mod portable;
 mod rollback;
 mod round;
 mod saga_rollback;
@@ -28,6 +30,7 @@ const THIRD: &str = "11e4b77";
 const FOURTH: &str = "c7b16ed";
 const FIFTH: &str = "4076cc45";
 const SIXTH: &str = "b6ffca6a";
+const SEVENTH: &str = "5b9af1f5";
 
 fn released(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(name)

@@ -15,11 +15,11 @@ async fn previous_release_runs_between_two_runs_of_this_one() -> Result<()> {
     let previous = env::var_os("ACEMQ_PREVIOUS").context("run scripts/check-rollback")?;
     for version in [BrokerVersion::V3, BrokerVersion::V4] {
         let options = BrokerOptions { version, ..BrokerOptions::default() };
-        let broker = OwnBroker::start_with(options).await.context("RabbitMQ is required")?;
+        let broker = OwnBroker::start_with(options).await;
         let directory = tempfile::tempdir()?;
         let sqlite = format!("sqlite:{}/shop.db?mode=rwc", directory.path().display());
-        let postgres = PostgresDatabase::create().await.context("PostgreSQL is required")?;
-        let mariadb = MariaDbDatabase::create().await.context("MariaDB is required")?;
+        let postgres = PostgresDatabase::create().await;
+        let mariadb = MariaDbDatabase::create().await;
         let databases = [&sqlite, postgres.url(), mariadb.url()].join(" ");
 
         round::run(0, &broker.url(), &databases).await?;

@@ -15,7 +15,7 @@ use sqlx::{MySql, Pool, Postgres, Sqlite};
 use testkit::eventually;
 
 use crate::{
-    DEADLINE,
+    DEADLINE, parcels, portable,
     service::{self, DECADES, KEYS, Order, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TYPES, order},
     visits,
 };
@@ -38,7 +38,10 @@ pub(crate) async fn run(round: u32, broker: &str, databases: &str) -> Result<()>
         match url.split(':').next() {
             Some("sqlite") => tables(round, &mq, &Pool::<Sqlite>::connect(url).await?).await?,
             Some("mysql") => tables(round, &mq, &Pool::<MySql>::connect(url).await?).await?,
-            _ => tables(round, &mq, &Pool::<Postgres>::connect(url).await?).await?,
+            _ => {
+                tables(round, &mq, &Pool::<Postgres>::connect(url).await?).await?;
+                portable_tables(round, url).await?;
+            }
         }
     }
     Ok(mq.close().await?)
@@ -103,8 +106,17 @@ async fn tables<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Re
     sagas(round, mq, pool).await?;
     if let Some(before) = round.checked_sub(1) {
         visits::finish(pool, mq, &format!("{before}-")).await?;
+        parcels::finish(pool, &format!("{before}-")).await?;
     }
-    visits::leave(pool, mq, &format!("{round}-")).await
+    visits::leave(pool, mq, &format!("{round}-")).await?;
+    parcels::leave(pool, &format!("{round}-")).await
+}
+
+async fn portable_tables(round: u32, url: &str) -> Result<()> {
+    if let Some(before) = round.checked_sub(1) {
+        portable::finish(url, &format!("{before}-")).await?;
+    }
+    portable::leave(url, &format!("{round}-")).await
 }
 
 /// The messages of the earlier rounds are duplicates.

@@ -3,8 +3,8 @@
 use std::{env, time::Duration};
 
 use acemq::{
-    Saga,
-    saga::{CancelOutcome, SagaFailure, SagaStatus, StepContext},
+    ErrorKind, HandlerError, Saga,
+    saga::{CancelOutcome, SagaFailure, SagaResolution, SagaStatus, StepContext},
 };
 use acemq_sql::{PostgresSagaStore, PostgresTx};
 use anyhow::{Context as _, Result, ensure};
@@ -64,8 +64,14 @@ async fn previous_release_cancels_saga_with_hook_but_not_with_pivot() -> Result<
         let _ = with_hook.start(id, &()).await?;
     }
     let with_pivot = Saga::durable("order", store).with_earlier(with_hook);
-    let order = with_pivot.transactional_step("pack", apply).pivot().build()?;
-    let _ = order.start("pivot", &()).await?;
+    let refuse_once = async |(): (), step: StepContext| match step.attempt() {
+        1 => Err(HandlerError::fatal("no such customer")),
+        _ => Ok(()),
+    };
+    let with_pivot = with_pivot.transactional_step("pack", apply).pivot();
+    let order = with_pivot.external_action("reward", refuse_once).build()?;
+    // The halt keeps the instance unfinished and unleased, so that only its pivot prevents a cancel.
+    ensure!(order.run("pivot", &()).await.is_err_and(|error| error.kind() == ErrorKind::Halted));
     let begun = order.instances().find("pivot").await?;
 
     let cancelled = Command::new(previous)
@@ -76,6 +82,7 @@ async fn previous_release_cancels_saga_with_hook_but_not_with_pivot() -> Result<
     let found = order.instances().find("pivot").await?;
     ensure!(found == begun, "the previous release has changed it: {found:?}");
 
+    ensure!(order.instances().resume("pivot").await? == SagaResolution::Done);
     let worker = order.worker().poll(POLL).start();
     ensure!(ending(&order, "pivot").await == SagaStatus::Completed);
     for id in ["hook-operator", "hook-replica"] {
@@ -90,7 +97,7 @@ async fn previous_release_cancels_saga_with_hook_but_not_with_pivot() -> Result<
 }
 
 async fn create_tables() -> Result<(PostgresDatabase, PgPool, PostgresSagaStore)> {
-    let database = PostgresDatabase::create().await.context("PostgreSQL is required")?;
+    let database = PostgresDatabase::create().await;
     let pool = PgPool::connect(database.url()).await?;
     let tables = "CREATE TABLE effects (key TEXT PRIMARY KEY, amount INT); \
                   CREATE TABLE failures (failure TEXT)";

@@ -4,7 +4,7 @@
 use std::{env, time::Duration};
 
 use acemq::{
-    ErrorKind, Saga,
+    Saga,
     saga::{CancelOutcome, DurableSaga, SagaResolution, StepContext},
 };
 use acemq_sql::{PostgresSagaStore, PostgresTx};
@@ -63,7 +63,8 @@ async fn works_until_it_is_killed() -> Result<()> {
     std::future::pending().await
 }
 
-/// The current release has given the saga `order` a hook for some instances, and a pivot for another.
+/// The current release has given the saga `order` a hook for some instances, and a pivot for another,
+/// which has passed it. This replica has the steps of neither.
 #[tokio::test]
 #[ignore = "the rollback test runs it in the previous release"]
 async fn cancels_hooks_but_no_pivot() -> Result<()> {
@@ -75,10 +76,8 @@ async fn cancels_hooks_but_no_pivot() -> Result<()> {
     ensure!(order.instances().cancel("hook-operator", "asked").await? == SagaResolution::Done);
 
     let mut tx = pool.begin().await?;
-    let by_replica = order.cancel(&mut tx, "pivot", "asked").await;
+    ensure!(order.cancel(&mut tx, "pivot", "asked").await? == CancelOutcome::AlreadyCompleted);
     tx.commit().await?;
-    ensure!(by_replica.is_err_and(|error| error.kind() == ErrorKind::Decode));
-    let by_operator = order.instances().cancel("pivot", "asked").await;
-    ensure!(by_operator.is_err_and(|error| error.kind() == ErrorKind::Decode));
+    ensure!(order.instances().cancel("pivot", "asked").await? == SagaResolution::NotUnresolved);
     Ok(())
 }

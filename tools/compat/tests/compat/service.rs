@@ -68,6 +68,21 @@ pub(crate) fn headers() -> Headers {
         .into()
 }
 
+/// Sends, schedules or records the order `$id` with the envelope that the tests expect.
+macro_rules! emit {
+    ($to:ident.$how:ident($($first:expr)?) $(.$option:ident($value:expr))*, $id:expr) => {
+        $to.$how($($first,)? &$crate::service::order($id))
+            $(.$option($value))*
+            .id($id)
+            .message_type("OrderPlaced")
+            .version(3)
+            .correlation_id("checkout")
+            .headers($crate::service::headers())
+            .await?
+    };
+}
+pub(crate) use emit;
+
 pub(crate) fn retry() -> RetryPolicy {
     RetryPolicy::fixed(3, Duration::from_secs(30))
 }

@@ -7,19 +7,21 @@ use acemq::{
     OutboxStore as _, Recurring, RelayOrder, ReplyOutcome, SagaStatus, SchemaFormat,
     SchemaRegistry as _, StreamCheckpointStore as _, saga::FailureCause,
 };
-use acemq_sql::{SqlDatabase, SqlIdempotency, SqlOutbox, SqlSchemaRegistry, SqlStreamCheckpoints};
+use acemq_sql::{
+    SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
+};
 use anyhow::{Context as _, Result};
 use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, FIFTH, FIRST, FOURTH, SIXTH, THIRD, released,
+    DEADLINE, FIFTH, FIRST, FOURTH, SEVENTH, SIXTH, THIRD, parcels, portable, released,
     service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, TYPES, receive},
     visits,
 };
 
 /// The releases that have database dumps.
-const RELEASES: [&str; 5] = [FIRST, THIRD, FOURTH, FIFTH, SIXTH];
+const RELEASES: [&str; 6] = [FIRST, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
 
 #[tokio::test]
 async fn stored_work_finishes_on_sqlite() -> Result<()> {
@@ -32,24 +34,57 @@ async fn stored_work_finishes_on_sqlite() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn stored_work_finishes_on_postgres() -> Result<()> {
     for release in RELEASES {
-        let Some(database) = PostgresDatabase::create().await else { return Ok(()) };
+        let database = PostgresDatabase::create().await;
         upgrade::<Postgres>(release, "postgres.sql", database.url()).await.context(release)?;
     }
     Ok(())
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn stored_work_finishes_on_mariadb() -> Result<()> {
     for release in RELEASES {
-        let Some(database) = MariaDbDatabase::create().await else { return Ok(()) };
+        let database = MariaDbDatabase::create().await;
         upgrade::<MySql>(release, "mariadb.sql", database.url()).await.context(release)?;
     }
     Ok(())
 }
 
-async fn upgrade<DB: SqlDatabase>(release: &str, dump: &str, url: &str) -> Result<()>
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn stored_work_finishes_in_portable_tables() -> Result<()> {
+    let database = PostgresDatabase::create().await;
+    let dump = fs::read_to_string(released(SEVENTH, "portable.sql"))?;
+    run_script::<Postgres>(database.url(), dump).await?;
+    portable::finish(database.url(), "").await
+}
+
+/// The rollback tests run only the previous release, but a service may also upgrade from 0.1.3.
+#[tokio::test]
+async fn journal_lets_sixth_release_cancel_hook_but_not_pivot() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let url = format!("sqlite:{}/shop.db?mode=rwc", directory.path().display());
+    let pool = Pool::<Sqlite>::connect(&url).await?;
+    SqlSagaStore::new(pool.clone()).create_table_if_absent().await?;
+    parcels::leave(&pool, "").await?;
+
+    // 0.1.3 cannot read a journal without `steps`. Only these two instances have no pivot.
+    let select = "SELECT instance FROM acemq_saga WHERE state -> 'steps' IS NOT NULL ORDER BY 1";
+    let readable: Vec<String> = sqlx::query_scalar(select).fetch_all(&pool).await?;
+    anyhow::ensure!(readable == ["parcel/cancelled", "parcel/earlier"], "{readable:?}");
+
+    // When it cancels, it drops the fields that it does not know. The hook must run without them.
+    let update = "UPDATE acemq_saga \
+                  SET state = json_remove(state, '$.cause', '$.steps[0].effect', '$.steps[1].effect') \
+                  WHERE instance = 'parcel/cancelled'";
+    sqlx::query(update).execute(&pool).await?;
+    parcels::finish(&pool, "").await
+}
+
+async fn run_script<DB: SqlDatabase>(url: &str, sql: String) -> Result<()>
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
@@ -59,9 +94,20 @@ where
         // The dump has values for a generated column, which strict mode rejects.
         sqlx::raw_sql("SET sql_mode = ''").execute(&mut connection).await?;
     }
-    let sql = AssertSqlSafe(fs::read_to_string(released(release, dump))?);
-    sqlx::raw_sql(sql).execute(&mut connection).await?;
-    connection.close().await?;
+    sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut connection).await?;
+    Ok(connection.close().await?)
+}
+
+async fn upgrade<DB: SqlDatabase>(release: &str, dump: &str, url: &str) -> Result<()>
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+{
+    if release == SEVENTH {
+        // Its dumps have only the table whose format it changed.
+        run_script::<DB>(url, fs::read_to_string(released(SIXTH, dump))?).await?;
+        run_script::<DB>(url, "DROP TABLE acemq_saga".to_owned()).await?;
+    }
+    run_script::<DB>(url, fs::read_to_string(released(release, dump))?).await?;
 
     let pool = Pool::<DB>::connect(url).await?;
     let mq = acemq::connect(format!("memory://{release}-{dump}")).await?;
@@ -71,17 +117,20 @@ where
         ordered_outbox(&pool, &mq).await?;
         timers(&pool, &mq).await?;
     }
-    if [FOURTH, FIFTH, SIXTH].contains(&release) {
+    if [FOURTH, FIFTH, SIXTH, SEVENTH].contains(&release) {
         named_timers(&pool, &mq).await?;
         step_in_doubt(&pool).await?;
     }
-    if [FIFTH, SIXTH].contains(&release) {
+    if [FIFTH, SIXTH, SEVENTH].contains(&release) {
         stranded_saga(&pool).await?;
         typed_inbox(&pool, &mq).await?;
     }
-    if release == SIXTH {
+    if [SIXTH, SEVENTH].contains(&release) {
         causes(&pool, &mq).await?;
         visits::finish(&pool, &mq, "").await?;
+    }
+    if release == SEVENTH {
+        parcels::finish(&pool, "").await?;
     }
     sagas(&pool, &mq).await?;
     idempotency(&pool, &mq).await?;
@@ -195,7 +244,7 @@ async fn stranded_saga<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
     Ok(())
 }
 
-/// The release stored only a sentence for each.
+/// The sixth release stored only a sentence for each, and later ones store the cause.
 async fn causes<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     let (visit, _calls) = visits::visit(pool, mq, "")?;
     for (id, cause) in [
