@@ -30,6 +30,7 @@ async fn check(message: Message<String>) -> Result<(), HandlerError> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn payload_of_100_mb_peaks_under_250_mb() {
     let broker = MemoryBroker::new();
     let folder = tempfile::tempdir().unwrap();

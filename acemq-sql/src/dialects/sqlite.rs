@@ -141,6 +141,7 @@ mod tests {
         }
         let layout = SqliteDialect::introspect(&mut connection, &table).await.unwrap();
         let sql = OutboxSql::build(&SqliteDialect::syntax(&table, &layout), &layout, 10);
+        #[allow(irrefutable_let_patterns, reason = "only PostgreSQL adds another variant")]
         let ClaimQuery::Picked(pick) = &sql.claim else { panic!("SQLite picks first") };
         for (in_order, index, search) in [
             (pick, "o_due", "published_at=? AND created_at<?"),

@@ -2,7 +2,7 @@
 //! `docs/reference/failures.md` lists the expected results.
 //!
 //! ```sh
-//! cargo test -p acemq --all-features --test faults -- --nocapture
+//! ./test -- --test faults -- --nocapture
 //! ```
 //!
 //! The cycles print what went in and out. `ACEMQ_FAULTS_CYCLES=2000` makes a soak of them, and

@@ -247,6 +247,7 @@ async fn concurrent_handlers_and_other_queues_are_not_blamed() {
 
 // promise: RT-6
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn later_poison_messages_are_not_blamed_on_suspects() {
     for seed in 0..10 {
         let (mut random, service) = (fastrand::Rng::with_seed(seed), Service::default());

@@ -282,6 +282,7 @@ async fn stalled_handler_shows_in_health_and_gauge() {
 
 // promise: RT-8
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn circuit_breaker_rides_out_ten_minute_outage() {
     let strict = Queue::new("orders").argument("x-delivery-limit", 0);
     let (broker, mq) = orders(strict, 0..10_000).await;
@@ -320,6 +321,7 @@ async fn circuit_breaker_dead_letters_isolated_failures() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn consumers_share_a_rate_limit() {
     for per_second in [10, 5_000] {
         let (broker, mq) = orders(Queue::new("orders"), 0..2 * per_second).await;

@@ -79,7 +79,6 @@ async fn required_header_is_on_every_kind_of_message() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn required_header_comes_from_message_then_cause_then_provider() {
     let (broker, mq) = client(of_task).await;
     let cause = Envelope::new("t").with_header("tenant", "cause").unwrap();

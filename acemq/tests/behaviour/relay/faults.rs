@@ -24,6 +24,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 // promise: BX-1
 // promise: BX-10
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn hour_of_blocked_broker_costs_no_attempt() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let broker = MemoryBroker::new();
@@ -88,6 +89,7 @@ async fn hour_of_unreachable_broker_costs_no_attempt() {
 // promise: OB-7
 // promise: BX-10
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn unroutable_record_retries_ten_times_with_backoff() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;

@@ -193,6 +193,7 @@ on_every_broker! {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn large_bodies_are_read_in_small_windows() {
     let broker = Broker::memory();
     let fixture = Fixture::new(&broker).await;

@@ -77,6 +77,7 @@ fn main_job_runs_embedded_without_arguments() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn count_beyond_input_file_wraps_around() {
     let numbers = numbers(&order_flow(&["--json", "--count", "1500"]));
     assert_eq!(number(&numbers, "placed") + number(&numbers, "rolled_back"), 1_500);

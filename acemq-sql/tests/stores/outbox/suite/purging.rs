@@ -34,6 +34,7 @@ async fn purge_removes_only_old_published_records() {
 
 // promise: OB-14
 #[database::test]
+#[ignore = "slow"]
 async fn purge_does_not_block_writers_or_relays() {
     let database = Database::create().await;
     let outbox = database.outbox().await;

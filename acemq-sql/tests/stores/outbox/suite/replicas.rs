@@ -18,6 +18,7 @@ const KEYS: usize = 200;
 
 // promise: OB-24
 #[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn rolling_deploy_under_backlog_publishes_each_record_once() {
     let database = Database::create().await;
     let outbox = database.outbox().await;

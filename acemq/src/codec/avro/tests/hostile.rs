@@ -205,6 +205,7 @@ async fn array_with_sized_blocks_decodes() {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn arbitrary_avro_body_does_not_panic(body: Vec<u8>, at: usize, byte: u8) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {

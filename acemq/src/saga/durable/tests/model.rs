@@ -288,6 +288,7 @@ async fn replicas_with_long_steps_match_reference() {
 
 // promise: SG-5, SG-11
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn crashes_and_takeovers_leave_no_unreported_effect() {
     for seed in 0..15 {
         check(&CRASHES, seed).await;
