@@ -111,19 +111,18 @@ run_tests() {
     times=$times${2:+yes} run_profile "$1" "${filters[@]/#/-E}"
 }
 
-# Runs the tests of ./test with only the servers that it has, so that CI notices if one needs more.
-run_default_tier() {
-    hide_other_servers
-    run_profile default
-}
-
-# Runs the tests that this tier adds to ./test.
-run_other_tiers() {
+# Runs the tests of this tier that ./test has too, or with --invert-match the others.
+run_part() {
     local filters
     list_tests default >"$scratch/default" && list_tests "$tier" >"$scratch/tests" || return
-    mapfile -t filters < <(grep -vxFf "$scratch/default" "$scratch/tests" | cut -d' ' -f2)
+    mapfile -t filters < <(grep "$@" -xFf "$scratch/default" "$scratch/tests" | cut -d' ' -f2)
     run_profile "$tier" "${filters[@]/#/-E}"
 }
+
+# They get only the servers of ./test, so that CI notices if one of them needs more.
+run_default_part() { hide_other_servers && run_part; }
+
+run_other_part() { run_part --invert-match; }
 
 # Repeats the stores' suites, which are compiled only for MariaDB, on MySQL.
 run_suites_on_mysql() {
