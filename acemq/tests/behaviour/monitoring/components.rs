@@ -65,6 +65,7 @@ impl Recording {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
 async fn unhealthy_components_fire_alerts_until_they_recover() {
     let metrics = Scraper::of_this_thread();
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
@@ -140,6 +141,7 @@ async fn component_gauge_neither_connects_nor_outlives_a_client() {
 
 // promise: HE-14
 #[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
 async fn every_loop_on_a_refusal_fires_alert_until_it_ends() {
     let metrics = Scraper::of_this_thread();
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
