@@ -72,6 +72,10 @@
 //! Create the tables in your migrations, with the SQL from `schema_statements()`. In development
 //! and tests, call `create_table_if_absent()`.
 
+#![cfg_attr(
+    not(any(feature = "_mysql", feature = "_postgres", feature = "sqlite")),
+    allow(rustdoc::broken_intra_doc_links, reason = "without a database, only this page exists")
+)]
 #![cfg(any(feature = "_mysql", feature = "_postgres", feature = "sqlite"))]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
