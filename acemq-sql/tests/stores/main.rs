@@ -5,6 +5,7 @@
 
 #![allow(clippy::duplicate_mod, reason = "one suite, compiled for each enabled database")]
 #![expect(
+    clippy::expect_used,
     clippy::panic,
     clippy::unwrap_used,
     reason = "what goes wrong here is a failure of the test"
