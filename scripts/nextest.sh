@@ -124,6 +124,13 @@ run_default_part() { hide_other_servers && run_part; }
 
 run_other_part() { run_part --invert-match; }
 
+# Runs what cargo test --workspace would, so that a test fails if it needs a server and is not ignored.
+run_without_servers() {
+    local every_test=()
+    unset "${!ACEMQ_TEST_@}"
+    ACEMQ_TEST_NO_SERVERS=1 run_profile all
+}
+
 # Repeats the stores' suites, which are compiled only for MariaDB, on MySQL.
 run_suites_on_mysql() {
     ACEMQ_TEST_MYSQL_AS_MARIADB=1 run_profile all -E 'binary(stores) & test(/::mariadb::(server|setup|suite)::/)'
