@@ -238,6 +238,7 @@ mod tests {
             let layout = ADDING.check(&table, found, &[]).unwrap();
             let sql = OutboxSql::build(&MySqlDialect::syntax(&table, &layout), &layout, 10);
 
+            #[allow(irrefutable_let_patterns, reason = "only PostgreSQL adds another variant")]
             let ClaimQuery::Picked(pick) = &sql.claim else { panic!("MySQL picks first") };
             let count = |sql| Statement::new(sql).integer(100).text("a").text("b");
             let scan = |sql| Statement::new(sql).list(vec!["k".to_owned()]).text("t").integer(100);
