@@ -45,12 +45,20 @@ async fn limited<const N: usize>(
     (name, dead)
 }
 
+/// Publishes a message, and returns whether the queue accepted it.
+async fn accepts(fixture: &Fixture, queue: &str, body: &str) -> bool {
+    let verdict = fixture.publish(message("", queue, body)).await;
+    // A quorum queue tells the channel that it is full after it confirms. Once it has answered this
+    // query, it has done both.
+    fixture.ready(queue).await;
+    !is_rejected(&verdict)
+}
+
 /// Publishes `0`, `1`, … and returns how many were accepted. Those must be the first ones.
 async fn fill(fixture: &Fixture, queue: &str, count: u64) -> u64 {
     let mut taken = 0;
     for number in 0..count {
-        let verdict = fixture.publish(message("", queue, &number.to_string())).await;
-        if !is_rejected(&verdict) {
+        if accepts(fixture, queue, &number.to_string()).await {
             assert_eq!(taken, number, "taken after a refusal");
             taken += 1;
         }
@@ -152,8 +160,8 @@ async fn max_length_bytes_supports_reject_publish(fixture: Arc<Fixture>) {
         let limits = [("x-max-length-bytes", 10.into()), ("x-overflow", REJECT.into())];
         let (queue, _) = limited(&fixture, queue_type, limits).await;
         for number in 0..5 {
-            let verdict = fixture.publish(message("", &queue, "four")).await;
-            assert_eq!(is_rejected(&verdict), number >= taken, "{number} at a {queue_type} queue");
+            let is_taken = accepts(&fixture, &queue, "four").await;
+            assert_eq!(is_taken, number < taken, "{number} at a {queue_type} queue");
         }
         fixture.until_ready(&queue, taken).await;
     }
