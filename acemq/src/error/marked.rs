@@ -33,11 +33,13 @@ pub fn in_doubt(cause: impl Into<BoxError>) -> MarkedError {
     MarkedError(Marked { mark: Mark::InDoubt, cause: cause.into() })
 }
 
-/// Sets the delay before the message's next attempt, for example from an HTTP `Retry-After`. It
+/// Sets the delay before the next attempt, for example from an HTTP `Retry-After`. It
 /// survives what [`fatal`] survives.
 ///
-/// The consumer's retry policy or [`OnFailure`](crate::OnFailure) still limits the attempts. Sagas
-/// ignore the delay.
+/// The consumer's retry policy or [`OnFailure`](crate::OnFailure) still limits the attempts.
+///
+/// A saga's step, compensation or hook waits for this delay or for its policy's, whichever is longer.
+/// Its attempts and the saga's [deadline](crate::saga::DurableSagaBuilder::deadline) still apply.
 ///
 /// A delay that [waits in the broker](crate::RetryPolicy::wait_in_broker_from) is rounded up, so
 /// that few delay queues are needed: to 1, 2, 5, 10, 15 or 30 seconds or minutes, or to 1, 2, 4, 8,

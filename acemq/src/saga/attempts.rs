@@ -86,8 +86,9 @@ impl Attempts<'_> {
             in_doubt |= failed.in_doubt || self.limits.doubts(&failed.error);
             let error = failed.error;
             let may_retry = !error.is_fatal() && retry.retries(attempt, started.elapsed());
-            if !may_retry || !sleep_unless_cancelled(stop, retry.jittered_wait_after(attempt)).await
-            {
+            let retry_after = error.retry_after.unwrap_or_default();
+            let pause = retry.jittered_wait_after(attempt).max(retry_after);
+            if !may_retry || !sleep_unless_cancelled(stop, pause).await {
                 let step = Arc::clone(self.step);
                 return Err(StepFailure::new(step, self.phase, attempt, in_doubt, error));
             }

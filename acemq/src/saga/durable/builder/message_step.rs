@@ -81,6 +81,7 @@ impl<In, Cur, N: DeserializeOwned, S: SagaStore, State: Send + Sync + 'static>
     ///
     /// | preset | value | change it with |
     /// |---|---|---|
+    /// | `action`, until it returns the command | 10 attempts in about 4 minutes | |
     /// | the wait for the reply | 30 minutes, which outlasts a subscriber's default retries | [`timeout`](Self::timeout) |
     /// | `undo` | 20 attempts in about 2 hours | [`compensation_retry`](Self::compensation_retry) |
     pub fn message_step<Reply: DeserializeOwned>(
@@ -116,7 +117,7 @@ where
     let action = message(&draft.state, action);
     let mut builder = draft.add_message_step(name, action);
     builder.latest.default_reply_timeout = Some(DEFAULT_REPLY_TIMEOUT);
-    builder
+    builder.with_retries()
 }
 
 impl<In, Cur: DeserializeOwned, N, S: SagaStore, State: Send + Sync + 'static>
@@ -124,7 +125,7 @@ impl<In, Cur: DeserializeOwned, N, S: SagaStore, State: Send + Sync + 'static>
 {
     fn with_message_undo(mut self, undo: impl MessageStep<Cur, State>) -> Self {
         self.latest.undo = Some(message(&self.draft.state, undo));
-        self.with_compensation_retries()
+        self
     }
 }
 

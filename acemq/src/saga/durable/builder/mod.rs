@@ -192,7 +192,8 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
     ///
     /// Delays are stored as due times, so they survive a crash and hold no lease.
     /// [`give_up_after`](RetryPolicy::give_up_after) counts from the first attempt. A
-    /// [fatal](crate::fatal) error or a failure reply is not retried.
+    /// [fatal](crate::fatal) error or a failure reply is not retried, and
+    /// [`retry_after`](crate::retry_after) extends a delay.
     ///
     /// Avoid it on a [message step](Self::message_step), where it logs a warning. Each attempt sends
     /// the command under a new id, so the receiver can handle it twice.
@@ -205,7 +206,8 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
     /// Sets the timeout after which an attempt fails. For a [waiting step](Self::wait_until), it
     /// limits each check. Default 30 seconds.
     ///
-    /// For a [message step](Self::message_step), this is the reply timeout. Default 30 minutes.
+    /// For a [message step](Self::message_step), this is the reply timeout. Default 30 minutes. It
+    /// then also limits the step's function, so give that function's I/O a timeout of its own.
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.latest.options.limits.timeout = limit;
         self.latest.default_reply_timeout = None;

@@ -79,7 +79,7 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
                 (FailureCause::TimedOut, format!("within {timeout}"))
             };
             let reason = format!("no reply arrived {limit}");
-            return Some(Failure { cause, reason, in_doubt: true, fatal: false });
+            return Some(Failure { fatal: false, ..Failure::fatal(cause, reason, true) });
         }
         let crashed = self.log().crashed;
         let max_crashes = self.instance.definition.settings.max_crashes;

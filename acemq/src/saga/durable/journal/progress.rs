@@ -1,6 +1,6 @@
 //! Records attempts and their outcomes in a journal. Nothing here does I/O.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use super::{
     Journal, NextAction,
@@ -18,18 +18,26 @@ pub(crate) struct Failure {
     pub(crate) reason: String,
     pub(crate) in_doubt: bool,
     pub(crate) fatal: bool,
+    /// The least delay before a retry.
+    pub(crate) retry_after: Duration,
 }
 
 impl Failure {
     pub(crate) fn new(error: &HandlerError, in_doubt: bool) -> Self {
         let fatal = error.is_fatal();
         let cause = if fatal { FailureCause::Refused } else { FailureCause::Failed };
-        Self { cause, reason: error.to_string(), in_doubt, fatal }
+        Self {
+            cause,
+            reason: error.to_string(),
+            in_doubt,
+            fatal,
+            retry_after: error.retry_after.unwrap_or_default(),
+        }
     }
 
     /// A failure that is not retried.
     pub(crate) fn fatal(cause: FailureCause, reason: String, in_doubt: bool) -> Self {
-        Self { cause, reason, in_doubt, fatal: true }
+        Self { cause, reason, in_doubt, fatal: true, retry_after: Duration::ZERO }
     }
 }
 
