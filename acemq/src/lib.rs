@@ -183,7 +183,7 @@ pub use self::{
     envelope::{Envelope, HeaderValue, Headers},
     error::{
         BoxError, Conflict, Error, ErrorKind, MarkedError, Result, TryFn, fatal, in_doubt,
-        retry_after, try_fn,
+        retry_after, ruled_out, try_fn,
     },
     event::Event,
     outbox::{OutboxRecord, OutboxRelay},

@@ -11,7 +11,8 @@ use super::{
 ///
 /// `?` converts a standard error, `anyhow::Error`, `Box<dyn Error + Send + Sync>` or a string. The
 /// result is transient, so the retry policy applies, unless the error was marked with
-/// [`fatal`](crate::fatal), [`in_doubt`](crate::in_doubt) or [`retry_after`](crate::retry_after).
+/// [`fatal`](crate::fatal), [`ruled_out`](crate::ruled_out), [`in_doubt`](crate::in_doubt) or
+/// [`retry_after`](crate::retry_after).
 ///
 /// ```
 /// use acemq::HandlerError;
@@ -25,6 +26,7 @@ use super::{
 /// ```
 pub struct HandlerError {
     fatal: bool,
+    pub(crate) ruled_out: bool,
     pub(crate) in_doubt: bool,
     pub(crate) retry_after: Option<Duration>,
     cause: BoxError,
@@ -34,7 +36,13 @@ impl HandlerError {
     /// Like `into`, but ignores marks.
     #[doc(hidden)]
     pub fn transient(cause: impl Into<BoxError>) -> Self {
-        Self { fatal: false, in_doubt: false, retry_after: None, cause: cause.into() }
+        Self {
+            fatal: false,
+            ruled_out: false,
+            in_doubt: false,
+            retry_after: None,
+            cause: cause.into(),
+        }
     }
 
     /// Like [`crate::fatal`], but an `anyhow::Error` made from it is transient.
@@ -81,6 +89,7 @@ impl<E: Into<BoxError>> From<E> for HandlerError {
         // The outermost delay is applied last, and wins.
         marks.into_iter().rfold(Self::transient(cause), |error, mark| match mark {
             Mark::Fatal => Self { fatal: true, ..error },
+            Mark::RuledOut => Self { fatal: true, ruled_out: true, ..error },
             Mark::InDoubt => Self { in_doubt: true, ..error },
             Mark::RetryAfter(delay) => error.retry_after(delay),
         })

@@ -25,6 +25,33 @@ pub fn fatal(cause: impl Into<BoxError>) -> MarkedError {
     MarkedError(Marked { mark: Mark::Fatal, cause: cause.into() })
 }
 
+/// Marks a refusal that also covers the earlier attempts of a saga's
+/// [pivot](crate::saga::DurableStepBuilder::pivot): none of them took effect, and none still can.
+///
+/// After a timeout or a lost connection, the pivot may have happened. A [`fatal`] error says only
+/// that the latest attempt failed, so the instance halts. With this mark it compensates instead.
+/// Anywhere else, the mark is the same as `fatal`. It survives what `fatal` survives.
+///
+/// Use it only if the other system keeps its answer under
+/// [`StepContext::key`](crate::saga::StepContext::key), so that it would have repeated an earlier
+/// success. **Do not use it for a 401 or a local check.** Those say nothing about an earlier attempt,
+/// and the saga could refund an order that has shipped.
+///
+/// ```
+/// fn shipped(status: u16) -> anyhow::Result<()> {
+///     match status {
+///         200 => Ok(()),
+///         // The courier has stored this answer under the idempotency key.
+///         422 => anyhow::bail!(acemq::ruled_out("no delivery to this address")),
+///         _ => anyhow::bail!("the courier answered {status}"),
+///     }
+/// }
+/// # assert!(acemq::HandlerError::from(shipped(422).unwrap_err()).is_fatal());
+/// ```
+pub fn ruled_out(cause: impl Into<BoxError>) -> MarkedError {
+    MarkedError(Marked { mark: Mark::RuledOut, cause: cause.into() })
+}
+
 /// Marks the error of a call that may have taken effect, such as an HTTP request that timed out.
 ///
 /// A saga step that returns it stays in doubt until an attempt succeeds. Consumers and
@@ -49,7 +76,8 @@ pub fn retry_after(delay: Duration, cause: impl Into<BoxError>) -> MarkedError {
     MarkedError(Marked { mark: Mark::RetryAfter(delay), cause: cause.into() })
 }
 
-/// The error that [`fatal`], [`in_doubt`] and [`retry_after`] return. It displays as its cause.
+/// The error that [`fatal`], [`ruled_out`], [`in_doubt`] and [`retry_after`] return. It displays as
+/// its cause.
 ///
 /// In your own error type, keep it as the source: with thiserror, use `#[from]`, `#[source]` or
 /// `#[error(transparent)]`. Formatting it into a new message loses the mark.
@@ -68,6 +96,7 @@ struct Marked {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Mark {
     Fatal,
+    RuledOut,
     InDoubt,
     RetryAfter(Duration),
 }

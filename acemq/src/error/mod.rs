@@ -15,7 +15,7 @@ use std::{fmt, iter::successors, sync::Arc};
 pub(crate) use self::text::{chain, panic_text};
 pub use self::{
     handler::HandlerError,
-    marked::{MarkedError, fatal, in_doubt, retry_after},
+    marked::{MarkedError, fatal, in_doubt, retry_after, ruled_out},
     try_fn::{TryFn, try_fn},
 };
 

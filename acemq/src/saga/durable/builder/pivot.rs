@@ -26,6 +26,9 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
     /// [reported](crate::saga::SagaInstance::is_halted) until an operator
     /// [resumes](crate::saga::SagaInstances::resume) it, or its event or reply arrives.
     ///
+    /// One failed call leaves the pivot in doubt, so a `fatal` error after it halts the instance too.
+    /// If the refusal covers the earlier calls, return [`ruled_out`](crate::ruled_out) to compensate.
+    ///
     /// The pivot and the later steps have no compensation. Add those in other systems with
     /// [`external_action`](Self::external_action) or [`message_action`](Self::message_action).
     /// [`build`](Self::build) refuses a compensation there, a second pivot, and a waiting step as the
@@ -116,7 +119,8 @@ impl<In, Cur, N: DeserializeOwned, S: SagaStore, State: Send + Sync + 'static>
     /// unless it is the [pivot](Self::pivot) or follows it.
     ///
     /// If the reply times out, the instance halts, and still accepts that reply. The command is sent
-    /// again only if an operator resumes the instance.
+    /// again only if an operator resumes the instance. A late refusal of the pivot's only command
+    /// compensates. After a resend it halts, because the other command may take effect.
     pub fn message_action<Reply: DeserializeOwned>(
         self,
         name: impl Into<String>,

@@ -58,9 +58,11 @@ impl Reply {
         match self {
             Self::Output(output) => journal.record_success(action, output.clone(), now),
             Self::Failed(reason) => {
-                // A failure reply adds no doubt, but the doubt from an earlier timeout remains.
                 let cause = FailureCause::Refused;
-                journal.record_failure(action, Failure::fatal(cause, reason.clone(), false), now);
+                // It answers one command, so after a resend the other may still take effect.
+                let ruled_out = journal.attempts(action).begun == 1;
+                let failure = Failure { ruled_out, ..Failure::fatal(cause, reason.clone(), false) };
+                journal.record_failure(action, failure, now);
                 journal.give_up(action, cause, has_in_doubt_handler);
             }
         }

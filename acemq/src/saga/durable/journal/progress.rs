@@ -18,6 +18,8 @@ pub(crate) struct Failure {
     pub(crate) reason: String,
     pub(crate) in_doubt: bool,
     pub(crate) fatal: bool,
+    /// Whether no earlier attempt took effect either, or still can.
+    pub(crate) ruled_out: bool,
     /// The least delay before a retry.
     pub(crate) retry_after: Duration,
 }
@@ -31,13 +33,14 @@ impl Failure {
             reason: error.to_string(),
             in_doubt,
             fatal,
+            ruled_out: error.ruled_out,
             retry_after: error.retry_after.unwrap_or_default(),
         }
     }
 
     /// A failure that is not retried.
     pub(crate) fn fatal(cause: FailureCause, reason: String, in_doubt: bool) -> Self {
-        Self { cause, reason, in_doubt, fatal: true, retry_after: Duration::ZERO }
+        Self { cause, reason, in_doubt, fatal: true, ruled_out: false, retry_after: Duration::ZERO }
     }
 }
 
@@ -131,9 +134,15 @@ impl Journal {
         let entry = &mut self.steps[action.step()];
         if action.is_compensation() {
             entry.set_compensated(now);
-        } else {
-            entry.stage = Stage::Waiting;
-            entry.action.under_way = false;
+            return;
+        }
+        entry.stage = Stage::Waiting;
+        let log = &mut entry.action;
+        log.under_way = false;
+        // A pivot counts its attempts from its first command, so that the count reveals a resend.
+        // Earlier attempts had no effect, and an unanswered command leaves doubt.
+        if self.pivot == Some(action.step()) && !log.in_doubt {
+            *log = AttemptLog { begun: 1, first_at: log.first_at, ..AttemptLog::default() };
         }
     }
 
@@ -142,10 +151,11 @@ impl Journal {
         if !action.is_compensation() {
             self.steps[action.step()].stage = Stage::Pending;
         }
+        // Elsewhere, doubt costs only an undo that finds nothing to do.
+        let ends_doubt = failure.ruled_out && self.pivot == Some(action.step());
         let log = self.attempts_mut(action);
         log.failed = log.failed.saturating_add(1);
-        // A later failure does not rule out an earlier attempt's effect.
-        log.in_doubt |= failure.in_doubt;
+        log.in_doubt = failure.in_doubt || (log.in_doubt && !ends_doubt);
         log.fatal = failure.fatal;
         log.reason = Some(failure.reason.chars().take(MAX_REASON_CHARS).collect());
         log.end(now);

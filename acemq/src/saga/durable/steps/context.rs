@@ -65,7 +65,7 @@ impl<State> StepContext<State> {
     }
 
     /// The attempt number of this step or compensation, starting at 1. Includes attempts
-    /// interrupted by a crash.
+    /// interrupted by a crash. Once a pivot has sent its first message, that attempt counts as the first.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.attempt
