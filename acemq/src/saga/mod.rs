@@ -59,6 +59,7 @@
 
 mod attempts;
 mod builder;
+mod detachable;
 mod durable;
 mod execution;
 mod failure;

@@ -7,15 +7,14 @@ use std::{
     task::{Context, Poll},
 };
 
-use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{Instrument as _, field::Empty};
 
 use super::{
+    detachable::Detachable,
     execution::{Chain, Execution},
     result::SagaResult,
 };
-use crate::util::BoxFuture;
 
 /// The future returned by [`Saga::run`](super::Saga::run).
 ///
@@ -26,10 +25,7 @@ use crate::util::BoxFuture;
 #[must_use = "a saga runs by awaiting it"]
 pub struct RunSaga<T: 'static> {
     saga: Arc<str>,
-    /// `None` once the run has finished or panicked.
-    running: Option<BoxFuture<'static, SagaResult<T>>>,
-    /// The runtime that finishes a dropped run. `None` before the first poll.
-    runtime: Option<Handle>,
+    running: Detachable<SagaResult<T>>,
     cancelled: CancellationToken,
     cancelled_runs: TaskTracker,
 }
@@ -55,7 +51,7 @@ impl<T: 'static> RunSaga<T> {
             span.record("outcome", outcome(&result));
             result
         };
-        Self { saga, running: Some(Box::pin(running)), runtime: None, cancelled, cancelled_runs }
+        Self { saga, running: Detachable::new(running), cancelled, cancelled_runs }
     }
 }
 
@@ -73,29 +69,20 @@ impl<T: 'static> Future for RunSaga<T> {
     type Output = SagaResult<T>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<SagaResult<T>> {
-        // Taken out while it is polled, so that `drop` does not resume a run that panicked.
-        let Some(mut running) = self.running.take() else { return Poll::Pending };
-        if self.runtime.is_none() {
-            self.runtime = Handle::try_current().ok();
-        }
-        let polled = running.as_mut().poll(cx);
-        if polled.is_pending() {
-            self.running = Some(running);
-        }
-        polled
+        Pin::new(&mut self.running).poll(cx)
     }
 }
 
 /// Finishes the current step and compensates in a background task.
 impl<T: 'static> Drop for RunSaga<T> {
     fn drop(&mut self) {
-        let (Some(running), Some(runtime)) = (self.running.take(), &self.runtime) else { return };
+        let Some((running, runtime)) = self.running.detach() else { return };
         self.cancelled.cancel();
         tracing::info!(
             saga = %self.saga,
             "saga run cancelled; finishing the current step, then compensating"
         );
-        self.cancelled_runs.spawn_on(async move { drop(running.await) }, runtime);
+        self.cancelled_runs.spawn_on(async move { drop(running.await) }, &runtime);
     }
 }
 
@@ -103,7 +90,7 @@ impl<T: 'static> fmt::Debug for RunSaga<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RunSaga")
             .field("saga", &self.saga)
-            .field("begun", &self.runtime.is_some())
+            .field("begun", &self.running.has_begun())
             .finish_non_exhaustive()
     }
 }

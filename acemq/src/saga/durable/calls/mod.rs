@@ -5,5 +5,6 @@ mod locked;
 pub(super) mod notify;
 pub(super) mod reply;
 mod route_reply;
+mod run;
 pub(super) mod saga;
 mod testing;

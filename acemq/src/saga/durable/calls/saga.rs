@@ -3,36 +3,24 @@
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use super::reply::{self, Reply, ReplyOutcome};
+use super::{
+    reply::{self, Reply, ReplyOutcome},
+    run,
+};
+#[cfg(doc)]
+use crate::error::ErrorKind;
 use crate::saga::durable::{
-    engine::{
-        Engine,
-        claims::Acquired,
-        lease::LeasedInstance,
-        result,
-        retry_budget::RetryBudget,
-        runner::{RunResult, Runner},
-    },
+    engine::{Engine, result},
     instances::SagaInstances,
     journal::Journal,
     store::{NewSaga, SagaStore, key, transaction::JoinsTransaction},
     worker::SagaWorkerBuilder,
 };
 use crate::{
-    codec::to_json,
-    envelope::Envelope,
-    error::{Error, ErrorKind, Result},
-    runtime::store_call::bounded_as,
-    saga::result::SagaResult,
-    telemetry::saga_trace,
+    codec::to_json, envelope::Envelope, error::Result, runtime::store_call::bounded_as,
+    saga::result::SagaResult, telemetry::saga_trace,
 };
-
-/// The range of the doubling interval at which `run` polls an instance that it does not hold.
-const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
-const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A saga with input `In` and output `Out` whose instances are persisted and survive a crash. Steps
 /// run in order. If one fails, the completed steps are compensated in reverse order.
@@ -147,78 +135,18 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// - [`ErrorKind::Config`] or [`ErrorKind::TooLarge`] for an invalid id.
     ///
     /// # Cancellation
-    /// Dropping the future cancels the current step without compensating. A worker resumes from the
-    /// last saved state when the lease expires.
+    /// If the future is dropped, as when an HTTP client hangs up, the instance continues. Its current
+    /// attempt finishes in a background task and is saved, and a [`worker`](Self::worker) runs the
+    /// rest. That is not a crash. Closing this saga's worker also waits for the attempt.
     pub async fn run(&self, id: &str, input: &In) -> Result<SagaResult<Out>>
     where
         In: Serialize,
         Out: DeserializeOwned,
     {
-        let engine = &*self.engine;
         let new = self.new_saga(id, input, Journal::with_first_attempt)?;
-        let claimed_at = Instant::now();
-        let inserted =
-            bounded_as("begin a saga", || engine.store.insert(&new, engine.newest.settings.lease));
-        let inserted = inserted.await.map_err(|error| {
-            let text = format!(
-                "cannot begin saga {}: the instance may or may not have been created; run the same \
-                 id again: {error}",
-                new.key
-            );
-            Error::new(error.kind(), text).with_source(error)
-        })?;
-        if inserted.is_none() {
-            tracing::info!(saga = %engine.saga, id, "saga instance already exists; joining it");
-        }
-        let claimed = inserted.and_then(|claimed| engine.claims.receive(claimed, claimed_at));
-        let journal = Box::pin(self.join(&new.key, claimed)).await?;
-        result::from_journal(&engine.saga, &new.key, &journal)
-    }
-
-    /// Waits until the instance has finished or halted, and runs it whenever it can be claimed.
-    async fn join(&self, key: &str, mut claimed: Option<Acquired>) -> Result<Box<Journal>> {
-        let engine = &*self.engine;
-        let budget = RetryBudget::For(engine.newest.settings.lease);
-        let never_cancelled = CancellationToken::new();
-        let mut changes = engine.signal.watch(key);
-        let mut interval = MIN_POLL_INTERVAL;
-        loop {
-            if let Some(claimed) = claimed.take() {
-                let run = async {
-                    let instance = LeasedInstance::open(engine, claimed).await?;
-                    Runner { instance, budget, stop: &never_cancelled }.run().await
-                };
-                match run.await {
-                    Ok(RunResult::Finished(_, journal) | RunResult::Halted(journal)) => {
-                        return Ok(journal);
-                    }
-                    Ok(RunResult::LeaseLost | RunResult::Suspended) => interval = MIN_POLL_INTERVAL,
-                    Err(error) => return Err(with_recovery_hint(key, error)),
-                }
-            }
-            changes.wait(interval).await;
-            interval = (interval * 2).min(MAX_POLL_INTERVAL);
-            let found = budget.retry("load a saga", || engine.store.find(key)).await;
-            let Some(stored) = found.map_err(|error| with_recovery_hint(key, error))? else {
-                let text =
-                    format!("cannot run saga {key}: the instance was removed from the store");
-                return Err(Error::new(ErrorKind::NotFound, text));
-            };
-            if stored.status.is_over() {
-                return engine.read_journal(&stored).map(Box::new);
-            }
-            let definition = engine.require_definition(&stored)?;
-            let journal = engine.read_journal(&stored)?;
-            if journal.halted {
-                return Ok(Box::new(journal));
-            }
-            if !stored.is_held && stored.due_at.is_some_and(|due| due <= stored.read_at) {
-                let lease = definition.settings.lease;
-                let claim = || engine.claims.acquire(engine.store.claim(key, &stored.steps, lease));
-                let acquired = budget.retry("claim a saga", claim).await;
-                claimed = acquired.map_err(|error| with_recovery_hint(key, error))?.pop();
-            }
-        }
+        let key = new.key.clone();
+        let journal = run::to_end(&self.engine, new).await?;
+        result::from_journal(&self.engine.saga, &key, &journal)
     }
 
     /// Creates an instance in the caller's transaction. If that commits, a [`worker`](Self::worker)
@@ -356,16 +284,4 @@ impl<In, Out, S> fmt::Debug for DurableSaga<In, Out, S> {
             .field("settings", &self.engine.newest.settings)
             .finish_non_exhaustive()
     }
-}
-
-/// Extends a transient store error with instructions for resuming the instance.
-fn with_recovery_hint(key: &str, error: Error) -> Error {
-    if !error.is_transient() {
-        return error;
-    }
-    let text = format!(
-        "cannot run saga {key}: the store is unavailable; run the same id again or let a \
-         worker resume from the last saved state: {error}"
-    );
-    Error::new(error.kind(), text).with_source(error)
 }

@@ -13,6 +13,8 @@ mod transition;
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
+use tokio_util::task::TaskTracker;
+
 use self::{claims::Claims, signal::Signal, stranded::Unreadable};
 use super::{
     journal::{Journal, journal_json::unreadable_state},
@@ -37,6 +39,8 @@ pub(crate) struct Engine<S> {
     /// The number of instances that are retrying a save while the store is unavailable.
     pub(crate) unsaved: AtomicUsize,
     pub(crate) unreadable: Arc<Unreadable>,
+    /// The attempts of `run` calls whose callers have gone away.
+    pub(crate) dropped_runs: TaskTracker,
     /// The broker that may inject reruns in a test.
     pub(crate) faults: Mutex<Option<MemoryBroker>>,
 }
@@ -57,6 +61,7 @@ impl<S> Engine<S> {
             claims: Arc::default(),
             unsaved: AtomicUsize::new(0),
             unreadable: Arc::default(),
+            dropped_runs: TaskTracker::new(),
             faults: Mutex::default(),
         }
     }

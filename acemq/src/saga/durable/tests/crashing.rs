@@ -1,10 +1,9 @@
 use super::{store::Down, *};
 use crate::util::BoxFuture;
 
-/// Simulates a crash by dropping a run once it has started `noted` steps and compensations.
-async fn crash_at(saga: &Numbers, trace: &Trace, noted: usize) {
-    let running = saga.run("o-1", &1);
-    tokio::pin!(running);
+/// Polls a run until it has started `noted` steps and compensations. It then stands still, as in a
+/// crash. Dropping it would hand the instance over.
+async fn crash_at(mut running: std::pin::Pin<&mut impl Future>, trace: &Trace, noted: usize) {
     loop {
         tokio::select! {
             biased;
@@ -58,8 +57,11 @@ async fn crash_at_any_step_resumes_from_saved_state() {
             expected.insert(place, "undo ship 3");
         }
         let trace = Trace::default();
-        let saga = slow_saga(MemorySagaStore::new(), &trace);
-        crash_at(&saga, &trace, place).await;
+        let store = MemorySagaStore::new();
+        let crashing = slow_saga(store.clone(), &trace);
+        let running = std::pin::pin!(crashing.run("o-1", &1));
+        crash_at(running, &trace, place).await;
+        let saga = slow_saga(store, &trace);
         let began = tokio::time::Instant::now();
         let _worker = saga.worker().start();
         until(&saga, "o-1", SagaStatus::Compensated).await;

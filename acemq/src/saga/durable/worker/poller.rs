@@ -124,6 +124,9 @@ impl<S: SagaStore> Poller<S> {
             }
         }
         while self.running.join_next().await.is_some() {}
+        // A closed tracker still accepts tasks.
+        self.engine.dropped_runs.close();
+        self.engine.dropped_runs.wait().await;
     }
 
     /// Claims and spawns as many due instances as there are free slots. Returns whether every slot
