@@ -32,8 +32,10 @@ pub(crate) fn from_journal<Out: DeserializeOwned>(
     };
     let completed = journal.steps.iter().filter(|entry| entry.made.is_some());
     let reversed = || journal.steps.iter().rev();
-    let compensated =
-        reversed().filter(|entry| matches!(entry.stage, Stage::Undone | Stage::Resolved));
+    // An operator who abandons an instance from its pivot on finishes it by hand, and undoes nothing.
+    let is_undone = journal.pivot.is_none_or(|pivot| journal.steps[pivot].stage != Stage::Resolved);
+    let compensated = reversed()
+        .filter(|entry| is_undone && matches!(entry.stage, Stage::Undone | Stage::Resolved));
     let unresolved = reversed().filter(|entry| entry.needs_resolution() && entry.undo.begun > 0);
     Ok(SagaResult {
         saga: Arc::clone(saga),

@@ -178,7 +178,8 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     /// reason `note`, and a worker compensates it. Ask the other system first: this cannot be reverted.
     ///
     /// Returns [`NotUnresolved`](SagaResolution::NotUnresolved) unless the instance has halted at its
-    /// pivot.
+    /// pivot. A pivot that is still retrying can take effect at any moment. To make it halt, deploy a
+    /// [fatal](crate::fatal) error or a [`retry`](super::DurableStepBuilder::retry) limit.
     ///
     /// # Errors
     /// The errors of [`find`](Self::find), or unreadable state.
@@ -226,6 +227,9 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     /// marked as resolved with `note`, and the instance becomes
     /// [`Compensated`](SagaStatus::Compensated) and [abandoned](SagaInstance::is_abandoned). Its
     /// failure hook is skipped too. To have the steps undone, [`cancel`](Self::cancel) it instead.
+    ///
+    /// **If its [pivot](super::DurableStepBuilder::pivot) has happened, undo nothing**, and do not do
+    /// the hook's work. Do the remaining steps yourself instead.
     ///
     /// Returns [`GoesOn`](SagaResolution::GoesOn) while a process holds the instance or a cancelled
     /// call may still be running, and [`NotUnresolved`](SagaResolution::NotUnresolved) if it has finished.

@@ -3,6 +3,9 @@
 use super::{Journal, cause::FailureCause};
 use crate::error::{Error, ErrorKind};
 
+/// It names no single cure, because `resume` can send a command twice.
+const ADVICE: &str = "nothing is undone from the pivot on. `acemq saga show` lists the ways out";
+
 /// The step at which an instance has halted.
 pub(crate) struct Halt<'j> {
     step: &'j str,
@@ -22,16 +25,14 @@ impl<'j> Halt<'j> {
         let Self { step, cause, reason } = self;
         tracing::error!(
             key, step, %cause, reason,
-            "saga halted; nothing is undone, because its pivot may have happened. Fix the cause and \
-             run `acemq saga resume`"
+            "saga halted; {ADVICE}"
         );
     }
 
     pub(crate) fn to_error(&self, key: &str) -> Error {
         let Self { step, reason, .. } = self;
         let text = format!(
-            "cannot finish saga {key}: it has halted at the step \"{step}\": {reason}; nothing is \
-             undone, because its pivot may have happened. Fix the cause and run `acemq saga resume`"
+            "cannot finish saga {key}: it has halted at the step \"{step}\": {reason}; {ADVICE}"
         );
         Error::new(ErrorKind::Halted, text)
     }
