@@ -24,6 +24,7 @@ mod names;
 mod otel;
 mod outcome;
 mod recorder;
+pub(crate) mod saga_endings;
 pub(crate) mod saga_trace;
 mod sampled;
 mod schedule;

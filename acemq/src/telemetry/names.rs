@@ -31,6 +31,7 @@ pub(super) const OUTBOX_OLDEST_AGE: &str = "acemq.outbox.oldest.age";
 pub(super) const OUTBOX_STUCK: &str = "acemq.outbox.stuck";
 pub(super) const OUTBOX_SCHEDULED: &str = "acemq.outbox.scheduled";
 pub(super) const OUTBOX_STORE_UP: &str = "acemq.outbox.store.up";
+pub(super) const SAGA_ENDED_TOTAL: &str = "acemq.saga.ended.total";
 pub(super) const SAGA_INSTANCES: &str = "acemq.saga.instances";
 pub(super) const SAGA_HALTED: &str = "acemq.saga.halted";
 pub(super) const SAGA_RETRYING: &str = "acemq.saga.retrying";
@@ -68,6 +69,7 @@ pub fn describe_metrics() {
         (PIPELINE_RUN_TOTAL, "pipeline runs that ended, by outcome"),
         (OUTBOX_TOTAL, "outbox records published or failed"),
         (REQUEST_TOTAL, "finished requests, by outcome"),
+        (SAGA_ENDED_TOTAL, "saga instances that ended, by outcome and cause"),
         (SCHEDULE_TOTAL, "scheduler operations, by outcome"),
     ];
     let seconds = [

@@ -53,7 +53,11 @@ impl<O: Outcome> OutcomeMeter<O> {
 }
 
 pub(super) fn count(key: &Key) {
-    report(|recorder| recorder.register_counter(key, &METADATA).increment(1));
+    add(key, 1);
+}
+
+pub(super) fn add(key: &Key, amount: u64) {
+    report(|recorder| recorder.register_counter(key, &METADATA).increment(amount));
 }
 
 pub(super) fn observe(key: &Key, value: f64) {

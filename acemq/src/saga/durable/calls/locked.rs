@@ -5,7 +5,7 @@
 //! journal's text, or `claims` could hand the next token to the same task.
 
 use crate::saga::durable::{
-    engine::Engine,
+    engine::{Engine, endings},
     store::{SagaWrite, StoredSaga, transaction::JoinsTransaction},
 };
 use crate::{error::Result, runtime::store_call::bounded_as};
@@ -27,6 +27,7 @@ pub(crate) async fn update<S: JoinsTransaction<T>, T, O>(
     let (outcome, write) = decide(&stored)?;
     if let Some(write) = write {
         bounded_as("change a saga", || store.change_in(transaction, &stored, &write)).await?;
+        endings::count_change(&stored, &write);
     }
     // Also without a write, because a worker skips a due instance while it is locked.
     engine.signal.may_be_due_soon();

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use crate::saga::durable::{
-    engine::Engine,
+    engine::{Engine, endings},
     journal::{
         Journal, NextAction, cause::FailureCause, entry::Stage, halt::Halt, progress::Failure,
     },
@@ -108,6 +108,7 @@ pub(crate) async fn apply<S: SagaStore>(
             let write = definition.next_write(&mut journal, stored.read_at, true);
             if bounded_as("resume a saga", || engine.store.change(&stored, &write)).await? {
                 tracing::debug!(%saga, id, step, "saga reply accepted");
+                endings::count_change(&stored, &write);
                 if let Some(halt) = Halt::of(&journal) {
                     halt.log(&key);
                 }

@@ -2,6 +2,7 @@
 
 mod attempt;
 pub(super) mod claims;
+pub(super) mod endings;
 pub(super) mod lease;
 pub(super) mod result;
 pub(super) mod retry_budget;

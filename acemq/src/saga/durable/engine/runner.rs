@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     attempt::{Attempt, AttemptOutcome},
+    endings,
     lease::{LeasedInstance, SaveError},
     retry_budget::RetryBudget,
     transactional_attempt::TransactionalAttempt,
@@ -200,6 +201,7 @@ impl<S: SagaStore> Runner<'_, S> {
             return RunResult::Halted(Box::new(journal));
         }
         let (saga, id) = (&*engine.saga, &*id);
+        endings::count(saga, status, &journal);
         match status {
             SagaStatus::Completed => tracing::debug!(saga, id, "saga completed"),
             SagaStatus::Unresolved => tracing::error!(

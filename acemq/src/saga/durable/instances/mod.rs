@@ -7,7 +7,7 @@ use std::{fmt, time::Duration};
 
 use self::{filter::SagaFilter, instance::SagaInstance};
 use super::{
-    engine::signal::Signal,
+    engine::{endings, signal::Signal},
     journal::{
         Journal, cancellation,
         entry::{AttemptLog, Stage},
@@ -289,6 +289,7 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
             };
             if bounded_as("resolve a saga", || self.store.change(&stored, &write)).await? {
                 tracing::info!(saga = %self.saga, id, step, "saga updated manually");
+                endings::count_change(&stored, &write);
                 if let Some(signal) = self.signal {
                     signal.wake();
                 }

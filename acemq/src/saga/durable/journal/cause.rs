@@ -32,6 +32,15 @@ pub enum FailureCause {
 }
 
 impl FailureCause {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Abandoned,
+        Self::Cancelled,
+        Self::Deadline,
+        Self::Failed,
+        Self::Refused,
+        Self::TimedOut,
+    ];
+
     /// The stored form: `abandoned`, `cancelled`, `deadline`, `failed`, `refused` or `timed_out`.
     #[must_use]
     pub fn as_str(self) -> &'static str {

@@ -21,6 +21,7 @@ use crate::saga::durable::{
     engine::{
         Engine,
         claims::Acquired,
+        endings,
         lease::{Fencing, LeasedInstance},
         retry_budget::RetryBudget,
         runner::{RunResult, Runner},
@@ -60,6 +61,7 @@ pub(crate) struct Poller<S> {
 
 impl<S: SagaStore> Poller<S> {
     pub(crate) fn spawn(shared: &Arc<Shared>, engine: Arc<Engine<S>>) {
+        endings::register(&engine.saga);
         let (in_task, on_exit) = (Arc::clone(shared), Arc::clone(shared));
         let task = async move {
             let poller = Self::new(Arc::clone(&in_task), Arc::clone(&engine));
