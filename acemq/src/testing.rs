@@ -34,7 +34,8 @@
 //! # }
 //! ```
 //!
-//! To test only a handler's logic, call it directly with [`Message::for_test`].
+//! To test only a handler's logic, call it directly with [`Message::for_test`]. For a saga's step,
+//! use [`StepContext::for_test`](crate::saga::StepContext::for_test).
 
 mod faults;
 
@@ -51,8 +52,8 @@ use crate::{
     handler::{Message, Received, payload_of},
     outbox::{OutboxRecord, OutboxStore},
     runtime::store_call,
-    transport::{Delivery, Outgoing, Properties},
-    util::{clock::Clock, counted},
+    transport::{Delivery, Outgoing, Properties, SagaDelays},
+    util::clock::Clock,
 };
 
 impl MemoryBroker {
@@ -84,7 +85,7 @@ impl MemoryBroker {
     pub async fn wait_until_idle(&self, timeout: Duration) -> Result<()> {
         let started = Instant::now();
         loop {
-            let (busy, elapsed) = (self.busy().await?, started.elapsed());
+            let (busy, elapsed) = (self.busy(SagaDelays::Busy).await?, started.elapsed());
             if busy.is_empty() {
                 return Ok(());
             }
@@ -98,36 +99,6 @@ impl MemoryBroker {
             // Growing steps keep a wait of virtual hours short.
             sleep((elapsed / 100).max(Duration::from_millis(1)).min(timeout - elapsed)).await;
         }
-    }
-
-    /// Describes the unfinished work.
-    ///
-    /// Outboxes and queues cannot be read at the same instant. A handler commits before its ack and
-    /// a relay publishes before its mark, so work that moves between the reads shows as a publish.
-    async fn busy(&self) -> Result<Vec<String>> {
-        let (publishes, mut busy) = (self.publish_count(), self.busy_queues());
-        let sagas = self.sagas().lock().clone();
-        // Before the outboxes, to which steps add. One pass per saga follows a chain of sagas that
-        // start each other, whatever the order in which they are watched.
-        for (saga, backlog) in sagas.iter().cycle().take(sagas.len().pow(2)) {
-            let instances = backlog().await?;
-            if instances > 0 {
-                busy.push(format!("saga {saga:?} with {}", counted(instances, "active instance")));
-                break;
-            }
-        }
-        let outboxes = self.outboxes().lock().clone();
-        for backlog in &outboxes {
-            let records = backlog().await?;
-            if records > 0 {
-                busy.push(format!("an outbox with {}", counted(records, "unpublished record")));
-            }
-        }
-        let has_stores = !outboxes.is_empty() || !sagas.is_empty();
-        if busy.is_empty() && has_stores && self.publish_count() != publishes {
-            busy.push("a publisher".to_owned());
-        }
-        Ok(busy)
     }
 
     /// Decodes a queue's ready messages by content type, head first, without removing them.

@@ -39,7 +39,7 @@ pub(crate) use self::amqp::{Endpoint, decode, virtual_host};
 pub(crate) use self::memory::{HeaderCondition, topic_matches};
 pub(crate) use self::{
     limits::{check_exchange_name, check_queue_name, check_texts, properties_frame_len},
-    memory::{FaultRates, MemoryTransport},
+    memory::{FaultRates, MemoryTransport, SagaDelays},
     message::{Delivery, Outgoing},
     topology::{BindTarget, BindingSpec, ExchangeSpec, QueueSpec, QueueType},
 };

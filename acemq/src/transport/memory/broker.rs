@@ -20,8 +20,19 @@ use crate::{
     util::{BoxFuture, sync::Mutex},
 };
 
-/// Counts the outbox records or saga instances that a test waits for.
+/// Counts the outbox records that a test waits for.
 pub(crate) type Backlog = Arc<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
+
+/// Describes the work of a saga that a test waits for, if it has any.
+pub(crate) type SagaActivity =
+    Arc<dyn Fn(SagaDelays) -> BoxFuture<'static, Result<Option<String>>> + Send + Sync>;
+
+/// How a saga instance in a retry delay counts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SagaDelays {
+    Busy,
+    Idle,
+}
 
 pub(super) struct Broker {
     name: String,
@@ -32,7 +43,7 @@ pub(super) struct Broker {
     new_deadline: Arc<Notify>,
     timer: Mutex<Option<JoinHandle<()>>>,
     pub(super) outboxes: Mutex<Vec<Backlog>>,
-    pub(super) sagas: Mutex<Vec<(Arc<str>, Backlog)>>,
+    pub(super) sagas: Mutex<Vec<SagaActivity>>,
 }
 
 impl Broker {

@@ -33,8 +33,8 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
-pub(crate) use self::faults::FaultRates;
 use self::{broker::Broker, link::MemoryLink};
+pub(crate) use self::{broker::SagaDelays, faults::FaultRates};
 #[cfg(feature = "_management")]
 pub(crate) use self::{exchange::topic_matches, headers::HeaderCondition};
 pub use self::{message::MemoryMessage, testing::MemoryBroker};

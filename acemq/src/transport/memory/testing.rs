@@ -4,11 +4,15 @@ use std::sync::Arc;
 
 use super::{
     broker,
-    broker::{Backlog, Broker},
+    broker::{Backlog, Broker, SagaActivity, SagaDelays},
     faults::{FaultRates, Injector},
     message::MemoryMessage,
 };
-use crate::{transport::QueueInfo, util::sync::Mutex};
+use crate::{
+    error::Result,
+    transport::QueueInfo,
+    util::{counted, sync::Mutex},
+};
 
 /// An in-process broker for tests, with message inspection and fault injection.
 ///
@@ -59,9 +63,38 @@ impl MemoryBroker {
         &self.broker.outboxes
     }
 
-    /// The sagas that belong to the flow under test, with their names.
-    pub(crate) fn sagas(&self) -> &Mutex<Vec<(Arc<str>, Backlog)>> {
+    /// The sagas that belong to the flow under test.
+    pub(crate) fn sagas(&self) -> &Mutex<Vec<SagaActivity>> {
         &self.broker.sagas
+    }
+
+    /// Describes the unfinished work.
+    ///
+    /// Outboxes and queues cannot be read at the same instant. A handler commits before its ack and
+    /// a relay publishes before its mark, so work that moves between the reads shows as a publish.
+    pub(crate) async fn busy(&self, delays: SagaDelays) -> Result<Vec<String>> {
+        let (publishes, mut busy) = (self.publish_count(), self.busy_queues());
+        let sagas = self.sagas().lock().clone();
+        // Before the outboxes, to which steps add. One pass per saga follows a chain of sagas that
+        // start each other, whatever the order in which they are watched.
+        for activity in sagas.iter().cycle().take(sagas.len().pow(2)) {
+            if let Some(work) = activity(delays).await? {
+                busy.push(work);
+                break;
+            }
+        }
+        let outboxes = self.outboxes().lock().clone();
+        for backlog in &outboxes {
+            let records = backlog().await?;
+            if records > 0 {
+                busy.push(format!("an outbox with {}", counted(records, "unpublished record")));
+            }
+        }
+        let has_stores = !outboxes.is_empty() || !sagas.is_empty();
+        if busy.is_empty() && has_stores && self.publish_count() != publishes {
+            busy.push("a publisher".to_owned());
+        }
+        Ok(busy)
     }
 
     /// Decides whether `function`, which has succeeded for a message or instance, must run again.

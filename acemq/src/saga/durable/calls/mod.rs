@@ -8,3 +8,4 @@ mod route_reply;
 mod run;
 pub(super) mod saga;
 mod testing;
+mod watch;

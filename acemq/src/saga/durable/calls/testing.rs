@@ -1,28 +1,138 @@
-//! Helpers for applications' tests of durable sagas.
+//! Skips time in applications' tests of durable sagas.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::saga::DurableSaga;
-use crate::saga::durable::{
-    journal::{Journal, entry::Stage},
-    store::{SagaNext, SagaQuery, SagaStore, SagaWrite, StoredSaga, status::SagaStatus},
+use super::{
+    saga::DurableSaga,
+    watch::{describe_active, time_until_due},
 };
+use crate::saga::durable::{
+    journal::{Journal, entry::Stage, journal_json::stranded_reason},
+    store::{SagaNext, SagaStore, SagaWrite, StoredSaga},
+};
+#[cfg(doc)]
+use crate::transport::MemoryBroker;
 use crate::{
     error::{Error, ErrorKind, Result},
     runtime::{Backoff, store_call::bounded_as},
-    transport::MemoryBroker,
+    transport::SagaDelays,
     util::clock::CENTURY,
 };
 
-const MIN_BACKOFF: Duration = Duration::from_millis(5);
-const MAX_BACKOFF: Duration = Duration::from_millis(200);
+const MIN_BACKOFF: Duration = Duration::from_millis(2);
+const MAX_BACKOFF: Duration = Duration::from_millis(50);
+/// The limit for the work between two skips. It outlasts a step's default timeout.
+const MAX_BUSY: Duration = Duration::from_secs(60);
 
 impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
+    /// Lets `span` pass for this saga's instances, without waiting for it. It is for tests, because
+    /// pausing tokio's clock does not affect a database. The saga's [`worker`](Self::worker) must be
+    /// running.
+    ///
+    /// It waits for the steps that are running or due, and then skips to the next retry, deadline, or
+    /// timeout of a wait or reply. It repeats that until `span` is over and nothing is due. Each skip
+    /// rewrites every unfinished instance, so keep them few.
+    ///
+    /// With [`MemoryBroker::watch_saga`] and [`MemoryBroker::watch_outbox`], it also waits for messages
+    /// before each skip, so that a reply that is on its way does not time out.
+    ///
+    /// Steps and handlers run in real time, so imitate an outage with an error instead of a call that
+    /// hangs. Other sagas, outbox timers and the retries of subscriptions keep their own time.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> anyhow::Result<()> {
+    /// use std::time::Duration;
+    /// use acemq::{Saga, saga::{MemorySagaStore, SagaStatus, StepContext}};
+    ///
+    /// async fn charge(_cents: u32, _: StepContext) -> anyhow::Result<()> {
+    ///     anyhow::bail!("the bank is down")
+    /// }
+    /// # async fn refund(_: u32, _: StepContext) -> anyhow::Result<()> { Ok(()) }
+    ///
+    /// let store = MemorySagaStore::new();
+    /// let order = Saga::durable("order", store).external_step("charge", charge, refund).build()?;
+    /// let _worker = order.worker().start();
+    /// let _ = order.start("o-1", &1_250).await?;
+    ///
+    /// order.pass_time(Duration::from_hours(1)).await?;
+    /// let instance = order.instances().find("o-1").await?;
+    /// assert_eq!(instance.map(|instance| instance.status), Some(SagaStatus::Compensated));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// A store error or unreadable state. [`ErrorKind::Timeout`] if the work before one skip takes more
+    /// than 60 seconds, naming what is still busy.
+    ///
+    /// # Cancellation
+    /// If the future is dropped, only a part of `span` has passed, which may differ between instances.
+    #[doc(alias = "advance")]
+    pub async fn pass_time(&self, span: Duration) -> Result<()> {
+        let mut left = span.min(CENTURY);
+        loop {
+            let sleeping = self.until_all_sleep().await?;
+            let Some(next) = sleeping.first().filter(|_| !left.is_zero()) else { return Ok(()) };
+            let skipped = time_until_due(next).min(left);
+            // The instance that becomes due is last, because its step may wake the others.
+            for stored in sleeping.iter().rev() {
+                self.fast_forward_instance(&stored.key, skipped).await?;
+            }
+            left -= skipped;
+        }
+    }
+
+    /// Waits until only time can move an instance. Returns the unfinished ones, earliest due first.
+    async fn until_all_sleep(&self) -> Result<Vec<StoredSaga>> {
+        let broker = self.engine.faults.lock().clone();
+        let started = Instant::now();
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
+        let mut seen = None;
+        self.wake();
+        loop {
+            let mut busy = match &broker {
+                Some(broker) => broker.busy(SagaDelays::Idle).await?,
+                None => Vec::new(),
+            };
+            let instances = self.unfinished().await?;
+            if busy.is_empty() {
+                busy.extend(describe_active(&instances, SagaDelays::Idle));
+            }
+            // A step that ended while the broker was read may have sent a message.
+            let versions = instances.iter().map(|stored| (stored.key.clone(), stored.version));
+            let before = seen.replace(Vec::from_iter(versions));
+            if busy.is_empty() && before == seen {
+                return Ok(instances);
+            }
+            if started.elapsed() >= MAX_BUSY {
+                let text = format!(
+                    "cannot pass time for saga {:?}: still busy after {MAX_BUSY:?}: {}",
+                    self.name(),
+                    busy.join(", ")
+                );
+                return Err(Error::new(ErrorKind::Timeout, text));
+            }
+            if !busy.is_empty() {
+                backoff.pause().await;
+            }
+        }
+    }
+
+    /// The instances that have neither finished nor halted, earliest due first.
+    async fn unfinished(&self) -> Result<Vec<StoredSaga>> {
+        let engine = &*self.engine;
+        // No instance has an empty fingerprint.
+        let list = || engine.store.with_other_steps(&engine.saga, "", usize::MAX);
+        let mut instances = bounded_as("list sagas", list).await?;
+        instances.sort_by(|a, b| (a.due_at, &a.key).cmp(&(b.due_at, &b.key)));
+        Ok(instances)
+    }
+
     /// Brings the waits, reply timeouts, retry delays and deadlines of this saga's unfinished
-    /// instances `by` closer, and wakes the worker. It is for tests, because pausing tokio's clock does
-    /// not affect a database.
+    /// instances `by` closer, and wakes the worker. Unlike [`pass_time`](Self::pass_time), it skips only
+    /// the current delay of each.
     ///
     /// A wait that begins afterwards has its full length, so first let the instances reach theirs,
     /// for example with [`MemoryBroker::wait_until_idle`].
@@ -33,11 +143,9 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     ///
     /// # Cancellation
     /// If the future is dropped, only some instances may have been changed.
+    #[doc(hidden)]
     pub async fn fast_forward(&self, by: Duration) -> Result<()> {
-        let engine = &*self.engine;
-        // No instance has an empty fingerprint, so this finds every unfinished one.
-        let list = || engine.store.with_other_steps(&engine.saga, "", usize::MAX);
-        for stored in bounded_as("list sagas", list).await? {
+        for stored in self.unfinished().await? {
             self.fast_forward_instance(&stored.key, by.min(CENTURY)).await?;
         }
         self.wake();
@@ -54,7 +162,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
             };
             let Some(due_at) = stored.due_at else { return Ok(()) };
             let left = due_at.duration_since(stored.read_at).unwrap_or_default();
-            let state = skip(Journal::of(&stored)?, by).to_json();
+            let stranded = stranded_reason(&stored.state);
+            let state = skip(Journal::of(&stored)?, by).to_text(stranded.as_deref());
             let write =
                 SagaWrite::new(stored.status, state, SagaNext::After(left.saturating_sub(by)));
             if bounded_as("fast-forward a saga", || store.change(&stored, &write)).await? {
@@ -80,46 +189,11 @@ fn skip(mut journal: Journal, by: Duration) -> Journal {
         if let Some(wait) = &mut entry.wait {
             move_back(&mut wait.until);
         }
-        let retried =
-            if entry.stage == Stage::Pending { &mut entry.action } else { &mut entry.undo };
+        let retried = match entry.stage {
+            Stage::Pending | Stage::Waiting => &mut entry.action,
+            _ => &mut entry.undo,
+        };
         move_back(&mut retried.first_at);
     }
     journal
-}
-
-impl MemoryBroker {
-    /// Makes [`wait_until_idle`](Self::wait_until_idle) also wait for this saga's steps and
-    /// compensations, including their retry delays. An instance that awaits a reply or a
-    /// notification is idle until that or its timeout arrives. So is one that has halted.
-    ///
-    /// The saga also becomes subject to [`Faults::reruns`](crate::testing::Faults::reruns).
-    pub fn watch_saga<In, Out, S: SagaStore + Clone>(&self, saga: &DurableSaga<In, Out, S>) {
-        let engine = &saga.engine;
-        *engine.faults.lock() = Some(self.clone());
-        // Holding the engine instead would form a reference cycle with this broker.
-        let name = Arc::clone(&engine.saga);
-        let store = engine.store.clone();
-        self.sagas().lock().push((
-            Arc::clone(&name),
-            Arc::new(move || Box::pin(count_active(store.clone(), Arc::clone(&name)))),
-        ));
-    }
-}
-
-async fn count_active(store: impl SagaStore, saga: Arc<str>) -> Result<u64> {
-    let mut count = 0;
-    // An active instance changes its status in this order, so it cannot slip between two reads.
-    for status in [SagaStatus::Waiting, SagaStatus::Running, SagaStatus::Compensating] {
-        let query = SagaQuery { limit: usize::MAX, ..SagaQuery::new(&*saga, status) };
-        let instances = bounded_as("list sagas", || store.list(&query)).await?;
-        count += instances.iter().filter(|stored| is_active(stored)).count() as u64;
-    }
-    Ok(count)
-}
-
-fn is_active(stored: &StoredSaga) -> bool {
-    // A halted instance has no due time.
-    stored.due_at.is_some_and(|due| {
-        stored.status != SagaStatus::Waiting || stored.is_held || due <= stored.read_at
-    })
 }

@@ -104,7 +104,7 @@ impl Journal {
         self.to_text(Some(reason))
     }
 
-    fn to_text(&self, stranded: Option<&str>) -> String {
+    pub(crate) fn to_text(&self, stranded: Option<&str>) -> String {
         let entries = match self.pivot {
             Some(_) => Entries::StepsWithPivot(&self.steps),
             None => Entries::Steps(&self.steps),

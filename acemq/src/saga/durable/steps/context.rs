@@ -2,10 +2,10 @@
 
 use std::{fmt, sync::Arc};
 
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
 
 use super::input;
-use crate::error::Result;
+use crate::{codec::to_json, error::Result};
 
 /// Identifies the instance and attempt for a durable step or compensation, and gives it the saga's
 /// [state](crate::saga::DurableSagaBuilder::with_state).
@@ -23,6 +23,37 @@ pub struct StepContext<State = ()> {
 }
 
 impl<State> StepContext<State> {
+    /// Builds the context of a first attempt, for calling a step in a unit test. `input` is the saga's
+    /// [input](Self::input), and `state` is its [state](Self::state) or `()`.
+    ///
+    /// ```
+    /// use acemq::saga::StepContext;
+    ///
+    /// let step = StepContext::for_test("order", "o-1", "charge", &1_250, ())?;
+    /// assert_eq!(step.key(), "order/o-1/charge");
+    /// assert_eq!((step.attempt(), step.input::<u32>()?), (1, 1_250));
+    /// # Ok::<_, acemq::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`ErrorKind::Encode`](crate::ErrorKind::Encode) if `input` cannot be encoded as JSON.
+    pub fn for_test(
+        saga: &str,
+        id: &str,
+        step: &str,
+        input: &impl Serialize,
+        state: State,
+    ) -> Result<Self> {
+        Ok(Self {
+            saga: saga.into(),
+            id: id.into(),
+            step: step.into(),
+            attempt: 1,
+            input: to_json(input)?.into(),
+            state: Arc::new(state),
+        })
+    }
+
     pub(crate) fn with_state<Other>(self, state: &Arc<Other>) -> StepContext<Other> {
         let Self { saga, id, step, attempt, input, .. } = self;
         StepContext { saga, id, step, attempt, input, state: Arc::clone(state) }
