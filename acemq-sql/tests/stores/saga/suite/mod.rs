@@ -10,6 +10,7 @@ mod hook;
 mod hotel;
 mod killing;
 mod messages;
+mod outages;
 mod pivot;
 mod racing;
 mod replies;

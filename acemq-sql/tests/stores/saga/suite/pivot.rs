@@ -164,6 +164,19 @@ async fn refusal_past_pivot_halts_and_is_reported() {
 
 // promise: SG-22
 #[database::test]
+async fn instance_abandoned_past_pivot_reports_nothing_compensated() {
+    let hotel = Hotel::with_pivot().await;
+    hotel.world.refuse_at("points");
+    let _worker = hotel.ship().await;
+    hotel.until_halted().await;
+    assert_eq!(hotel.saga.instances().abandon("b-1", "").await.unwrap(), SagaResolution::Done);
+    let result = hotel.saga.run("b-1", &0).await.unwrap();
+    assert_eq!(result.completed(), ["hold", "charge", "confirmed", "ship"]);
+    assert_eq!(result.compensated(), [""; 0]);
+}
+
+// promise: SG-22
+#[database::test]
 async fn crashes_at_pivot_halt_despite_deadline() {
     let mut hotel = Hotel::open().await;
     let charged = hotel.builder().deadline(HOUR).max_crashes(0).external_step("c", charge, refund);

@@ -20,6 +20,14 @@ async fn book(parcel: u32, _: StepContext) -> anyhow::Result<[OutboxRecord; 1]> 
     command("book", parcel)
 }
 
+async fn book_at_second_attempt(
+    parcel: u32,
+    step: StepContext,
+) -> anyhow::Result<[OutboxRecord; 1]> {
+    anyhow::ensure!(step.attempt() > 1, "cannot read the address");
+    command("book", parcel)
+}
+
 fn delivery(name: &str, store: &Sagas) -> Numbers {
     Saga::durable(name, store.clone())
         .message_step("book", book, async |parcel, _| command("unbook", parcel))
@@ -260,4 +268,66 @@ async fn message_step_warns_once_about_retry_and_missing_record() {
     }
     assert_eq!(log.lines_with(&["WARN", "under a new id"]).len(), 1);
     assert_eq!(log.lines_with(&["WARN", "returned no record", "wait_until"]).len(), 1);
+}
+
+// promise: SG-12
+#[database::test]
+async fn message_function_is_retried_and_command_is_sent_once() {
+    let mut shop = Shop::open().await;
+    shop.saga = Saga::durable("order", shop.store.clone())
+        .message_step("book", book_at_second_attempt, async |parcel, _| command("unbook", parcel))
+        .build()
+        .unwrap();
+    let _worker = shop.saga.worker().start();
+    let _ = shop.saga.start("o-1", &7).await.unwrap();
+    shop.saga.pass_time(4 * REPLY_TIMEOUT).await.unwrap();
+    assert_eq!(shop.sent_types().await, "book unbook");
+}
+
+// promise: SG-22
+#[database::test]
+async fn late_refusal_at_pivot_compensates_unless_command_was_resent() {
+    let mut shop = Shop::open().await;
+    let charged = Saga::durable("order", shop.store.clone()).external_step("charge", add, nothing);
+    shop.saga = charged.message_action("book", book_at_second_attempt).pivot().build().unwrap();
+    let _worker = shop.saga.worker().start();
+    let (only, resent) = tokio::join!(shop.ask("only"), shop.ask("resent"));
+    shop.saga.pass_time(2 * REPLY_TIMEOUT).await.unwrap();
+    assert_eq!(shop.saga.instances().resume("resent").await.unwrap(), SagaResolution::Done);
+    shop.saga.pass_time(2 * REPLY_TIMEOUT).await.unwrap();
+    for reply in [&only, &only, &resent, &resent] {
+        shop.route(reply, Err("no van")).await.unwrap();
+    }
+    let refused = until(&shop.store, "only", SagaStatus::Compensated).await;
+    assert_eq!(refused.cause, Some(FailureCause::Refused));
+    assert_eq!(until_halted(&shop.store, "resent").await.cause, Some(FailureCause::Refused));
+    shop.route(&resent, Ok(1)).await.unwrap();
+    until(&shop.store, "resent", SagaStatus::Completed).await;
+    assert_eq!(shop.sent_types().await, "book book book");
+}
+
+#[database::test]
+async fn pass_time_waits_for_reply_on_its_way() {
+    async fn courier(saga: Numbers, parcel: Message<u32>, tx: &mut Tx) -> acemq::Result<()> {
+        saga.route_reply(tx, parcel.envelope(), "book", Ok(1)).await
+    }
+    let shop = Shop::open().await;
+    let broker = acemq::testing::MemoryBroker::new();
+    broker.watch_saga(&shop.saga);
+    broker.watch_outbox(shop.outbox.clone());
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    let router = Router::with_state(shop.saga.clone()).on("book", courier);
+    let inbox = shop.database.idempotency().await;
+    let _courier = mq.subscribe("courier", router).in_transaction(inbox).await.unwrap();
+    let _relay = OutboxRelay::builder(&mq, shop.outbox.clone()).start();
+    let _worker = shop.saga.worker().owned_by(&mq).start();
+    broker.block("low on memory");
+    let _ = shop.saga.start("o-1", &7).await.unwrap();
+    let mut passing = std::pin::pin!(shop.saga.pass_time(2 * REPLY_TIMEOUT));
+    tokio::time::timeout(Duration::from_millis(500), &mut passing).await.unwrap_err();
+    broker.unblock();
+    passing.await.unwrap();
+    let instance = shop.saga.instances().find("o-1").await.unwrap().unwrap();
+    assert_eq!(instance.status, SagaStatus::Completed);
+    mq.close().await.unwrap();
 }

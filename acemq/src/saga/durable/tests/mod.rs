@@ -17,6 +17,8 @@ use crate::{
 mod backward;
 mod crashing;
 mod doubt;
+mod dropped;
+mod endings;
 mod faults;
 mod leases;
 mod looking;

@@ -1,5 +1,7 @@
 //! A store behind a network with latency, outages and lost responses.
 
+use std::collections::HashMap;
+
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::*;
@@ -17,6 +19,10 @@ pub(super) struct Network {
     pub(super) lost_writes: f64,
     pub(super) lost_claims: f64,
     pub(super) outage_end: Arc<Mutex<Option<Instant>>>,
+    /// The latest claim of each instance, with which a caller's transaction revokes its lease.
+    pub(super) claims: Arc<Mutex<HashMap<String, SagaClaim>>>,
+    /// The key and the new status of each transaction that has committed.
+    pub(super) commits: Arc<Mutex<Vec<(String, SagaStatus)>>>,
 }
 
 impl Network {
@@ -40,11 +46,24 @@ impl Network {
         }
         response
     }
+
+    async fn send_claim<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T>
+    where
+        T: Clone + IntoIterator<Item = ClaimedSaga>,
+    {
+        let recorded = async {
+            let claimed = call.await?;
+            let by_key = claimed.clone().into_iter().map(|it| (it.stored.key, it.claim));
+            self.claims.lock().unwrap().extend(by_key);
+            Ok(claimed)
+        };
+        self.send(self.lost_claims, recorded).await
+    }
 }
 
 impl SagaStore for Network {
     async fn insert(&self, new: &NewSaga, lease: Duration) -> Result<Option<ClaimedSaga>> {
-        self.send(self.lost_claims, self.store.insert(new, lease)).await
+        self.send_claim(self.store.insert(new, lease)).await
     }
 
     async fn claim_due(
@@ -54,11 +73,11 @@ impl SagaStore for Network {
         most: usize,
         lease: Duration,
     ) -> Result<Vec<ClaimedSaga>> {
-        self.send(self.lost_claims, self.store.claim_due(saga, steps, most, lease)).await
+        self.send_claim(self.store.claim_due(saga, steps, most, lease)).await
     }
 
     async fn claim(&self, key: &str, steps: &str, lease: Duration) -> Result<Option<ClaimedSaga>> {
-        self.send(self.lost_claims, self.store.claim(key, steps, lease)).await
+        self.send_claim(self.store.claim(key, steps, lease)).await
     }
 
     async fn write(&self, claim: &SagaClaim, write: &SagaWrite) -> Result<bool> {
@@ -89,6 +108,29 @@ impl SagaStore for Network {
     ) -> Result<Vec<StoredSaga>> {
         self.send(0.0, self.store.with_other_steps(saga, steps, most)).await
     }
+
+    fn sends(&self) -> bool {
+        self.store.sends()
+    }
+}
+
+/// These calls never yield, which stands in for the row lock.
+impl JoinsTransaction<()> for Network {
+    async fn insert_in(&self, (): &mut (), new: &NewSaga) -> Result<bool> {
+        Ok(self.store.insert(new, Duration::ZERO).await?.is_some())
+    }
+
+    async fn lock_in(&self, (): &mut (), key: &str) -> Result<Option<StoredSaga>> {
+        self.store.find(key).await
+    }
+
+    async fn change_in(&self, (): &mut (), locked: &StoredSaga, write: &SagaWrite) -> Result<()> {
+        if !self.store.change(locked, write).await? {
+            let claim = self.claims.lock().unwrap()[&locked.key].clone();
+            assert!(self.store.write(&claim, write).await?);
+        }
+        Ok(())
+    }
 }
 
 impl TransactionalSagaStore for Network {
@@ -106,7 +148,14 @@ impl TransactionalSagaStore for Network {
         claim: &SagaClaim,
         write: &SagaWrite,
     ) -> Result<bool, CommitError> {
-        self.write(claim, write).await.map_err(CommitError::Unknown)
+        let commit = async {
+            let is_applied = self.store.write(claim, write).await?;
+            if is_applied {
+                self.commits.lock().unwrap().push((claim.key().to_owned(), write.status));
+            }
+            Ok(is_applied)
+        };
+        self.send(self.lost_writes, commit).await.map_err(CommitError::Unknown)
     }
 
     async fn roll_back(&self, (): ()) {}

@@ -49,3 +49,53 @@ async fn reruns_repeat_steps_and_compensations_of_owned_worker() {
     });
     test.await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn busy_saga_error_names_step_error_and_cure() {
+    let broker = MemoryBroker::new();
+    let saga: Numbers = Saga::durable("order", MemorySagaStore::new())
+        .external_step("charge", fails, fails)
+        .build()
+        .unwrap();
+    broker.watch_saga(&saga);
+    let _ = saga.start("o-1", &1).await.unwrap();
+    let error = saga.pass_time(LEASE).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Timeout);
+    assert!(error.to_string().contains("no worker has claimed it"), "{error}");
+
+    let _worker = saga.worker().start();
+    for kind in ["step", "compensation"] {
+        let error = broker.wait_until_idle(LEASE).await.unwrap_err().to_string();
+        let expected = format!("order/o-1; {kind} \"charge\"; last error: none is free");
+        assert!(error.contains(&expected) && error.contains("pass_time"), "{error}");
+        saga.pass_time(10 * LEASE).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pass_time_makes_same_calls_in_same_order_as_waiting() {
+    async fn limited<T>(minutes: u32, step: StepContext<Trace>) -> anyhow::Result<T> {
+        step.state().note(format!("{} #{}", step.id(), step.attempt()));
+        anyhow::bail!(crate::retry_after(minutes * LEASE, "429"))
+    }
+    let mut calls = Vec::new();
+    for is_skipped in [false, true] {
+        let trace = Trace::default();
+        let saga: Numbers = Saga::durable("order", MemorySagaStore::new())
+            .with_state(trace.clone())
+            .external_step("charge", limited, limited)
+            .build()
+            .unwrap();
+        for (id, minutes) in [("a", 13), ("b", 17), ("c", 19)] {
+            let _ = saga.start(id, &minutes).await.unwrap();
+        }
+        let _worker = saga.worker().poll(5 * SECOND).start();
+        match is_skipped {
+            true => saga.pass_time(140 * LEASE).await.unwrap(),
+            false => tokio::time::sleep(140 * LEASE).await,
+        }
+        calls.push(trace.all());
+    }
+    assert_eq!(calls[0], calls[1]);
+    assert_eq!(calls[0].len(), 12 + 9 + 8);
+}

@@ -103,3 +103,38 @@ async fn lease_is_renewed_during_long_step() {
     assert_eq!(trace.all(), ["pay #1"]);
     assert_eq!(worker.counters().taken, 0);
 }
+
+async fn rate_limited<T>(_: u32, _: StepContext) -> anyhow::Result<T> {
+    anyhow::bail!(crate::retry_after(10 * LEASE, "429"))
+}
+
+// promise: SG-26
+#[tokio::test(start_paused = true)]
+async fn retry_after_delays_steps_and_undos_within_attempts_and_deadline() {
+    for (deadline, attempts, cause) in
+        [(1_000, 10, FailureCause::Failed), (25, 3, FailureCause::Deadline)]
+    {
+        let saga: Numbers = Saga::durable("order", MemorySagaStore::new())
+            .deadline(deadline * LEASE)
+            .external_step("charge", rate_limited, rate_limited)
+            .build()
+            .unwrap();
+        let _worker = saga.worker().start();
+        let _ = saga.start("o-1", &1).await.unwrap();
+        saga.pass_time((deadline.min(90) + 15) * LEASE).await.unwrap();
+        let instance = saga.instances().find("o-1").await.unwrap().unwrap();
+        let charge = instance.step("charge").unwrap();
+        assert_eq!((charge.attempts.begun, charge.compensation.begun), (attempts, 2));
+        assert_eq!(instance.cause, Some(cause));
+    }
+}
+
+// promise: SG-26
+#[tokio::test(start_paused = true)]
+async fn in_process_step_waits_for_retry_after() {
+    let limited = async |_: u32| Err::<u32, HandlerError>(crate::retry_after(LEASE, "429").into());
+    let saga = Saga::named("order").step("charge", limited).retry(RetryPolicy::fixed(3, SECOND));
+    let began = Instant::now();
+    assert!(!saga.build().unwrap().run(1).await.is_complete());
+    assert_eq!(began.elapsed(), 2 * LEASE);
+}
