@@ -3,26 +3,25 @@
 use std::{env, time::Duration};
 
 use acemq::{
-    ErrorKind, HandlerError, Saga,
+    Envelope, ErrorKind, HandlerError, Saga,
     saga::{CancelOutcome, SagaFailure, SagaResolution, SagaStatus, StepContext},
 };
-use acemq_sql::{PostgresSagaStore, PostgresTx};
+use acemq_sql::{PostgresOutbox, PostgresSagaStore, PostgresTx};
 use anyhow::{Context as _, Result, ensure};
-use futures_util::future::try_join_all;
+use futures_util::{FutureExt as _, future::try_join_all};
 use sqlx::PgPool;
 use testkit::{PostgresDatabase, eventually};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use crate::{
     DEADLINE,
-    saga_worker::{Order, POLL, apply, order},
+    saga_worker::{Order, POLL, apply, delivery, order},
 };
 
 // promise: SG-19
 #[tokio::test]
 #[ignore = "needs the previous release; run scripts/check-rollback"]
 async fn previous_worker_undoes_cancelled_instances_and_leaves_waiting_ones() -> Result<()> {
-    let previous = env::var_os("ACEMQ_PREVIOUS").context("run scripts/check-rollback")?;
     let (database, pool, store) = create_tables().await?;
     let never = async |(): (), _: StepContext, _: &mut PostgresTx| anyhow::Ok(None::<()>);
     let approval =
@@ -30,11 +29,7 @@ async fn previous_worker_undoes_cancelled_instances_and_leaves_waiting_ones() ->
     let _ = approval.start("a-1", &()).await?;
     let begun = approval.instances().find("a-1").await?;
 
-    let _previous = Command::new(previous)
-        .args(["--ignored", "--exact", "saga_worker::works_until_it_is_killed"])
-        .env("ACEMQ_SAGA_DATABASE", database.url())
-        .kill_on_drop(true)
-        .spawn()?;
+    let _previous = start_previous_worker(&database)?;
     let order = order(&pool)?;
     let _ = order.start("first", &()).await?;
     ensure!(ending(&order, "first").await == SagaStatus::Completed);
@@ -96,6 +91,39 @@ async fn previous_release_cancels_saga_with_hook_but_not_with_pivot() -> Result<
     Ok(())
 }
 
+// promises: SG-22, SG-25
+#[tokio::test]
+#[ignore = "needs the previous release; run scripts/check-rollback"]
+async fn previous_worker_continues_dropped_run_and_undoes_late_refusal() -> Result<()> {
+    let (database, pool, _) = create_tables().await?;
+    let _previous = start_previous_worker(&database)?;
+    let delivery = delivery(&pool)?;
+    ensure!(delivery.run("d-1", &()).now_or_never().is_none());
+    let find = async || delivery.instances().find("d-1").await?.context("no such instance");
+    eventually("it is inserted", DEADLINE, async || find().await.is_ok()).await;
+    delivery.pass_time(Duration::from_hours(1)).await?;
+    let halted = find().await?;
+    ensure!(halted.is_halted && halted.steps[0].attempts.begun == 1, "{halted:?}");
+
+    let reply = Envelope::new("refused").with_correlation_id("delivery/d-1");
+    let mut tx = pool.begin().await?;
+    delivery.route_reply(&mut tx, &reply, "ship", Err::<(), _>("no van")).await?;
+    tx.commit().await?;
+    ensure!(ending(&delivery, "d-1").await == SagaStatus::Compensated);
+    ensure!(find().await?.steps[0].compensation.begun == 1);
+    Ok(())
+}
+
+fn start_previous_worker(database: &PostgresDatabase) -> Result<Child> {
+    let previous = env::var_os("ACEMQ_PREVIOUS").context("run scripts/check-rollback")?;
+    let worker = Command::new(previous)
+        .args(["--ignored", "--exact", "saga_worker::works_until_it_is_killed"])
+        .env("ACEMQ_SAGA_DATABASE", database.url())
+        .kill_on_drop(true)
+        .spawn()?;
+    Ok(worker)
+}
+
 async fn create_tables() -> Result<(PostgresDatabase, PgPool, PostgresSagaStore)> {
     let database = PostgresDatabase::create().await;
     let pool = PgPool::connect(database.url()).await?;
@@ -104,6 +132,7 @@ async fn create_tables() -> Result<(PostgresDatabase, PgPool, PostgresSagaStore)
     sqlx::raw_sql(tables).execute(&pool).await?;
     let store = PostgresSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;
+    PostgresOutbox::new(pool.clone()).create_table_if_absent().await?;
     Ok((database, pool, store))
 }
 

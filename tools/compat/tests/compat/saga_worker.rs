@@ -7,7 +7,7 @@ use acemq::{
     Saga,
     saga::{CancelOutcome, DurableSaga, SagaResolution, StepContext},
 };
-use acemq_sql::{PostgresSagaStore, PostgresTx};
+use acemq_sql::{PostgresOutbox, PostgresSagaStore, PostgresTx};
 use anyhow::{Result, ensure};
 use sqlx::{PgPool, query};
 
@@ -52,6 +52,20 @@ pub(crate) fn order(pool: &PgPool) -> Result<Order> {
     Ok(steps.build()?)
 }
 
+/// A charge, and a pivot in another service.
+pub(crate) fn delivery(pool: &PgPool) -> Result<Order> {
+    let bank = async |(): (), _: StepContext| {
+        tokio::time::sleep(WORK).await;
+        anyhow::Ok(())
+    };
+    let store = PostgresSagaStore::new(pool.clone()).outbox(PostgresOutbox::new(pool.clone()));
+    let steps = Saga::durable("delivery", store)
+        .external_step("charge", bank, bank)
+        .message_action("ship", async |(): (), _: StepContext| anyhow::Ok([]))
+        .pivot();
+    Ok(steps.build()?)
+}
+
 #[tokio::test]
 #[ignore = "the rollback test runs it in the previous release"]
 async fn works_until_it_is_killed() -> Result<()> {
@@ -59,7 +73,8 @@ async fn works_until_it_is_killed() -> Result<()> {
     // The current release has turned this step into a waiting one.
     let approval = Saga::durable("approval", PostgresSagaStore::new(pool.clone()));
     let approval: Order = approval.transactional_step("approved", apply).build()?;
-    let _workers = [order(&pool)?, approval].map(|saga| saga.worker().poll(POLL).start());
+    let _workers =
+        [order(&pool)?, delivery(&pool)?, approval].map(|saga| saga.worker().poll(POLL).start());
     std::future::pending().await
 }
 
