@@ -96,6 +96,9 @@ pub struct SagaStep {
     /// Whether it is known to be an external step.
     #[doc(hidden)]
     pub is_call: bool,
+    /// Whether it is a step that waits for a condition.
+    #[doc(hidden)]
+    pub is_wait: bool,
 }
 
 /// The status of a step in an instance.
@@ -272,6 +275,7 @@ impl SagaStep {
         Self {
             name: entry.label().to_owned(),
             is_call: entry.is_call(),
+            is_wait: entry.wait.is_some(),
             status,
             made: entry.made,
             is_in_doubt: entry.action.in_doubt,
