@@ -77,7 +77,7 @@ pub(super) struct Queues<'a> {
 }
 
 impl Queues<'_> {
-    /// The names of all dead-letter and parking queues.
+    /// The names of all dead-letter and parking queues that another connection can read.
     pub(super) async fn all(&self) -> Result<Vec<String>> {
         let management = self.guard.management().await.as_ref().map_err(|failure| {
             Failure::new(failure.exit(), failure.text())
@@ -86,7 +86,8 @@ impl Queues<'_> {
                     "name the queues (acemq dlq list --summary QUEUE…), or {HOW_TO_NAME}"
                 ))
         })?;
-        let names = management.queues().await?.into_iter().map(|queue| queue.name);
+        let shared = management.queues().await?.into_iter().filter(|queue| !queue.exclusive);
+        let names = shared.map(|queue| queue.name);
         Ok(names.filter(|name| home_of(name).is_some()).collect())
     }
 

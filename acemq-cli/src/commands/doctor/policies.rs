@@ -24,7 +24,8 @@ pub(super) fn check(queues: &[&QueueDetails], version: &str) -> Vec<Finding> {
         home_of(&it.name).or_else(|| delay_target(it)).is_some() || it.name == SCHEDULE_DUE
     };
     let (mut findings, mut unknown, mut checked) = (Vec::new(), Vec::new(), 0);
-    for queue in queues.iter().copied().filter(is_ours) {
+    // An exclusive queue vanishes with its connection, so it has no guarantee to lose.
+    for queue in queues.iter().copied().filter(is_ours).filter(|queue| !queue.exclusive) {
         // Policy definitions come with the statistics, as does the consumer count.
         if queue.consumers.is_none() && queue.effective_policy.is_empty() {
             unknown.push(queue.name.as_str());

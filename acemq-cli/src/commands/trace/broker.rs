@@ -41,6 +41,7 @@ pub(super) struct Depth {
     /// Whether the management API's last count had messages, which may since have been delivered.
     pub(super) was_busy: bool,
     pub(super) is_ordered: bool,
+    pub(super) is_exclusive: bool,
     pub(super) is_stream: bool,
 }
 
@@ -73,8 +74,9 @@ impl Broker {
         self.management.as_ref().err()
     }
 
-    pub(super) fn listed(&self) -> impl Iterator<Item = &String> {
-        self.listed.keys()
+    /// The listed queues, except those that only their own connection can read.
+    pub(super) fn readable(&self) -> impl Iterator<Item = &String> {
+        self.listed.values().filter(|queue| !queue.exclusive).map(|queue| &queue.name)
     }
 
     /// The known queues that may have a consumer.
@@ -141,6 +143,7 @@ impl Broker {
             retrying,
             was_busy: details.iter().chain(&delays).any(|listed| listed.messages_ready > Some(0)),
             is_ordered: details.as_ref().is_some_and(has_single_active_consumer),
+            is_exclusive: details.as_ref().is_some_and(|details| details.exclusive),
             is_stream: details.is_some_and(|details| details.kind == "stream"),
         }
     }

@@ -72,6 +72,9 @@ pub(super) fn without_key(age: Duration, ordering_key: Option<&str>, evidence: &
     if queue.is_stream {
         return unknown.detail("it is a stream, whose readers keep offsets and no keys");
     }
+    if queue.is_exclusive {
+        return unknown.detail("it is exclusive, so only its own connection can inspect it");
+    }
     let busy = evidence.busy(ordering_key);
     let is_counted = age > STATISTICS_LAG;
     let is_empty = is_counted && evidence.depths().all(Depth::is_empty);

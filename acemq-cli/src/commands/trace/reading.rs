@@ -123,7 +123,7 @@ async fn queues(
         queues.extend(homes.iter().flat_map(|home| failure_queues(home)));
     }
     if named.is_empty() {
-        queues.extend(broker.listed().filter(|name| home_of(name).is_some()).cloned());
+        queues.extend(broker.readable().filter(|name| home_of(name).is_some()).cloned());
         if let Some(why) = broker.blindness() {
             let advice = format!("pass --queue, or {HOW_TO_NAME}");
             letters.gap(None, format!("the dead-letter queues are unknown: {why}; {advice}"));

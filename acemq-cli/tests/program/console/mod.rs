@@ -3,6 +3,7 @@
 mod access;
 mod acting;
 mod avro;
+mod broadcast;
 mod browser;
 mod finding;
 mod http;
