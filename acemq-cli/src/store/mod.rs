@@ -50,6 +50,8 @@ pub(crate) struct Store<'a> {
     group: &'static str,
     /// The flags that select this table in a suggested command.
     flags: String,
+    /// Those of them that select the database.
+    database_flags: String,
 }
 
 impl StoreArguments {
@@ -71,10 +73,19 @@ impl StoreArguments {
         {
             table = TableArguments { table: Some(name.into()), schema: Some(schema.into()) };
         }
-        let mut store = Store { database, table, context, timeout, group, flags: String::new() };
+        let mut store = Store {
+            database,
+            table,
+            context,
+            timeout,
+            group,
+            flags: String::new(),
+            database_flags: String::new(),
+        };
         // The address may hold a password. Left out, the suggestion would run on another database.
         store.repeat("database", address.is_given().then_some("…"));
         store.repeat("config", context.config.flag.as_ref());
+        store.database_flags.clone_from(&store.flags);
         store.repeat("schema", store.table.schema.clone());
         store.repeat("table", store.table.table.clone());
         Ok(store)
@@ -96,6 +107,16 @@ impl Store<'_> {
     /// Another command on the same table, to be suggested.
     pub(crate) fn command(&self, rest: &str) -> String {
         format!("`acemq {} {rest}{}`", self.group, self.flags)
+    }
+
+    /// The command that traces an instance of this saga table, to be suggested.
+    pub(crate) fn trace_command(&self, key: &str) -> String {
+        let table = match (&self.table.schema, self.table.table.as_deref()) {
+            (Some(schema), table) => Some(format!("{schema}.{}", table.unwrap_or("acemq_saga"))),
+            (None, table) => table.map(str::to_owned),
+        };
+        let table = table.map(|name| format!(" --saga-table {}", quoted(&name)));
+        format!("`acemq trace {}{}{}`", quoted(key), self.database_flags, table.unwrap_or_default())
     }
 
     /// Prints advice on the next step.

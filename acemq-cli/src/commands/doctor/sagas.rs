@@ -12,9 +12,10 @@ use sqlx::Pool;
 use super::finding::{Finding, Status};
 use crate::{
     commands::saga::{
-        effects::would_resend,
+        diagnosis::diagnose,
         trouble::{self, STALLED, Trouble, UNFINISHED},
-        view::{STRANDED_ADVICE, name, retried, shortened},
+        view::{name, retried, shortened},
+        way_out::WayOut,
     },
     database::{TableArguments, at_table},
     output::{counted, elapsed},
@@ -71,10 +72,11 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
         trouble::by_urgency(&mut instances);
 
         let mut findings = Vec::from_iter(self.unresolved());
-        for (trouble, subject, instances) in groups(&instances) {
-            let group = Group { subject, instances, is_cut: cut.contains(&trouble) };
+        for ((trouble, subject, way_out), members) in groups(&instances) {
+            let is_cut = cut.contains(&trouble);
+            let group = Group { subject, way_out, instances: members, is_cut };
             findings.extend(match trouble {
-                Trouble::Halted => self.halted(&group),
+                Trouble::Halted => self.halted(&group, &instances),
                 Trouble::Stranded => self.stranded(&group),
                 Trouble::Retrying => self.retrying(&group),
                 Trouble::Unresolved => None,
@@ -130,7 +132,7 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
         (count > 0).then(|| finding.count(count))
     }
 
-    fn halted(&self, group: &Group<'_>) -> Option<Finding> {
+    fn halted(&self, group: &Group<'_>, all: &[SagaInstance]) -> Option<Finding> {
         let Group { subject: step, instances, .. } = group;
         let latest = instances.last()?;
         let reason =
@@ -139,18 +141,16 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
         let finding = Status::Problem
             .of("sagas", text)
             .count(group.count())
+            .advise(format!("{}; `acemq saga show` lists every way out", group.way_out.advice()))
             .command("acemq saga list --halted", self.flags);
-        Some(if instances.iter().copied().any(would_resend) {
-            finding.advise(
-                "nothing is undone; replay the dead letters of the commands, because a late reply \
-                 ends the halt, whereas `acemq saga resume` sends them again under new ids",
-            )
-        } else {
-            finding.advise("nothing is undone; fix the cause, then resume the instances").command(
-                "acemq saga resume",
-                &[self.flags, &["--step", step, "--", self.name]].concat(),
-            )
-        })
+        // `--step` also resumes the instances of other groups that have halted there.
+        let mut at_step =
+            all.iter().filter(|it| it.current_step().is_some_and(|at| at.name == *step));
+        if at_step.any(|instance| diagnose(instance).would_resend()) {
+            return Some(self.show(finding, &name(latest)));
+        }
+        let arguments = [self.flags, &["--step", step, "--", self.name]].concat();
+        Some(finding.command("acemq saga resume", &arguments))
     }
 
     fn stranded(&self, group: &Group<'_>) -> Option<Finding> {
@@ -158,7 +158,7 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
         let reason = first.stranded.as_ref().or(first.fault.as_ref())?;
         let text = format!("{} has {}: {reason}", self.name, group.amount("stranded instance"));
         let finding = Status::Problem.of("sagas", text).count(group.count());
-        Some(self.show(finding.advise(STRANDED_ADVICE), &name(first)))
+        Some(self.show(finding.advise(group.way_out.advice()), &name(first)))
     }
 
     fn retrying(&self, group: &Group<'_>) -> Option<Finding> {
@@ -174,8 +174,7 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
             shortened(latest.failure.as_deref().unwrap_or_default())
         );
         let finding = Status::Warning.of("sagas", text).count(group.count());
-        let finding =
-            finding.advise("fix the cause; workers retry for as long as attempts are left");
+        let finding = finding.advise(group.way_out.advice());
         Some(finding.command("acemq saga list --retrying", self.flags))
     }
 
@@ -206,9 +205,8 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
                 )
                 .command("acemq saga steps", self.flags)
         });
-        let current = finding(Status::Warning, &current, "").map(|finding| {
-            finding.advise("check that a worker with their steps is running, and keeps up")
-        });
+        let current = finding(Status::Warning, &current, "")
+            .map(|finding| finding.advise(WayOut::StartWorker.advice()));
         Ok(earlier.into_iter().chain(current).collect())
     }
 
@@ -235,6 +233,8 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
 struct Group<'a> {
     /// Where they have halted, or what they retry.
     subject: String,
+    /// The first of each instance's ways out.
+    way_out: WayOut<'a>,
     /// The least recently updated first.
     instances: Vec<&'a SagaInstance>,
     /// Whether a limit may have left some out.
@@ -258,19 +258,20 @@ impl Group<'_> {
     }
 }
 
-/// Groups the instances in trouble by its kind and subject.
+/// Groups the instances in trouble by its kind, its subject and their first way out.
 fn groups(
     instances: &[SagaInstance],
-) -> impl Iterator<Item = (Trouble, String, Vec<&SagaInstance>)> {
+) -> BTreeMap<(Trouble, String, WayOut<'_>), Vec<&SagaInstance>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for instance in instances {
         let Some(trouble) = Trouble::of(instance) else { continue };
+        let Some(way_out) = diagnose(instance).ways_out.first().copied() else { continue };
         let subject = match trouble {
             Trouble::Halted => instance.current_step().map(|step| step.name.clone()),
             Trouble::Retrying => retried(instance).map(|(what, _)| what),
             Trouble::Unresolved | Trouble::Stranded => None,
         };
-        groups.entry((trouble, subject.unwrap_or_default())).or_default().push(instance);
+        groups.entry((trouble, subject.unwrap_or_default(), way_out)).or_default().push(instance);
     }
-    groups.into_iter().map(|((trouble, subject), instances)| (trouble, subject, instances))
+    groups
 }

@@ -5,13 +5,15 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 
 use super::{
     InstanceArguments,
-    effects::{self, is_halted_at_pivot, pivot_obstacle},
+    advice::advice,
+    diagnosis::{Phase, diagnose},
+    effects::{self, pivot_obstacle, rule_out_warning},
     view::{instance_status, name},
+    way_out::{Pivot, WayOut},
 };
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
-    output::escape::quoted,
     store::{Store, unconfirmed},
 };
 
@@ -44,8 +46,9 @@ Examples:
 impl Cancel {
     pub(super) async fn run(self, sagas: &impl SagaStore, store: &Store<'_>) -> Result {
         let instance = self.instance.find(sagas, store).await?;
+        let diagnosis = diagnose(&instance);
         let is_allowed = match self.pivot_did_not_happen {
-            true => is_halted_at_pivot(&instance),
+            true => diagnosis.can_rule_out(),
             false => instance.is_cancellable,
         };
         if !is_allowed {
@@ -54,6 +57,13 @@ impl Cancel {
         if !self.yes {
             for (label, value) in effects::of_cancel(&instance) {
                 store.output().note(format!("{label}: {value}"));
+            }
+            if self.pivot_did_not_happen {
+                store.output().warn(rule_out_warning(&instance));
+            }
+            if diagnosis.would_resend() {
+                let trace = store.trace_command(&name(&instance));
+                store.advise(format!("to see where the command is: {trace}"));
             }
             return Err(unconfirmed(&format!("cancel {}", name(&instance))));
         }
@@ -74,15 +84,7 @@ impl Cancel {
         let failed = |text: String| Failure::new(Exit::Failed, text);
         let failure = match (&instance.fault, pivot_obstacle(instance), instance.current_step()) {
             (Some(fault), ..) => failed(fault.clone()),
-            (_, Some(obstacle), _) if instance.is_past_pivot() => {
-                failed(obstacle).help("let the instance finish, and reverse it as a new process")
-            }
-            (_, Some(obstacle), _) if is_halted_at_pivot(instance) => {
-                failed(obstacle).help(rule_out_advice(instance, store))
-            }
-            (_, Some(obstacle), _) => {
-                failed(obstacle).help("wait until the step succeeds, is refused or halts")
-            }
+            (_, Some(obstacle), _) => failed(obstacle).help(alternative(instance, store)),
             (.., Some(_)) if self.pivot_did_not_happen => {
                 failed("it has not halted at a pivot".to_owned())
                     .help("leave out --pivot-did-not-happen")
@@ -96,12 +98,13 @@ impl Cancel {
     }
 }
 
-pub(super) fn cancel_advice(instance: &SagaInstance, store: &Store<'_>) -> String {
-    let cancel = store.command(&format!("cancel {} --reason TEXT", quoted(&name(instance))));
-    format!("to have a worker undo it: {cancel}")
-}
-
-pub(super) fn rule_out_advice(instance: &SagaInstance, store: &Store<'_>) -> String {
-    let cancel = format!("cancel {} --pivot-did-not-happen --reason TEXT", quoted(&name(instance)));
-    format!("if you have verified that the pivot took no effect: {}", store.command(&cancel))
+/// What to do instead, if the pivot prevents the cancellation.
+fn alternative(instance: &SagaInstance, store: &Store<'_>) -> String {
+    let diagnosis = diagnose(instance);
+    match (diagnosis.pivot, diagnosis.phase) {
+        _ if diagnosis.can_rule_out() => advice(WayOut::RuleOutPivot, instance, store),
+        (Pivot::Passed, _) => "let the instance finish, and reverse it as a new process".to_owned(),
+        (_, Phase::AwaitsReply) => "wait for the reply, or for its timeout".to_owned(),
+        _ => format!("an attempt can still take effect; {}", WayOut::LetHalt.advice()),
+    }
 }

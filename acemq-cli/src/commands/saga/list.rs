@@ -195,7 +195,7 @@ impl List {
 fn advise(first: &SagaInstance, store: &Store<'_>) {
     let shown = match Trouble::of(first) {
         Some(Trouble::Unresolved) => "the steps left to compensate",
-        Some(Trouble::Halted) => "how to resume it",
+        Some(Trouble::Halted) => "how to continue or end it",
         _ => return,
     };
     let show = store.command(&format!("show {}", quoted(&name(first))));

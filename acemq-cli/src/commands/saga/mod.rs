@@ -1,6 +1,8 @@
 //! `acemq saga`: the instances of durable sagas, and the steps that a person has to resolve.
 
+mod advice;
 mod cancel;
+pub(super) mod diagnosis;
 pub(super) mod effects;
 mod list;
 mod resolve;
@@ -9,6 +11,7 @@ mod show;
 mod steps;
 pub(super) mod trouble;
 pub(super) mod view;
+pub(super) mod way_out;
 
 use acemq::{SagaInstance, SagaInstances, SagaStore};
 use acemq_sql::{SqlDatabase, SqlSagaStore, search::SagaSearch};

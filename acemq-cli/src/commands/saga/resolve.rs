@@ -5,9 +5,10 @@ use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 
 use super::{
     InstanceArguments,
-    cancel::cancel_advice,
-    effects::{STILL_RUNNING, skipped_hook},
+    advice::advice,
+    effects::{STILL_RUNNING, abandon_warning},
     view::{decisive, instance_status, is_hook, name, step_phrase},
+    way_out::WayOut,
 };
 use crate::{
     exit::Exit,
@@ -35,7 +36,7 @@ pub(super) struct Resolve {
     /// Mark the step as resolved with this note, without running anything
     #[arg(long, group = "how", value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     note: Option<String>,
-    /// End an unfinished instance whose steps you have undone; --note applies to all of them
+    /// End an unfinished instance whose steps you have undone or, after its pivot, completed
     #[arg(long, requires = "note", conflicts_with_all = ["step", "retry"])]
     abandon: bool,
     /// Confirm --note, after which the compensation cannot be run again
@@ -65,13 +66,11 @@ impl Resolve {
                 return Err(refused(Failure::new(Exit::Failed, text)));
             }
             if !self.yes {
-                if let Some(warning) = skipped_hook(&instance) {
-                    store.output().warn(warning);
-                }
+                store.output().warn(abandon_warning(&instance));
                 if instance.is_cancellable {
-                    store.advise(cancel_advice(&instance, store));
+                    store.advise(advice(WayOut::Cancel, &instance, store));
                 }
-                return Err(unconfirmed(&format!("abandon {name} without compensating its steps")));
+                return Err(unconfirmed(&format!("abandon {name} without running anything")));
             }
             let instances = SagaInstances::of(&*instance.saga, sagas);
             let text = match store.bounded_call(instances.abandon(&instance.id, note)).await? {
@@ -121,13 +120,9 @@ impl Resolve {
             return Err(Failure::new(Exit::Failed, fault));
         }
         if instance.status != SagaStatus::Unresolved {
-            let hint = match instance.status.is_over() {
-                true => "",
-                false if instance.is_halted => "; `acemq saga resume` continues it",
-                false if instance.is_cancellable => {
-                    "; `acemq saga cancel` undoes it, and --abandon only ends it"
-                }
-                false => "; --abandon ends it",
+            let hint = match instance.is_cancellable {
+                true => "; `acemq saga cancel` undoes it, and --abandon only ends it",
+                false => "",
             };
             let text = format!("it is {}, not unresolved{hint}", instance_status(instance));
             return Err(Failure::new(Exit::Failed, text));

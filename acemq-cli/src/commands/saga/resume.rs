@@ -5,7 +5,8 @@ use clap::Args;
 
 use super::{
     InstanceArguments,
-    effects::{RESEND_WARNING, awaits_condition, would_resend},
+    diagnosis::diagnose,
+    effects::RESEND_WARNING,
     view::{instance_status, name},
 };
 use crate::{
@@ -47,10 +48,11 @@ impl Resume {
 
     async fn one(&self, sagas: &impl SagaStore, store: &Store<'_>) -> Result {
         let instance = self.instance.find(sagas, store).await?;
-        if !instance.is_halted && !awaits_condition(&instance) {
+        let diagnosis = diagnose(&instance);
+        if !diagnosis.can_resume {
             return Err(refusal(&instance, store));
         }
-        if would_resend(&instance) && !self.yes {
+        if diagnosis.would_resend() && !self.yes {
             return Err(unconfirmed_resend(&name(&instance), store));
         }
         let instances = SagaInstances::of(&*instance.saga, sagas);
@@ -75,7 +77,7 @@ impl Resume {
             let help = format!("{} lists the halted instances", store.command("list --halted"));
             return Err(Failure::new(Exit::NotFound, text).help(help));
         }
-        let resent = halted.iter().filter(|instance| would_resend(instance)).count() as u64;
+        let resent = halted.iter().filter(|it| diagnose(it).would_resend()).count() as u64;
         if resent > 0 && !self.yes {
             return Err(unconfirmed_resend(&counted(resent, "instance"), store));
         }

@@ -1,20 +1,19 @@
 //! `acemq saga show`: one instance, step by step.
 
-use acemq::{SagaInstance, SagaStatus, SagaStep, SagaStore, StepAttempts};
+use acemq::{SagaInstance, SagaStep, SagaStore, StepAttempts};
 use clap::Args;
 
 use super::{
     InstanceArguments,
-    cancel::{cancel_advice, rule_out_advice},
-    effects::{awaits_condition, is_halted_at_pivot, would_resend},
-    view::{
-        InstanceView, OVERDUE, STRANDED_ADVICE, decisive, instance_status, is_hook, name,
-        shortened, status, step_label, wait,
-    },
+    advice::advice,
+    diagnosis::diagnose,
+    effects::rule_out_warning,
+    view::{InstanceView, instance_status, name, shortened, status, step_label, wait},
+    way_out::WayOut,
 };
 use crate::{
     failure::Result,
-    output::{Output, Table, counted, escape::quoted, when},
+    output::{Output, Table, counted, when},
     store::Store,
 };
 
@@ -76,49 +75,13 @@ fn hook(instance: &SagaInstance) -> Option<String> {
     Some(hook.note.iter().fold(state, |state, note| format!("{state}; note: {}", shortened(note))))
 }
 
-fn advise_on_resume(instance: &SagaInstance, store: &Store<'_>) {
-    let resume = store.command(&format!("resume {}", quoted(&name(instance))));
-    if would_resend(instance) {
-        store.advise("a late reply ends the halt; if the command was dead-lettered, replay it");
-        store.advise(format!("to send the command again under a new id: {resume}"));
-    } else if instance.is_halted {
-        store.advise(format!("nothing is undone; fix the cause, then run {resume}"));
-    } else if awaits_condition(instance) {
-        store.advise(format!("to check its condition again: {resume}"));
-    }
-    if is_halted_at_pivot(instance) {
-        store.advise(rule_out_advice(instance, store));
-    }
-}
-
 fn advise(instance: &SagaInstance, store: &Store<'_>) {
-    advise_on_resume(instance, store);
-    let is_overdue = instance.due_at.and_then(|due| due.elapsed().ok()) > Some(OVERDUE);
-    if is_overdue {
-        store.advise("the instance is overdue; check that a worker with these steps is running");
+    for way in diagnose(instance).ways_out {
+        store.advise(advice(way, instance, store));
+        if way == WayOut::RuleOutPivot {
+            store.output().warn(rule_out_warning(instance));
+        }
     }
-    if instance.stranded.is_some() {
-        store.advise(STRANDED_ADVICE);
-    }
-    let needs_ending = is_overdue || instance.stranded.is_some();
-    if instance.is_cancellable && (needs_ending || instance.waits_until.is_some()) {
-        store.advise(cancel_advice(instance, store));
-    }
-    if needs_ending {
-        let abandon = format!("resolve {} --abandon --note TEXT", quoted(&name(instance)));
-        store.advise(format!("to end it after a manual fix: {}", store.command(&abandon)));
-    }
-    let (SagaStatus::Unresolved, Some(step)) = (instance.status, decisive(instance)) else {
-        return;
-    };
-    let resolve = format!("resolve {} --step {}", quoted(&name(instance)), quoted(&step.name));
-    if step.compensation.begun > 0 {
-        let retry = store.command(&format!("{resolve} --retry"));
-        let what = if is_hook(instance, step) { "failure hook" } else { "compensation" };
-        store.advise(format!("to retry the {what}: {retry}"));
-    }
-    let by_hand = store.command(&format!("{resolve} --note TEXT"));
-    store.advise(format!("after a manual fix: {by_hand}"));
 }
 
 /// A step's retries and failures.

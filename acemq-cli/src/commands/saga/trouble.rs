@@ -9,10 +9,9 @@ use acemq_sql::{
 };
 use sqlx::Pool;
 
+use super::diagnosis::OVERDUE;
 use crate::database::TableArguments;
 
-/// Workers poll every second, so an instance that is due for this long has none, or too few.
-const UNCLAIMED: Duration = Duration::from_secs(10);
 /// An instance that should be at work and has not changed for this long has stalled.
 pub(crate) const STALLED: Duration = Duration::from_secs(60 * 60);
 
@@ -117,7 +116,7 @@ pub(crate) fn queries(
 
 /// Counts the unfinished and unresolved instances, sorted by saga and list of steps.
 pub(crate) async fn tallies(queries: &dyn SagaSearch) -> Result<Vec<Tally>> {
-    let mut tallies = queries.tallies(UNCLAIMED, STALLED).await?;
+    let mut tallies = queries.tallies(OVERDUE, STALLED).await?;
     tallies.sort_by_key(|tally| (tally.saga.clone(), tally.steps.clone(), tally.status.as_str()));
     Ok(tallies)
 }

@@ -1,11 +1,12 @@
 //! Formatting an instance as text and JSON.
 
-use std::{ptr, time::Duration};
+use std::ptr;
 
 use acemq::{SagaInstance, SagaStatus, SagaStep, SagaStepStatus, StepAttempts, saga::FailureCause};
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 
+use super::diagnosis::{Phase, diagnose};
 use crate::{
     output::{size, timestamp, when},
     search::Match,
@@ -14,13 +15,6 @@ use crate::{
 
 /// The most bytes of an input, output or reason in text output.
 const SHOWN: usize = 1_000;
-
-/// An instance that has been due for this long has no worker, or too few.
-pub(crate) const OVERDUE: Duration = Duration::from_secs(60);
-
-/// The remedy for an instance whose stored values a worker cannot read.
-pub(crate) const STRANDED_ADVICE: &str = "deploy a release that can read the stored values, for \
-    example with `#[serde(default)]` on a new field; its workers resume within a minute";
 
 /// `SAGA/ID`.
 pub(crate) fn name(instance: &SagaInstance) -> String {
@@ -35,12 +29,12 @@ pub(crate) fn shortened(text: &str) -> String {
     }
 }
 
-/// In the table, an abandoned instance is compensated and a halted one is running.
+/// The status of an instance, for people. JSON has the stored one.
 pub(crate) fn instance_status(instance: &SagaInstance) -> String {
-    match instance.status {
-        _ if instance.is_abandoned => "abandoned".to_owned(),
-        _ if instance.is_halted => "halted".to_owned(),
-        status => status.to_string(),
+    match diagnose(instance).phase {
+        Phase::Abandoned => "abandoned".to_owned(),
+        Phase::Halted(_) => "halted".to_owned(),
+        _ => instance.status.to_string(),
     }
 }
 
@@ -52,13 +46,28 @@ pub(crate) fn status(instance: &SagaInstance, step: &SagaStep) -> String {
         SagaStepStatus::Pending if is_halted(instance, step) => "halted",
         SagaStepStatus::Pending if is_hook && instance.failure().is_none() => "not run",
         SagaStepStatus::Resolved if is_hook && instance.is_abandoned => "skipped",
-        _ => return stored_status(step),
+        SagaStepStatus::Resolved if is_kept(instance, step) => "done",
+        _ => stored_status(step),
     };
     status.to_owned()
 }
 
-fn stored_status(step: &SagaStep) -> String {
-    format!("{:?}", step.status).to_lowercase()
+const fn stored_status(step: &SagaStep) -> &'static str {
+    match step.status {
+        SagaStepStatus::Compensated => "compensated",
+        SagaStepStatus::Done => "done",
+        SagaStepStatus::Failed => "failed",
+        SagaStepStatus::Pending => "pending",
+        SagaStepStatus::Resolved => "resolved",
+        SagaStepStatus::Unresolved => "unresolved",
+        SagaStepStatus::Waiting => "waiting",
+        _ => "unknown",
+    }
+}
+
+/// Whether the step's effect is final, even if abandoning the instance has marked it as resolved.
+pub(crate) fn is_kept(instance: &SagaInstance, step: &SagaStep) -> bool {
+    instance.is_past_pivot() && step.made.is_some()
 }
 
 /// Whether the instance was cancelled at this step.
@@ -174,7 +183,7 @@ pub(super) struct InstanceView<'a> {
 #[derive(Serialize)]
 struct StepView<'a> {
     name: &'a str,
-    status: String,
+    status: &'static str,
     pivot: bool,
     in_doubt: bool,
     output: Option<&'a RawValue>,

@@ -14,8 +14,9 @@ use super::{
 };
 use crate::{
     commands::saga::{
-        effects::would_resend,
-        view::{OVERDUE, decisive, is_cancelled, is_halted, is_hook, name},
+        diagnosis::{Phase, diagnose},
+        view::{decisive, is_cancelled, is_halted, is_hook, is_kept, name},
+        way_out::Command,
     },
     output::{counted, elapsed},
     search::Match,
@@ -52,13 +53,10 @@ impl<'a> Instance<'a> {
 
     /// Whether it awaits a reply, although none of its messages is held up.
     pub(super) fn misses_reply(&self, entries: &[Entry]) -> bool {
-        // A step that waits for a condition has made no attempt.
-        let awaits =
-            |step: &SagaStep| step.status == SagaStepStatus::Waiting && step.attempts.begun > 0;
+        let diagnosis = diagnose(&self.stored);
         let own = entries.iter().filter(|entry| entry.correlation_id.as_ref() == Some(&self.key));
         let is_held_up = own.flat_map(|entry| &entry.steps).any(Step::is_held_up);
-        (self.stored.current_step().is_some_and(awaits) || would_resend(&self.stored))
-            && !is_held_up
+        (diagnosis.phase == Phase::AwaitsReply || diagnosis.would_resend()) && !is_held_up
     }
 
     /// When a message step has used a reply. A timeout or cancellation leaves it in doubt instead.
@@ -71,7 +69,8 @@ impl<'a> Instance<'a> {
     pub(super) fn entry(&self, sources: &Sources) -> Entry {
         let SagaInstance { steps, created_at, .. } = &self.stored;
         let actions = steps.iter().filter_map(|step| action(&self.stored, step));
-        let compensations = steps.iter().rev().filter_map(compensation);
+        let undone = steps.iter().rev().filter(|step| !is_kept(&self.stored, step));
+        let compensations = undone.filter_map(compensation);
         Entry {
             matched: self.matched.clone(),
             steps: vec![self.status(sources)],
@@ -82,22 +81,23 @@ impl<'a> Instance<'a> {
 
     fn status(&self, sources: &Sources) -> Step {
         let Self { table, key, stored, .. } = self;
-        let (state, tone) = match stored.status {
-            _ if stored.is_abandoned => (State::Abandoned, Tone::Unknown),
-            _ if stored.is_halted => (State::Halted, Tone::Bad),
-            SagaStatus::Completed => (State::Completed, Tone::Good),
-            SagaStatus::Compensated => (State::Compensated, Tone::Unknown),
-            SagaStatus::Compensating => (State::Compensating, Tone::Pending),
-            SagaStatus::Waiting => (State::Waiting, Tone::Pending),
-            SagaStatus::Unresolved => (State::Unresolved, Tone::Bad),
-            _ => (State::Running, Tone::Pending),
+        let diagnosis = diagnose(stored);
+        let (state, tone) = match diagnosis.phase {
+            Phase::Abandoned => (State::Abandoned, Tone::Unknown),
+            Phase::Halted(_) => (State::Halted, Tone::Bad),
+            Phase::Completed => (State::Completed, Tone::Good),
+            Phase::Compensated => (State::Compensated, Tone::Unknown),
+            Phase::Compensating => (State::Compensating, Tone::Pending),
+            Phase::AwaitsCondition | Phase::AwaitsReply => (State::Waiting, Tone::Pending),
+            Phase::Unresolved => (State::Unresolved, Tone::Bad),
+            Phase::Running => (State::Running, Tone::Pending),
         };
         let mut step = Step::new(state, tone, sources.place(table))
             .at(Some(stored.updated_at))
             .details(progress(stored))
             .details(stored.fault.as_ref().map(|fault| format!("but unreadable: {fault}")))
             .details(stored.stranded.as_ref().map(|reason| format!("stranded: {reason}")))
-            .details(next_event(stored));
+            .details(next_event(stored, diagnosis.overdue));
         let link = Link::Saga {
             table: table.name.clone(),
             saga: stored.saga.clone(),
@@ -105,22 +105,17 @@ impl<'a> Instance<'a> {
         };
         step.link = Some(link).filter(|_| table.database == 0);
 
+        let Some(way) = diagnosis.ways_out.first().filter(|_| diagnosis.needs_operator) else {
+            return step;
+        };
+        let (action, flags) = match way.command() {
+            Some(Command::Saga(action, flags)) => (action, flags),
+            Some(Command::Trace) | None => ("show", Vec::new()),
+        };
+        let command = sources.on_table(table, &format!("saga {action}"), &flags, Some(key));
         let database = &sources.names[table.database];
-        let can_retry = decisive(stored).is_some_and(|step| step.compensation.begun > 0);
-        let is_stalled = stored.stranded.is_some() || overdue(stored).is_some();
-        if stored.is_halted && !would_resend(stored) {
-            let command = sources.on_table(table, "saga resume", &[], Some(key));
-            step.fix(format!("fix the cause, then resume {key} in {database}"), command)
-        } else if stored.status == SagaStatus::Unresolved && can_retry {
-            let command = sources.on_table(table, "saga resolve", &["--retry"], Some(key));
-            step.fix(format!("fix the cause, then retry the compensation in {database}"), command)
-        } else if tone == Tone::Bad || is_stalled {
-            let command = sources.on_table(table, "saga show", &[], Some(key));
-            step.tone = Tone::Bad;
-            step.fix(format!("see how to continue or end {key} in {database}"), command)
-        } else {
-            step
-        }
+        step.tone = Tone::Bad;
+        step.fix(format!("saga {key} in {database}: {}", way.advice()), command)
     }
 }
 
@@ -142,13 +137,9 @@ fn progress(instance: &SagaInstance) -> Option<String> {
     Some(failure.iter().fold(place, |place, failure| format!("{place}: {failure}")))
 }
 
-fn overdue(instance: &SagaInstance) -> Option<Duration> {
-    instance.due_at?.elapsed().ok().filter(|late| *late > OVERDUE)
-}
-
-fn next_event(instance: &SagaInstance) -> Option<String> {
+fn next_event(instance: &SagaInstance, overdue: Option<Duration>) -> Option<String> {
     let until = |at: SystemTime| at.duration_since(SystemTime::now()).ok().map(elapsed);
-    if let Some(late) = overdue(instance) {
+    if let Some(late) = overdue {
         Some(format!("no worker has continued it for {}", elapsed(late)))
     } else if let Some(timeout) = instance.waits_until {
         Some(format!("times out in {}", until(timeout)?))

@@ -11,6 +11,7 @@ mod management;
 mod proxy;
 mod quorum;
 mod running;
+mod saga_advice;
 mod saga_cancel;
 mod saga_halt;
 mod scene;

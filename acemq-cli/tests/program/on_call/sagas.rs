@@ -224,7 +224,10 @@ async fn doctor_and_trace_do_not_suggest_resending_a_command() {
     let operator = Operator { broker: &broker, database: &database };
     let halt = &operator.findings()[0];
     assert!(text(&halt["advice"]).contains("replay the dead letters"), "{halt}");
-    assert_eq!(halt["commands"], json!(["acemq saga list --halted"]));
+    assert_eq!(
+        halt["commands"],
+        json!(["acemq saga list --halted", "acemq saga show -- invoice/i-1"])
+    );
     let (_, summary) = operator.trace("invoice/i-1");
     assert_eq!(summary["fixes"][0]["command"], "acemq saga show invoice/i-1");
 }

@@ -156,10 +156,9 @@ fn confirmation(app: &App, action: &Action) -> Markup {
             "A worker undoes those of these steps that have a compensation. The instance cannot be resumed afterwards.",
             true,
         ),
-        Task::Resolve(Resolution { change: SagaChange::RuleOutPivot { .. }, .. }) => (
-            "A worker undoes the earlier steps. If the pivot did happen, or still does, nothing undoes it.",
-            true,
-        ),
+        Task::Resolve(Resolution { change: SagaChange::RuleOutPivot { .. }, .. }) => {
+            ("A worker undoes the earlier steps. The instance cannot be resumed afterwards.", true)
+        }
         Task::Resolve(Resolution { change: SagaChange::Resume, .. }) | Task::ResumeAll { .. } => {
             // Only a command that is sent again has a warning.
             (
@@ -169,6 +168,9 @@ fn confirmation(app: &App, action: &Action) -> Markup {
         }
         Task::Resolve(Resolution { change: SagaChange::Retry { .. }, .. }) => {
             ("A worker runs the compensation again.", false)
+        }
+        Task::Resolve(Resolution { change: SagaChange::Abandon { .. }, .. }) => {
+            ("Nothing is run, and the instance cannot be resumed afterwards.", true)
         }
         Task::Resolve(_) => {
             ("Nothing is run, and the compensation cannot be retried afterwards.", true)

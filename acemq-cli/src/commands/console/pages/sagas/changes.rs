@@ -1,6 +1,6 @@
 //! The previews of resuming, cancelling, abandoning and resolving instances.
 
-use acemq::{SagaInstance, SagaStatus, SagaStep};
+use acemq::SagaInstance;
 use axum::{body::Bytes, http::Uri, response::Redirect};
 use serde::Deserialize;
 
@@ -17,11 +17,10 @@ use crate::{
             stores::{Resolution, SagaChange},
         },
         saga::{
-            effects::{
-                self, RESEND_WARNING, awaits_condition, is_halted_at_pivot, pivot_obstacle,
-                skipped_hook, would_resend,
-            },
-            view::{decisive, is_hook, name},
+            diagnosis::diagnose,
+            effects::{self, RESEND_WARNING, pivot_obstacle},
+            view::{is_hook, name},
+            way_out::WayOut,
         },
     },
     failure::Failure,
@@ -44,20 +43,6 @@ struct Halt {
     step: String,
 }
 
-/// Whether `acemq saga resolve` would offer this step.
-pub(super) fn is_open(instance: &SagaInstance, step: &SagaStep) -> bool {
-    let mut open = instance.unresolved().chain(decisive(instance));
-    instance.status == SagaStatus::Unresolved && open.any(|open| open.name == step.name)
-}
-
-pub(super) fn can_abandon(instance: &SagaInstance) -> bool {
-    !instance.status.is_over() && !instance.is_held && instance.fault.is_none()
-}
-
-pub(super) fn can_resume(instance: &SagaInstance) -> bool {
-    instance.is_halted || awaits_condition(instance) && !instance.is_held
-}
-
 pub(in super::super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Page<Redirect> {
     let Which { table, saga, id, step } = query(&uri)?;
     let How { note, reason, evidence } = form(&fields)?;
@@ -73,18 +58,20 @@ pub(in super::super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Pa
         details.extend(text.clone().map(|text| (label, text)));
     }
     let instance = app.stores()?.instance(&table, &saga, &id).await?;
+    let diagnosis = diagnose(&instance);
     let mut warnings = Vec::new();
     let (title, change) = match (step, note, reason, evidence) {
         (None, None, Some(reason), None) if instance.is_cancellable => {
             details.extend(effects::of_cancel(&instance));
             ("Cancel 1 instance", SagaChange::Cancel { reason })
         }
-        (None, None, None, Some(note)) if is_halted_at_pivot(&instance) => {
+        (None, None, None, Some(note)) if diagnosis.can_rule_out() => {
+            warnings.push(effects::rule_out_warning(&instance));
             details.extend(effects::of_cancel(&instance));
             ("Rule out the pivot of 1 instance", SagaChange::RuleOutPivot { note })
         }
-        (None, Some(note), None, None) if can_abandon(&instance) => {
-            warnings.extend(skipped_hook(&instance).map(str::to_owned));
+        (None, Some(note), None, None) if diagnosis.can_abandon => {
+            warnings.push(effects::abandon_warning(&instance));
             ("Abandon 1 instance", SagaChange::Abandon { note })
         }
         (None, ..) => {
@@ -94,7 +81,8 @@ pub(in super::super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Pa
             ));
         }
         (Some(step), note, ..) => {
-            let open = instance.step(&step).filter(|step| is_open(&instance, step));
+            let is_open = diagnosis.ways_out.contains(&WayOut::Resolve(&step));
+            let open = instance.step(&step).filter(|_| is_open);
             let open = open.ok_or_else(|| conflict("this step is no longer unresolved"))?;
             match (note, is_hook(&instance, open)) {
                 (Some(note), false) => {
@@ -115,13 +103,14 @@ pub(in super::super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Pa
 pub(in super::super) async fn resume(app: State, uri: Uri) -> Page<Redirect> {
     let Which { table, saga, id, .. } = query(&uri)?;
     let instance = app.stores()?.instance(&table, &saga, &id).await?;
-    let step = instance.current_step().filter(|_| can_resume(&instance));
+    let diagnosis = diagnose(&instance);
+    let step = instance.current_step().filter(|_| diagnosis.can_resume);
     let step = step.ok_or_else(|| conflict("this instance is no longer halted or waiting"))?;
     let title = if instance.is_halted { "Resume 1 instance" } else { "Check 1 wait again" };
     let preview = Preview {
         title: title.into(),
         details: vec![("step", step.name.clone())],
-        warnings: resend_warnings(would_resend(&instance).into()),
+        warnings: resend_warnings(diagnosis.would_resend().into()),
         ..Preview::default()
     };
     propose_for(&app, &table, &instance, SagaChange::Resume, preview)
@@ -134,7 +123,7 @@ pub(in super::super) async fn resume_all(app: State, uri: Uri) -> Page<Redirect>
         return Err(conflict("no instance is halted at this step any more"));
     }
     let count = halted.len() as u64;
-    let resent = halted.iter().filter(|instance| would_resend(instance)).count();
+    let resent = halted.iter().filter(|instance| diagnose(instance).would_resend()).count();
     let preview = Preview {
         title: format!("Resume {}", amount(count, "instance")),
         details: vec![("table", table.clone()), ("saga", saga.clone()), ("step", step)],

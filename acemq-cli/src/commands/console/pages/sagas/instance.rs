@@ -4,11 +4,7 @@ use acemq::{SagaInstance, SagaStep, StepAttempts};
 use axum::http::Uri;
 use maud::{Markup, html};
 
-use super::{
-    Which, about,
-    changes::{can_abandon, can_resume, is_open},
-    resume_all_link,
-};
+use super::{Which, about, resume_all_link};
 use crate::{
     commands::{
         console::{
@@ -20,8 +16,10 @@ use crate::{
             },
         },
         saga::{
-            effects::{is_halted_at_pivot, pivot_obstacle, would_resend},
-            view::{STRANDED_ADVICE, instance_status, is_hook, name, retried, status, step_label},
+            diagnosis::diagnose,
+            effects::{abandon_warning, pivot_obstacle},
+            view::{instance_status, is_hook, name, retried, status, step_label},
+            way_out::WayOut,
         },
     },
     output::timestamp,
@@ -31,6 +29,7 @@ use crate::{
 pub(in super::super) async fn show(app: State, uri: Uri) -> Page {
     let Which { table, saga, id, .. } = query(&uri)?;
     let instance = app.stores()?.instance(&table, &saga, &id).await?;
+    let diagnosis = diagnose(&instance);
     let state = instance_status(&instance);
     let awaited = instance.current_step().filter(|_| instance.waits_until.is_some());
     // A waiting instance is due at its timeout, unless it has been notified.
@@ -42,6 +41,7 @@ pub(in super::super) async fn show(app: State, uri: Uri) -> Page {
             div.buttons { span #status .badge.(state) { (state) } (trace_link(&name(&instance))) }
         }
         (notices(&instance))
+        (ways_out(&diagnosis.ways_out))
         div.columns {
             div { @for each in &instance.steps { (step(&app, &table, &instance, each)) } }
             div {
@@ -57,9 +57,9 @@ pub(in super::super) async fn show(app: State, uri: Uri) -> Page {
                 } }
                 @if let Some(each) = &instance.on_failure { (hook(&app, &table, &instance, each)) }
                 @if app.may_act() {
-                    @if can_resume(&instance) { (resume(&app, &table, &instance)) }
+                    @if diagnosis.can_resume { (resume(&app, &table, &instance)) }
                     (cancel(&app, &table, &instance))
-                    @if can_abandon(&instance) { (abandon(&app, &table, &instance)) }
+                    @if diagnosis.can_abandon { (abandon(&app, &table, &instance)) }
                 }
                 section.card { h2 { "Input" } (block(&instance.input)) }
             }
@@ -72,12 +72,12 @@ fn notices(instance: &SagaInstance) -> Markup {
     html! {
         @if let Some(fault) = &instance.fault { div.notice.bad { (fault) } }
         @if let Some(reason) = &instance.stranded {
-            div.notice.bad { "Stranded: " (reason) "; " (STRANDED_ADVICE) }
+            div.notice.bad { "Stranded: " (reason) }
         }
         @if let Some(step) = instance.current_step().filter(|_| instance.is_halted) {
             div.notice.bad {
                 strong { "Halted at " (step.name) @if let Some(reason) = &step.attempts.failure { ": " (reason) } }
-                p { "Nothing is undone, because its pivot may have happened." }
+                @if let Some(obstacle) = pivot_obstacle(instance) { p { (sentence(&obstacle)) } }
             }
         }
         @if let Some((what, attempts)) = retried(instance) {
@@ -90,6 +90,15 @@ fn notices(instance: &SagaInstance) -> Markup {
     }
 }
 
+fn ways_out(all: &[WayOut<'_>]) -> Markup {
+    // The card of an unresolved step offers its own.
+    let general = all.iter().filter(|way| !matches!(way, WayOut::Retry(_) | WayOut::Resolve(_)));
+    let advice = Vec::from_iter(general.map(|way| sentence(way.advice())));
+    html! { @if !advice.is_empty() {
+        section.card { h2 { "What you can do" } ul { @for text in advice { li { (text) } } } }
+    } }
+}
+
 fn resume(app: &App, table: &str, instance: &SagaInstance) -> Markup {
     let one = about("/sagas/resume", table, instance);
     let Some(step) = instance.current_step().filter(|_| instance.is_halted) else {
@@ -100,14 +109,13 @@ fn resume(app: &App, table: &str, instance: &SagaInstance) -> Markup {
         } };
     };
     let all = resume_all_link(table, &instance.saga, &step.name);
-    let is_resend = would_resend(instance);
+    let is_resend = diagnose(instance).would_resend();
     html! {
         section.card {
             h2 { "Resume" }
             p.muted { @if is_resend {
-                "A late reply ends the halt, so replay the command if it was dead-lettered. "
-                "Resuming sends it again under a new id."
-            } @else { "Fix the cause first. A worker then runs the step with fresh attempts." } }
+                "A worker sends the command again under a new id."
+            } @else { "A worker runs the step with fresh attempts." } }
             div.toolbar.resolve {
                 (act(app, &one, if is_resend { "danger" } else { "primary" }, "Resume…"))
                 (act(app, &all, "", "Resume all at this step…"))
@@ -133,7 +141,7 @@ fn cancel(app: &App, table: &str, instance: &SagaInstance) -> Markup {
             section.card {
                 h2 { "Cancel" }
                 p.muted { "The instance cannot be cancelled. " (sentence(&obstacle)) }
-                @if is_halted_at_pivot(instance) {
+                @if diagnose(instance).can_rule_out() {
                     p.muted { "If you have verified that it took no effect, a worker can undo the earlier steps." }
                     div.toolbar.resolve { (post(app, &action, html! {
                         (text_input("evidence", "How you verified it"))
@@ -149,9 +157,7 @@ fn abandon(app: &App, table: &str, instance: &SagaInstance) -> Markup {
     html! {
         section.card {
             h2 { "Abandon" }
-            p.muted { @if instance.is_past_pivot() {
-                "Ends the instance without running anything. Do its remaining steps yourself first."
-            } @else { "Ends the instance without compensating. Undo its steps yourself first." } }
+            p.muted { "Ends the instance without running anything. " (sentence(&abandon_warning(instance))) }
             div.toolbar.resolve { (post(app, &about("/sagas/resolve", table, instance), html! {
                 (text_input("note", "What you did instead"))
                 button.danger { "Abandon…" }
@@ -201,10 +207,11 @@ fn resolution(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep) 
         [("table", table), ("saga", &instance.saga), ("id", &instance.id), ("step", &step.name)];
     let resolve = link("/sagas/resolve", &which);
     let retry = if is_hook(instance, step) { "Retry hook…" } else { "Retry compensation…" };
+    let ways_out = diagnose(instance).ways_out;
     html! {
-        @if app.may_act() && is_open(instance, step) {
+        @if app.may_act() && ways_out.contains(&WayOut::Resolve(&step.name)) {
             div.toolbar.resolve {
-                @if step.compensation.begun > 0 { (act(app, &resolve, "primary", retry)) }
+                @if ways_out.contains(&WayOut::Retry(&step.name)) { (act(app, &resolve, "primary", retry)) }
                 (post(app, &resolve, html! {
                     (text_input("note", "How it was fixed"))
                     button { "Mark resolved…" }
