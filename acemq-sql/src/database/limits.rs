@@ -5,6 +5,8 @@ use std::{ops::Range, time::Duration};
 use sqlx::Pool;
 use tokio::time::Instant;
 
+use crate::sql::statement::Statement;
+
 /// Covers the time between a handler's timeout and the consumer's next statement.
 #[cfg(any(feature = "_mysql", feature = "_postgres"))]
 const IDLE_MARGIN: Duration = Duration::from_secs(5);
@@ -14,6 +16,9 @@ const IDLE_MARGIN: Duration = Duration::from_secs(5);
 pub trait TransactionLimits<DB: sqlx::Database> {
     /// Whether connections cross a network, and so can go silent.
     const IS_REMOTE: bool = true;
+
+    /// Whether statements such as `TRUNCATE` commit the transaction.
+    const COMMITS_IMPLICITLY: bool = false;
 
     /// The session changes made by [`begin`](Self::begin).
     type Scope: Send + Sync + 'static;
@@ -30,6 +35,9 @@ pub trait TransactionLimits<DB: sqlx::Database> {
         connection: &mut DB::Connection,
         scope: &mut Self::Scope,
     ) -> impl Future<Output = sqlx::Result<bool>> + Send;
+
+    /// Has `commit_if_open` run a statement first. Only for a database that commits implicitly.
+    fn send_with_commit(_: &mut Self::Scope, _: Statement) {}
 
     /// Checks that the transaction is still open and commits it, in one round trip. sqlx may still
     /// count it as open, and its own commit must then be harmless.

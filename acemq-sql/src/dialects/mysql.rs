@@ -91,7 +91,7 @@ impl Dialect<MySql> for MySqlDialect {
     }
 
     async fn in_transaction(connection: &mut MySqlConnection) -> sqlx::Result<bool> {
-        run_if_in_transaction(connection, Vec::new()).await
+        run_if_in_transaction(connection, Vec::new(), Vec::new()).await
     }
 
     // MySQL has no CREATE INDEX IF NOT EXISTS.
@@ -148,12 +148,14 @@ async fn run_all(connection: &mut MySqlConnection, sql: &[String]) -> sqlx::Resu
 async fn run_if_in_transaction(
     connection: &mut MySqlConnection,
     mut sql: Vec<String>,
+    values: Vec<Value>,
 ) -> sqlx::Result<bool> {
     // Outside a transaction, the savepoint is gone before it is released.
     let savepoint = "SAVEPOINT acemq_in_transaction; RELEASE SAVEPOINT acemq_in_transaction";
     sql.insert(0, savepoint.to_owned());
-    match run_all(connection, &sql).await {
-        Ok(()) => Ok(true),
+    let statement = Statement { values, ..Statement::new(&sql.join("; ").into()) };
+    match MySqlDialect::run(connection, statement).await {
+        Ok(_) => Ok(true),
         // ER_SP_DOES_NOT_EXIST
         Err(error) if number(&error) == Some(1305) => Ok(false),
         Err(error) => Err(error),

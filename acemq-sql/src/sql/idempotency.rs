@@ -65,6 +65,8 @@ pub(crate) struct IdempotencySql {
     pub(crate) confirm: Arc<str>,
     /// `$1` keys, `$2` retention, [`TAG`]. Skips keys that have no row.
     pub(crate) confirm_batch: Arc<str>,
+    /// `$1` keys, [`TAG`]. Changes only confirmations.
+    pub(crate) set_tags: Arc<str>,
     /// `$1` key, `$2` token.
     pub(crate) release: Arc<str>,
     /// `$1` key, `$2` token, `$3` lease.
@@ -114,6 +116,12 @@ impl IdempotencySql {
             confirm_batch: format!(
                 "{isolation}UPDATE {} SET state = 'CONFIRMED', claimed_by = {TAG}, \
                  recorded_at = {now}, expires_at = {retention} WHERE {}",
+                syntax.table_by_primary_key(),
+                syntax.in_list("message_id")
+            )
+            .into(),
+            set_tags: format!(
+                "UPDATE {} SET claimed_by = {TAG} WHERE state = 'CONFIRMED' AND {}",
                 syntax.table_by_primary_key(),
                 syntax.in_list("message_id")
             )

@@ -5,6 +5,7 @@
 
 mod batch;
 pub(crate) mod counts;
+mod own_commit;
 mod transactional;
 
 use std::{fmt, sync::Arc, time::Duration};

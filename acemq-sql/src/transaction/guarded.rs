@@ -21,6 +21,7 @@ use crate::{
         DialectOf, SqlDatabase, limits::TransactionLimits, sharing::SharedTransactions as _,
         transaction::Fault,
     },
+    sql::statement::Statement,
 };
 
 /// acemq cancels a call to a store after this long.
@@ -117,6 +118,12 @@ impl<DB: SqlDatabase> OwnedTransaction<DB> for Guarded<DB> {
                 DialectOf::<DB>::before_commit(connection, scope).await
             }
             _ => Ok(false),
+        }
+    }
+
+    fn send_with_commit(&mut self, statement: Statement) {
+        if let Some(scope) = &mut self.scope {
+            DialectOf::<DB>::send_with_commit(scope, statement);
         }
     }
 

@@ -19,6 +19,8 @@ pub struct Loan<T> {
 #[expect(missing_debug_implementations, reason = "users cannot name it")]
 pub struct Lender<T> {
     slot: Arc<Mutex<Slot<T>>>,
+    /// The inbox keys to mark if the handler ends the transaction itself.
+    pub(crate) keys: Vec<String>,
     /// Only on a single-writer database.
     _write_permit: Option<OwnedSemaphorePermit>,
 }
@@ -37,7 +39,7 @@ pub(crate) fn lend<T>(
 ) -> (Loan<T>, Lender<T>) {
     let slot = Arc::new(Mutex::new(Slot::Lent));
     let loan = Loan { transaction: Some(transaction), slot: Arc::clone(&slot) };
-    (loan, Lender { slot, _write_permit: write_permit })
+    (loan, Lender { slot, keys: Vec::new(), _write_permit: write_permit })
 }
 
 impl<T> Loan<T> {

@@ -60,7 +60,8 @@ impl<D> Transactions<D> {
     where
         D: TransactionSource<DB>,
     {
-        if !D::IS_DRIVER || table.has_checked_driver() {
+        // `Opening::connect` cannot inspect the table, because a driver has no connection by then.
+        if !D::IS_DRIVER || (table.has_checked_driver() && table.cached_sql().is_some()) {
             return Ok(());
         }
         // Boxed, so that the future of every claim does not carry room for it.
@@ -139,9 +140,19 @@ impl<DB: SqlDatabase, S: StoreSql<DB>, D: TransactionSource<DB>> Opening<'_, DB,
     }
 
     /// Splits the open transaction into the handler's part and the consumer's.
-    pub(crate) async fn lend(self, mut connection: D::Owned) -> Result<(D::Transaction, D::Hold)> {
+    pub(crate) async fn lend(self, connection: D::Owned) -> Result<(D::Transaction, D::Hold)> {
+        self.lend_with(connection, Vec::new()).await
+    }
+
+    /// Like [`lend`](Self::lend), and keeps `keys` in the consumer's part.
+    pub(crate) async fn lend_with(
+        self,
+        mut connection: D::Owned,
+        keys: Vec<String>,
+    ) -> Result<(D::Transaction, D::Hold)> {
         connection.before_handler().await.map_err(failed(self.context))?;
-        let (loan, lender) = lend(connection, self.write_permit);
+        let (loan, mut lender) = lend(connection, self.write_permit);
+        lender.keys = keys;
         Ok(D::wrap(loan, lender))
     }
 }
@@ -174,18 +185,22 @@ fn misuse(context: String, borrower: &str, how: &str) -> Error {
     Error::new(ErrorKind::Config, format!("{context}: the {borrower} {how}"))
 }
 
-/// Commits the transaction that a handler returned.
+/// Commits the transaction that a handler returned, or awaits `on_ended` if the handler has ended it.
 pub(crate) async fn commit<DB: SqlDatabase, D: TransactionSource<DB>>(
-    hold: D::Hold,
+    hold: &D::Hold,
     transaction: D::Transaction,
     context: impl Fn() -> String,
+    on_ended: impl Future<Output = ()>,
 ) -> Result<(), CommitError> {
-    let connection = take_back::<DB, D>(&hold, transaction, "handler", &context)?;
+    let connection = take_back::<DB, D>(hold, transaction, "handler", &context)?;
     // The check also fails if an error has aborted the transaction on PostgreSQL, which would
     // roll back on COMMIT and report success.
     match connection.commit_if_open().await {
         Ok(true) => Ok(()),
-        Ok(false) => Err(CommitError::RolledBack(already_ended(context(), "handler"))),
+        Ok(false) => {
+            on_ended.await;
+            Err(CommitError::RolledBack(already_ended(context(), "handler")))
+        }
         Err(cause) => Err(commit_error::<DB>(cause, &context)),
     }
 }
@@ -209,15 +224,23 @@ pub(crate) async fn roll_back<DB: SqlDatabase, D: TransactionSource<DB>>(
     hold: D::Hold,
     table: &Table,
 ) -> bool {
-    let Some(connection) = D::lender(&hold).close() else {
+    let Some(connection) = take_dropped::<DB, D>(&hold, table) else { return false };
+    connection.recover().await
+}
+
+pub(crate) fn take_dropped<DB: SqlDatabase, D: TransactionSource<DB>>(
+    hold: &D::Hold,
+    table: &Table,
+) -> Option<D::Owned> {
+    let connection = D::lender(hold).close();
+    if connection.is_none() {
         tracing::error!(
             %table,
             "a failed handler or step still holds its transaction; drop it to free its locks and \
              the pool connection"
         );
-        return false;
-    };
-    connection.recover().await
+    }
+    connection
 }
 
 /// Whether the transaction failed for a transient reason, unrelated to its statements.

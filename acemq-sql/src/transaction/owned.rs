@@ -35,6 +35,9 @@ pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
     /// Checks that the transaction is still open. Only the store's statements may follow.
     fn before_commit(&mut self) -> impl Future<Output = sqlx::Result<bool>> + Send;
 
+    /// See `TransactionLimits::send_with_commit`.
+    fn send_with_commit(&mut self, _: Statement) {}
+
     /// Commits, or returns `false` if the transaction has already ended. Closes the connection
     /// unless it commits.
     fn commit_if_open(self) -> impl Future<Output = sqlx::Result<bool>> + Send;

@@ -103,7 +103,17 @@ impl<T: Send + 'static, S: TransactionalStore> Stages<T> for TransactionalStages
             TransactionClaim::Owned { transaction, hold } => {
                 Ok((Open { hold, transaction: Some(transaction), cause: None }, payload))
             }
-            TransactionClaim::AlreadyConfirmed => Err(Verdict::Duplicate),
+            TransactionClaim::AlreadyConfirmed => {
+                // Not every store can tell these two causes apart.
+                if received.envelope.attempt() > 1 {
+                    tracing::warn!(
+                        queue = %job.cx.queue, id = received.envelope.id(),
+                        "skipped the retry of a failed message as a duplicate; either another copy \
+                         was handled, or the failed handler has committed the transaction itself"
+                    );
+                }
+                Err(Verdict::Duplicate)
+            }
             TransactionClaim::InProgress => Err(Verdict::InProgress),
         }
     }

@@ -68,6 +68,8 @@ mod typed;
 
 use std::{future::Future, time::Duration};
 
+#[cfg(feature = "portable")]
+pub(crate) use self::typed::UNFINISHED;
 pub use self::{
     erased::SharedIdempotencyStore,
     memory::MemoryIdempotencyStore,

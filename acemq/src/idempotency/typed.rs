@@ -10,6 +10,8 @@ use crate::{error::Result, util::sha256_hex};
 /// The prefixes distinguish a tag from a fencing token, with which it shares a column.
 const TYPE: &str = "type:";
 const BOTH: &str = "both:";
+/// Starts the tag of a key whose handler has not finished. `acemq-sql` writes it too.
+pub(crate) const UNFINISHED: &str = "unfinished:";
 const SEPARATOR: char = '|';
 /// What a prefix leaves of that column's 64 characters.
 const MAX_NAME: usize = 64 - TYPE.len();
@@ -26,12 +28,17 @@ pub struct TypedKey {
     events: Option<Arc<[String]>>,
 }
 
-/// A key that was confirmed for another message.
+/// A key that was confirmed for another message, or by a handler's own commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collision {
-    confirmed: String,
-    arrived: String,
-    is_by_routing_key: bool,
+    cause: Cause,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Cause {
+    RoutingKey { confirmed: String, arrived: String },
+    Type { confirmed: String, arrived: String },
+    OwnCommit,
 }
 
 /// The result of claiming a [`TypedKey`].
@@ -93,10 +100,14 @@ impl TypedKey {
     /// libraries write no tag, so their confirmations match every message.
     ///
     /// # Errors
-    /// If the two messages are different events of one router, or have different types.
+    /// If the two messages are different events of one router, or have different types. Also if
+    /// the tag says that a handler has committed the key itself.
     pub fn check(&self, confirmed: Option<&str>) -> Result<(), Collision> {
         if confirmed == self.tag() {
             return Ok(());
+        }
+        if confirmed.is_some_and(|tag| tag.starts_with(UNFINISHED)) {
+            return Err(Collision { cause: Cause::OwnCommit });
         }
         let Some(confirmed) = confirmed.and_then(Names::of) else { return Ok(()) };
         let Some(arrived) = self.tag().and_then(Names::of) else { return Ok(()) };
@@ -104,10 +115,13 @@ impl TypedKey {
             && let Some(arrived) = self.event(arrived.event)
             && confirmed != arrived
         {
-            return Err(Collision::new(confirmed, arrived, true));
+            let cause = Cause::RoutingKey { confirmed: confirmed.into(), arrived: arrived.into() };
+            return Err(Collision { cause });
         }
         if self.is_type_stated && short(confirmed.message_type) != short(arrived.message_type) {
-            return Err(Collision::new(confirmed.message_type, arrived.message_type, false));
+            let confirmed = confirmed.message_type.into();
+            let arrived = arrived.message_type.into();
+            return Err(Collision { cause: Cause::Type { confirmed, arrived } });
         }
         Ok(())
     }
@@ -158,17 +172,15 @@ fn short(name: &str) -> Cow<'_, str> {
     }
 }
 
-impl Collision {
-    fn new(confirmed: &str, arrived: &str, is_by_routing_key: bool) -> Self {
-        Self { confirmed: confirmed.to_owned(), arrived: arrived.to_owned(), is_by_routing_key }
-    }
-}
-
 impl fmt::Display for Collision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { confirmed, arrived, is_by_routing_key } = self;
-        match is_by_routing_key {
-            true => write!(
+        match &self.cause {
+            Cause::OwnCommit => f.write_str(
+                "its handler has committed the transaction itself, with COMMIT or a statement such \
+                 as TRUNCATE, so its writes may be incomplete; remove that statement and check the \
+                 writes; to run the handler again, publish the message with a new id",
+            ),
+            Cause::RoutingKey { confirmed, arrived } => write!(
                 f,
                 "its routing key names the event {arrived:?}, but the event {confirmed:?} has \
                  already used its id; if both name one event, as in a rename, it was handled, so \
@@ -177,7 +189,7 @@ impl fmt::Display for Collision {
                  it drop the id and the `x-acemq-` headers, and publish this event again with a new \
                  id"
             ),
-            false => write!(
+            Cause::Type { confirmed, arrived } => write!(
                 f,
                 "its type is {arrived:?}, but a message of type {confirmed:?} has already used its \
                  id; if both name one event, as in a rename, it was handled, so discard this copy; \

@@ -14,7 +14,7 @@ use crate::{
     database::transaction::{Fault, TransactionDialect},
     sql::{
         checkpoints::CheckpointsSql,
-        idempotency::{BatchClaimSql, ClaimSql, ConfirmedColumns, KeyColumns, NewRows, tags::TAG},
+        idempotency::{BatchClaimSql, ClaimSql, ConfirmedColumns, KeyColumns, NewRows},
         layout::Layout,
         statement::Statement,
         table::Table,
@@ -139,10 +139,9 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
     ClaimSql {
         // The first statement writes and the later reads lock, so the transaction takes no snapshot
         // that could hide recent commits from the handler. Only the token identifies a new row,
-        // because sqlx counts matched rows.
+        // because sqlx counts matched rows. The commit replaces it with the tag.
         insert: format!(
-            "{}; SELECT 1 FROM {t} WHERE message_id = $1 AND claimed_by = $2 FOR UPDATE; \
-             UPDATE {t} SET claimed_by = NULLIF($5, '') WHERE message_id = $1 AND claimed_by = $2",
+            "{}; SELECT 1 FROM {t} WHERE message_id = $1 AND claimed_by = $2 FOR UPDATE",
             with_lock_timeout(layout, "$4", &insert)
         )
         .into(),
@@ -179,11 +178,7 @@ pub(super) fn batch_claim_sql(
         return BatchClaimSql { insert: insert.into(), confirmed: confirmed.into() };
     }
     BatchClaimSql {
-        insert: format!(
-            "{insert}; {owned} FOR UPDATE; \
-             UPDATE {by_key} SET claimed_by = {TAG} WHERE message_id IN ($1) AND claimed_by = $4"
-        )
-        .into(),
+        insert: format!("{insert}; {owned} FOR UPDATE").into(),
         confirmed: format!("{confirmed} FOR UPDATE").into(),
     }
 }

@@ -62,7 +62,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalCheckpointStore
 
     async fn commit(&self, hold: D::Hold, transaction: D::Transaction) -> Result<(), CommitError> {
         let context = || self.table.context("commit the handler's writes and the checkpoint");
-        life_cycle::commit::<DB, D>(hold, transaction, context).await
+        life_cycle::commit::<DB, D>(&hold, transaction, context, async {}).await
     }
 
     async fn roll_back(&self, hold: D::Hold) {

@@ -14,7 +14,7 @@ use acemq::{
     idempotency::TypedKey,
 };
 
-use super::{CONFIRMED, SqlIdempotency, check_key, untyped};
+use super::{CONFIRMED, SqlIdempotency, check_key, own_commit, untyped};
 use crate::{
     connection::{
         failure::failed,
@@ -80,9 +80,16 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         let opening = self.transactions.open(&self.table, self.handler_timeout, &context).await?;
         let (mut connection, sql) = opening.connect().await?;
         match self.claim_batch_in(&mut connection, handlers, &sql, keys, wait).await {
-            Ok(keys) => {
-                let (transaction, hold) = opening.lend(connection).await?;
-                Ok(BatchClaim { transaction, hold, keys })
+            Ok(found) => {
+                let owned = keys.iter().zip(&found).filter(|(_, found)| **found == KeyClaim::Owned);
+                let owned = Vec::from_iter(owned.map(|(key, _)| key));
+                let mut watched = Self::watch(&mut connection, &sql, &owned);
+                if matches!(handlers, Handlers::InTurn) {
+                    // A shared transaction refuses a handler's commit.
+                    watched.clear();
+                }
+                let (transaction, hold) = opening.lend_with(connection, watched).await?;
+                Ok(BatchClaim { transaction, hold, keys: found })
             }
             Err(error) => {
                 connection.recover_from(&error).await;
@@ -107,7 +114,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let (token, span) = (self.name.token(), micros(self.retention));
+        let (token, span) = (own_commit::token(), micros(self.retention));
         let rows = NewRows { keys: sorted(keys), state: CONFIRMED, token: &token, span };
         let batch = &sql.in_transaction.batch;
         let insert = with_tags(self.insert(batch, rows, wait), &sql.is_listed, keys);

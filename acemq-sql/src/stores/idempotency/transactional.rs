@@ -7,10 +7,13 @@ use acemq::{
     idempotency::{TypedClaim, TypedKey},
 };
 
-use super::{KeyRow, SqlIdempotency, check_key};
+use super::{KeyRow, SqlIdempotency, check_key, own_commit};
 use crate::{
     connection::failure::failed,
-    database::{DialectOf, SqlDatabase, transaction::TransactionDialect},
+    database::{
+        DialectOf, SqlDatabase,
+        transaction::{Fault, TransactionDialect},
+    },
     sql::{
         idempotency::IdempotencySql,
         statement::{Planned, Statement},
@@ -65,7 +68,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
             };
             return Ok(match found {
                 Found::Nothing => {
-                    let (transaction, hold) = opening.lend(connection).await?;
+                    let watched = Self::watch(&mut connection, &sql, &[typed]);
+                    let (transaction, hold) = opening.lend_with(connection, watched).await?;
                     Ok(TransactionClaim::Owned { transaction, hold })
                 }
                 Found::Confirmed(tag) => {
@@ -84,7 +88,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
 
     async fn commit(&self, hold: D::Hold, transaction: D::Transaction) -> Result<(), CommitError> {
         let context = || self.table.context("commit the handler's writes and the key");
-        life_cycle::commit::<DB, D>(hold, transaction, context).await
+        let on_ended = self.mark_on_pool(&D::lender(&hold).keys);
+        life_cycle::commit::<DB, D>(&hold, transaction, context, on_ended).await
     }
 
     async fn roll_back(&self, hold: D::Hold) {
@@ -92,7 +97,13 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
     }
 
     async fn recover(&self, hold: D::Hold) -> bool {
-        life_cycle::roll_back::<DB, D>(hold, self.table.table()).await
+        let dropped = life_cycle::take_dropped::<DB, D>(&hold, self.table.table());
+        let Some(mut connection) = dropped else { return false };
+        match self.mark_if_ended(&mut connection, &D::lender(&hold).keys).await {
+            Err(error) if Fault::of::<DB>(&error) == Fault::Lost => true,
+            // On PostgreSQL, the check also fails in a transaction that an error has aborted.
+            _ => connection.recover().await,
+        }
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
@@ -130,11 +141,11 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         key: &TypedKey,
         wait: Duration,
     ) -> sqlx::Result<Found> {
-        let (key, tag) = (key.key(), key.tag().unwrap_or_default());
+        let (key, tag) = (key.key(), own_commit::first_tag::<DB>(key));
         let (sql, retention) = (&sql.in_transaction, micros(self.retention));
         let planned = |statement: Statement| self.table.plan(statement, Planned::Inlined);
         connection.begin().await?;
-        let insert = DialectOf::<DB>::claim_row(sql, key, self.name.token(), retention, wait);
+        let insert = DialectOf::<DB>::claim_row(sql, key, own_commit::token(), retention, wait);
         if connection.link().fetch(planned(insert.text(tag))).await?.is_one() {
             return Ok(Found::Nothing);
         }

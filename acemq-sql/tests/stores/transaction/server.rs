@@ -18,26 +18,6 @@ use super::{
 };
 
 // promise: BX-8
-#[database::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lost_commit_response_applies_effect_once() {
-    let shop = Shop::open().await;
-    let (proxy, pool) = shop.database.distant_pool().await;
-    let mut proxy = proxy.unwrap();
-    let store = Idempotency::new(pool);
-    let consumer = shop.consumer().start_in_transaction(store, handle).await.unwrap();
-    proxy.delay(Duration::from_millis(400));
-    shop.send("o-1").await;
-    // The commit is visible before the consumer receives the response.
-    eventually("it is committed", SOON, async || shop.effects().await == 1).await;
-    proxy.cut().await;
-    proxy.delay(Duration::ZERO);
-    proxy.restore().await;
-    settled(&consumer, 1).await;
-    assert_eq!((consumer.counters().duplicates, consumer.counters().retried), (1, 0));
-    assert_eq!((shop.effects().await, shop.confirmed().await), (1, 1));
-}
-
-// promise: BX-8
 #[database::test]
 async fn connection_lost_at_every_commit_fails_attempt_unless_committed() {
     let (shop, kill) = (Shop::open().await, KILL.unwrap());
@@ -48,6 +28,7 @@ async fn connection_lost_at_every_commit_fails_attempt_unless_committed() {
             let mut transaction = handle(message, transaction).await?;
             // To the consumer, this is a commit whose response is lost on the last run of `o-2`.
             if run == 10 {
+                execute(&mut transaction, "UPDATE acemq_idempotency SET claimed_by = NULL").await?;
                 execute(&mut transaction, "COMMIT").await?;
             }
             let _ = execute(&mut transaction, kill).await;

@@ -20,6 +20,7 @@ use crate::{
         sharing::SharedTransactions,
     },
     dialects::mysql::{MySqlDialect, number, run_all, run_if_in_transaction},
+    sql::statement::Statement,
 };
 
 #[derive(Debug)]
@@ -27,9 +28,13 @@ pub struct Scope {
     /// The quoted name of the lock, while the session holds it.
     lock: Option<String>,
     sets_wait_timeout: bool,
+    /// Runs just before the commit.
+    last: Option<Statement>,
 }
 
 impl TransactionLimits<MySql> for MySqlDialect {
+    const COMMITS_IMPLICITLY: bool = true;
+
     type Scope = Scope;
 
     async fn begin(
@@ -56,7 +61,7 @@ impl TransactionLimits<MySql> for MySqlDialect {
             Err(sqlx::Error::Database(_)) => run(begin).await.map(|()| None)?,
             Err(error) => return Err(error),
         };
-        Ok(Scope { lock, sets_wait_timeout: timeout.is_some() })
+        Ok(Scope { lock, sets_wait_timeout: timeout.is_some(), last: None })
     }
 
     // Releasing the lock here saves a round trip after the commit.
@@ -64,10 +69,14 @@ impl TransactionLimits<MySql> for MySqlDialect {
         connection: &mut MySqlConnection,
         scope: &mut Scope,
     ) -> sqlx::Result<bool> {
-        let is_open =
-            run_if_in_transaction(connection, Vec::from_iter(scope.release_lock())).await?;
+        let release = Vec::from_iter(scope.release_lock());
+        let is_open = run_if_in_transaction(connection, release, Vec::new()).await?;
         scope.lock.take_if(|_| is_open);
         Ok(is_open)
+    }
+
+    fn send_with_commit(scope: &mut Scope, statement: Statement) {
+        scope.last = Some(statement);
     }
 
     // The commit is last, so that an error never follows a successful one.
@@ -75,11 +84,15 @@ impl TransactionLimits<MySql> for MySqlDialect {
         connection: &mut MySqlConnection,
         scope: &mut Scope,
     ) -> sqlx::Result<bool> {
-        let mut sql = scope.restore_sql();
+        let (mut sql, values) = match scope.last.take() {
+            Some(last) => (vec![last.sql.to_string()], last.values),
+            None => (Vec::new(), Vec::new()),
+        };
+        sql.extend(scope.restore_sql());
         sql.push("COMMIT".to_owned());
-        let is_open = run_if_in_transaction(connection, sql).await?;
+        let is_open = run_if_in_transaction(connection, sql, values).await?;
         if is_open {
-            *scope = Scope { lock: None, sets_wait_timeout: false };
+            *scope = Scope { lock: None, sets_wait_timeout: false, last: None };
         }
         Ok(is_open)
     }

@@ -8,6 +8,7 @@ mod failing;
 mod faults;
 mod handling;
 mod killing;
+mod own_commit;
 pub(super) mod sharing;
 
 use std::time::Duration;

@@ -1,0 +1,70 @@
+//! The keys that a handler's own commit leaves behind.
+
+use acemq::{
+    TransactionClaim, TransactionalStore as _, consume::BatchTransactionalStore as _,
+    idempotency::TypedKey,
+};
+
+use super::{COMMITS, Idempotency, SOON, Shop, database};
+
+async fn is_parked(store: &Idempotency, key: &str) -> bool {
+    match store.begin_typed(&TypedKey::untyped(key), SOON).await.unwrap() {
+        Ok(TransactionClaim::AlreadyConfirmed) => false,
+        Ok(_) => panic!("{key} has not committed"),
+        Err(reason) => reason.to_string().contains("committed the transaction itself"),
+    }
+}
+
+// promise: BX-19
+#[database::test]
+async fn own_commit_in_batch_parks_its_messages_but_no_duplicate() {
+    for fails in [true, false] {
+        let shop = Shop::open().await;
+        let store = Idempotency::new(shop.database.pool_of_one().await);
+        let earlier = store.begin_batch(&["done $1"], SOON).await.unwrap();
+        store.commit(earlier.hold, earlier.transaction).await.unwrap();
+
+        let mut batch = store.begin_batch(&["a", "b", "done $1"], SOON).await.unwrap();
+        sqlx::raw_sql(COMMITS).execute(&mut *batch.transaction).await.unwrap();
+        if fails {
+            drop(batch.transaction);
+            assert!(!store.recover(batch.hold).await);
+        } else {
+            store.commit(batch.hold, batch.transaction).await.unwrap_err();
+        }
+
+        // A later batch that contains the key does not finish it.
+        let later = store.begin_batch(&["a", "c"], SOON).await.unwrap();
+        store.commit(later.hold, later.transaction).await.unwrap();
+        for (key, expected) in [("a", true), ("b", true), ("c", false), ("done $1", false)] {
+            assert_eq!(is_parked(&store, key).await, expected, "{key}, fails: {fails}");
+        }
+    }
+}
+
+// promise: BX-19
+#[database::test]
+async fn own_commit_after_takeover_parks_message() {
+    let shop = Shop::open().await;
+    shop.write_row("o-1", "CONFIRMED", database::PAST).await;
+    let claim = shop.store.begin(&shop.key("o-1"), SOON).await.unwrap();
+    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("it expired") };
+    sqlx::raw_sql(COMMITS).execute(&mut *transaction).await.unwrap();
+    drop(transaction);
+    shop.store.roll_back(hold).await;
+    assert!(is_parked(&shop.store, &shop.key("o-1")).await);
+}
+
+#[database::test]
+async fn copy_that_overtakes_failed_handler_leaves_plain_duplicate() {
+    let shop = Shop::open().await;
+    let replica = Idempotency::new(shop.database.another_pool().await);
+    let failing = shop.store.begin_batch(&["a"], SOON).await.unwrap();
+    drop(failing.transaction);
+    let copy = async {
+        let copy = replica.begin_batch(&["a"], SOON).await.unwrap();
+        replica.commit(copy.hold, copy.transaction).await.unwrap();
+    };
+    tokio::join!(copy, shop.store.recover(failing.hold));
+    assert!(!is_parked(&shop.store, "a").await);
+}
