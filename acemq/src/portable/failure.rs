@@ -11,6 +11,7 @@ use crate::error::{BoxError, Error, ErrorKind, chain};
 pub(super) enum Fault {
     Contention,
     Lost,
+    InDoubt,
 }
 
 impl Fault {
@@ -25,6 +26,7 @@ impl fmt::Display for Fault {
         f.write_str(match self {
             Self::Contention => "it conflicts with another transaction",
             Self::Lost => "the connection was lost",
+            Self::InDoubt => "the database has not confirmed the commit",
         })
     }
 }
@@ -50,6 +52,16 @@ impl Failure {
 
     pub(super) fn lost(self) -> Self {
         Self { fault: Some(Fault::Lost), ..self }
+    }
+
+    pub(super) fn is_contention(&self) -> bool {
+        self.fault == Some(Fault::Contention)
+    }
+
+    pub(super) fn in_doubt(self) -> Error {
+        let text = format!("cannot tell whether the transaction has committed: {self}");
+        let error = Error::new(ErrorKind::InDoubt, text).with_shared_source(self.cause);
+        error.with_hint(Fault::InDoubt)
     }
 
     pub(super) fn during(self, operation: &str) -> Error {

@@ -10,14 +10,13 @@ use super::{
     connection::{Connection, Control, Value},
     database::Database,
     encoding,
-    failure::Fault,
     pool::{Rows, Session},
     schema::{Column, Schema},
     table::Table,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    idempotency::{DEFAULT_LEASE, DEFAULT_RETENTION, TypedClaim, TypedKey},
+    idempotency::{DEFAULT_LEASE, DEFAULT_RETENTION, TypedClaim, TypedKey, UNFINISHED},
 };
 
 const SCHEMA: Schema = Schema {
@@ -147,27 +146,29 @@ impl<C: Connection> PortableInbox<C> {
         let mut outcome = Ok(Ok(Taken::InProgress));
         for _ in 0..MAX_INSERTS {
             let row = match mode {
-                Mode::Lease => new_row(key, "claimed", &token, self.lease)?,
+                Mode::Lease => new_row(key.key(), key.tag(), "claimed", &token, self.lease)?,
                 Mode::Transaction => {
                     session.control(Control::Begin).await.map_err(failed())?;
-                    new_row(key, "confirmed", &token, self.retention)?
+                    // The commit writes the real tag, so a handler's own commit leaves this one.
+                    new_row(key.key(), Some(UNFINISHED), "confirmed", &token, self.retention)?
                 }
             };
             let Err(refusal) = session.execute(&self.insert_sql(), &row).await else {
                 return Ok(Ok(Taken::Owned { session, token }));
             };
-            // If the connection has not survived the insert, the insert's error is the cause.
-            let refused = || failed()(refusal.clone());
+            if session.check_open().is_err() {
+                return Err(failed()(refusal));
+            }
             if mode == Mode::Transaction {
-                session.control(Control::Rollback).await.map_err(|_| refused())?;
+                session.control(Control::Rollback).await.map_err(failed())?;
             }
             outcome = Ok(Ok(Taken::InProgress));
-            if refusal.fault == Some(Fault::Contention) {
+            if refusal.is_contention() {
                 break;
             }
-            let rows = session.query(&self.select_sql(), &row[..1]).await.map_err(|_| refused())?;
+            let rows = session.query(&self.select_sql(), &row[..1]).await.map_err(failed())?;
             match Row::read(rows)? {
-                None => outcome = Err(refused()),
+                None => outcome = Err(failed()(refusal)),
                 Some(row) if row.has_expired => {
                     let delete = format!("DELETE FROM {table} WHERE id = ? AND expires_at <= ?");
                     let values = [id.clone(), encoding::now().into()];
@@ -183,7 +184,11 @@ impl<C: Connection> PortableInbox<C> {
                 Some(_) => break,
             }
         }
-        session.release();
+        match outcome {
+            Ok(_) => session.release(),
+            // The server reads but does not write, like a former primary after a switchover.
+            Err(_) => session.close_all(),
+        }
         outcome
     }
 }
@@ -195,12 +200,18 @@ fn stored_id(key: &str) -> Result<Value> {
     Ok(encoding::key(key).into())
 }
 
-fn new_row(key: &TypedKey, state: &str, token: &str, lifetime: Duration) -> Result<[Value; 5]> {
+fn new_row(
+    key: &str,
+    tag: Option<&str>,
+    state: &str,
+    token: &str,
+    lifetime: Duration,
+) -> Result<[Value; 5]> {
     Ok([
-        stored_id(key.key())?,
+        stored_id(key)?,
         state.into(),
         token.into(),
-        encoding::text(key.tag().unwrap_or_default()).into(),
+        encoding::text(tag.unwrap_or_default()).into(),
         encoding::after(lifetime).into(),
     ])
 }

@@ -95,6 +95,15 @@ impl<C: Connection> Session<C> {
         self.call(async move |connection| connection.control(control).await).await
     }
 
+    pub(super) fn check_open(&self) -> Result<(), Failure> {
+        self.worker.check_open()
+    }
+
+    /// Closes the idle connections too, because they lead to the same server.
+    pub(super) fn close_all(self) {
+        self.pool.idle.lock().clear();
+    }
+
     /// Returns the connection to the pool. It must have no open transaction.
     pub(super) fn release(self) {
         self.pool.idle.lock().push((self.worker, Instant::now()));

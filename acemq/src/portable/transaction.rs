@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     connection::{Connection, Control, Value},
-    failure::{Failure, Fault},
+    failure::Failure,
     pool::Session,
 };
 use crate::{
@@ -25,7 +25,8 @@ struct Open<C> {
 /// An open transaction, as a handler receives it.
 ///
 /// An error aborts the transaction even if you ignore it, as on PostgreSQL. To continue after an
-/// error that your database survives, handle it inside [`call`](Self::call). Do not run `COMMIT`,
+/// error that undoes only its statement, handle it inside [`call`](Self::call). Return any other,
+/// such as a deadlock, or the later writes may commit without the earlier ones. Do not run `COMMIT`,
 /// `ROLLBACK` or a statement that commits implicitly.
 ///
 /// # Cancellation
@@ -82,7 +83,21 @@ impl<C: Connection> Tx<C> {
     }
 }
 
-impl<C> Open<C> {
+impl<C: Connection> Open<C> {
+    async fn check(&self, proof: Option<(&str, &[Value])>) -> Result<(), Failure> {
+        if let Some(failure) = self.aborted_by.get() {
+            return Err(failure.clone());
+        }
+        if let Some((sql, values)) = proof
+            && self.session.execute(sql, values).await? == 0
+        {
+            return Err(Failure::new(
+                "the handler or the database has rolled the transaction back",
+            ));
+        }
+        self.session.check_open()
+    }
+
     fn abort(&self, failure: Failure) -> Error {
         self.aborted_by.get_or_init(|| failure).clone().during("run a statement")
     }
@@ -110,17 +125,17 @@ impl<C: Connection> Transaction<C> {
     /// Commits, and returns the connection to the pool.
     ///
     /// # Errors
-    /// [`ErrorKind::Store`] if it was rolled back, as after an earlier error. [`ErrorKind::InDoubt`]
-    /// if the connection was lost during the commit.
+    /// [`ErrorKind::Store`] if it was rolled back, after an earlier error or by
+    /// [contention](Connection::is_contention). [`ErrorKind::InDoubt`] for any other failure.
     ///
     /// # Cancellation
     /// If the future is dropped, the transaction may have committed.
     pub async fn commit(self) -> Result<()> {
-        let committed = self.try_commit().await;
+        let committed = self.try_commit(None).await;
         committed.map_err(|(CommitError::RolledBack(error) | CommitError::Unknown(error))| error)
     }
 
-    /// Rolls back, and returns the connection to the pool.
+    /// Rolls back, and frees the connection.
     ///
     /// # Errors
     /// [`ErrorKind::Store`] if the connection was lost, which rolls back too.
@@ -128,15 +143,30 @@ impl<C: Connection> Transaction<C> {
     /// # Cancellation
     /// Dropping the future rolls back.
     pub async fn rollback(self) -> Result<()> {
-        let rolled_back = async { roll_back(self.take()?.session).await };
-        rolled_back.await.map_err(|failure| failure.during("roll back"))
+        let failed = |failure: Failure| failure.during("roll back");
+        let Open { session, aborted_by } = self.take().map_err(failed)?;
+        roll_back(session, aborted_by.get()).await.map_err(failed)
     }
 
-    pub(super) async fn try_commit(self) -> Result<(), CommitError> {
+    /// Rolls back, and returns whether the connection was lost. One that we have closed for the
+    /// handler's slow or panicking call is not, because a rerun would end in the same way.
+    pub(super) async fn recover(self) -> bool {
+        let Ok(Open { session, aborted_by }) = self.take() else { return false };
+        session.check_open().is_ok() && roll_back(session, aborted_by.get()).await.is_err()
+    }
+
+    /// `proof` is a last statement that must change a row.
+    pub(super) async fn try_commit(
+        self,
+        proof: Option<(&str, &[Value])>,
+    ) -> Result<(), CommitError> {
         let undone = |failure: Failure| CommitError::RolledBack(failure.during("commit"));
-        let Open { session, aborted_by } = self.take().map_err(undone)?;
-        if let Some(failure) = aborted_by.into_inner() {
-            let is_lost = roll_back(session).await.is_err();
+        let open = self.take().map_err(undone)?;
+        let was_open = open.session.check_open().is_ok();
+        let checked = open.check(proof).await;
+        let session = open.session;
+        if let Err(failure) = checked {
+            let is_lost = was_open && roll_back(session, Some(&failure)).await.is_err();
             let failure = if is_lost { failure.lost() } else { failure };
             return Err(CommitError::RolledBack(failure.during("commit after an error")));
         }
@@ -144,12 +174,11 @@ impl<C: Connection> Transaction<C> {
             session.release();
             return Ok(());
         };
-        // A database that still answers has refused the commit.
-        if roll_back(session).await.is_ok() {
+        // The rollback alone proves nothing, because some clients report success without a server.
+        if roll_back(session, Some(&failure)).await.is_ok() && failure.is_contention() {
             return Err(undone(failure));
         }
-        let text = format!("cannot tell whether the transaction has committed: {failure}");
-        Err(CommitError::Unknown(Error::new(ErrorKind::InDoubt, text).with_source(Fault::Lost)))
+        Err(CommitError::Unknown(failure.in_doubt()))
     }
 
     /// Invalidates every `Tx`, so that none can reach the connection's next transaction.
@@ -158,9 +187,15 @@ impl<C: Connection> Transaction<C> {
     }
 }
 
-async fn roll_back<C: Connection>(session: Session<C>) -> Result<(), Failure> {
+/// Closes the connection after an unexplained error, because its server may have become read-only.
+async fn roll_back<C: Connection>(
+    session: Session<C>,
+    cause: Option<&Failure>,
+) -> Result<(), Failure> {
     session.control(Control::Rollback).await?;
-    session.release();
+    if cause.is_none_or(Failure::is_contention) {
+        session.release();
+    }
     Ok(())
 }
 

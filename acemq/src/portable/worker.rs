@@ -10,6 +10,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, mpsc, oneshot},
 };
 use tokio_util::sync::CancellationToken;
+use tracing::{Dispatch, Instrument as _, Span, instrument::WithSubscriber as _};
 
 use super::{connection::Connection, failure::Failure};
 
@@ -61,19 +62,28 @@ impl<C: Connection> Worker<C> {
         timeout: Duration,
         call: impl AsyncFnOnce(&mut C) -> Result<T, C::Error> + Send + 'static,
     ) -> Result<T, Failure> {
-        if self.closed.is_cancelled() {
-            return Err(Failure::new("an earlier call timed out, panicked or was dropped"));
-        }
+        self.check_open()?;
+        let span = Span::current();
+        let subscriber = Dispatch::default();
         let (reply, response) = oneshot::channel();
         // If the thread has ended, this drops `reply`, which `receive` reports.
         let _ = self.jobs.send(Box::new(move |connection| {
             Box::pin(async move {
-                let result = call(connection).await;
+                let traced = async { call(connection).instrument(span).await };
+                let result = traced.with_subscriber(subscriber).await;
                 drop(permit);
                 let _ = reply.send(result.map_err(Failure::of_client::<C>));
             })
         }));
         self.receive(response, timeout).await
+    }
+
+    /// Fails if we have closed the connection, which says nothing about the database.
+    pub(super) fn check_open(&self) -> Result<(), Failure> {
+        if self.closed.is_cancelled() {
+            return Err(Failure::new("an earlier call timed out, panicked or was dropped"));
+        }
+        Ok(())
     }
 
     /// Without a response, the connection's state is unknown, so it is closed.

@@ -162,8 +162,9 @@ impl Relay {
             self.key_warning.call_once(|| {
                 tracing::warn!(
                     target: ORDER_LOG,
-                    "outbox records have ordering keys, but a relaxed relay can reorder them; use \
-                     RelayOrder::PerOrderingKey, or --order per-ordering-key"
+                    "outbox records have ordering keys, but a relaxed relay can reorder them; on a \
+                     built-in store, use RelayOrder::PerOrderingKey or --order per-ordering-key; \
+                     a portable outbox cannot keep order, so put a version in the event"
                 );
             });
         }

@@ -37,7 +37,8 @@ impl<C: Connection> IdempotencyStore for PortableInbox<C> {
 
     async fn confirm(&self, lease: &Lease) -> Result<()> {
         let table = &self.table;
-        let row = new_row(lease.typed_key(), "confirmed", lease.token(), self.retention)?;
+        let key = lease.typed_key();
+        let row = new_row(key.key(), key.tag(), "confirmed", lease.token(), self.retention)?;
         let [id, state, _, tag, expires_at] = row.clone();
         let sql =
             format!("UPDATE {table} SET state = ?, type_tag = ?, expires_at = ? WHERE id = ?");

@@ -2,13 +2,14 @@
 
 use std::{error::Error as StdError, fmt, time::Duration};
 
-use super::{Mode, PortableInbox, Row, Taken, stored_id};
+use super::{Mode, PortableInbox, Taken, stored_id};
 use crate::{
     error::Result,
     handler::{CommitError, TransactionClaim, TransactionalStore},
     idempotency::{TypedClaim, TypedKey},
     portable::{
         connection::{Connection, Value},
+        encoding,
         failure::Fault,
         transaction::{Transaction, Tx},
     },
@@ -19,6 +20,7 @@ pub struct InboxHold<C> {
     transaction: Transaction<C>,
     id: Value,
     token: String,
+    tag: String,
 }
 
 impl<C: Connection> TransactionalStore for PortableInbox<C> {
@@ -43,7 +45,8 @@ impl<C: Connection> TransactionalStore for PortableInbox<C> {
         let id = stored_id(key.key())?;
         Ok(self.take(key, Mode::Transaction).await?.map(|taken| match taken {
             Taken::Owned { session, token } => {
-                let hold = InboxHold { transaction: Transaction::new(session), id, token };
+                let tag = encoding::text(key.tag().unwrap_or_default());
+                let hold = InboxHold { transaction: Transaction::new(session), id, token, tag };
                 TransactionClaim::Owned { transaction: hold.transaction.lend(), hold }
             }
             Taken::Confirmed => TransactionClaim::AlreadyConfirmed,
@@ -51,17 +54,11 @@ impl<C: Connection> TransactionalStore for PortableInbox<C> {
         }))
     }
 
-    async fn commit(&self, hold: InboxHold<C>, mut tx: Tx<C>) -> Result<(), CommitError> {
-        let InboxHold { transaction, id, token } = hold;
+    async fn commit(&self, hold: InboxHold<C>, _: Tx<C>) -> Result<(), CommitError> {
+        let InboxHold { transaction, id, token, tag } = hold;
         // Only our own row proves that this is still the transaction that claimed the key.
-        match tx.query(&self.select_sql(), &[id]).await.and_then(Row::read) {
-            Ok(Some(row)) if row.token == token => {}
-            Ok(_) => {
-                transaction.abort("the handler or the database has rolled the transaction back")
-            }
-            Err(error) => transaction.abort(&error.to_string()),
-        }
-        transaction.try_commit().await
+        let finish = format!("UPDATE {} SET type_tag = ? WHERE id = ? AND token = ?", self.table);
+        transaction.try_commit(Some((&finish, &[tag.into(), id, token.into()]))).await
     }
 
     async fn roll_back(&self, hold: InboxHold<C>) {
@@ -69,7 +66,7 @@ impl<C: Connection> TransactionalStore for PortableInbox<C> {
     }
 
     async fn recover(&self, hold: InboxHold<C>) -> bool {
-        hold.transaction.rollback().await.is_err()
+        hold.transaction.recover().await
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
