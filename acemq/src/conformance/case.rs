@@ -11,7 +11,7 @@ use crate::{
 
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 pub(super) const MOMENT: Duration = Duration::from_millis(20);
-const DEADLINE: Duration = Duration::from_secs(90);
+pub(super) const DEADLINE: Duration = Duration::from_secs(90);
 
 /// Keys that some collation, code page or quoting would merge or break.
 pub(super) const SIMILAR_KEYS: [&str; 13] = [
@@ -32,18 +32,48 @@ pub(super) const SIMILAR_KEYS: [&str; 13] = [
 
 pub(super) type Checked<T = ()> = Result<T, BoxError>;
 
-pub(super) fn run(
-    name: &str,
-    case: impl Future<Output = Checked>,
-) -> impl Future<Output = Result<()>> {
-    let case = Box::pin(case);
-    async move {
-        let cause = match timeout(DEADLINE, case).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(cause)) => chain(&*cause),
-            Err(_) => format!("it has not ended after {DEADLINE:?}"),
-        };
-        Err(Error::new(ErrorKind::Store, format!("the store fails the case {name:?}: {cause}")))
+/// What a failed case would cost in production.
+pub(super) const LOSS: &str = "messages can be lost";
+pub(super) const REPEATS: &str = "a message can take effect twice";
+pub(super) const LOSS_OR_REPEATS: &str = "a message can be lost, or take effect twice";
+pub(super) const STALLS: &str = "messages can be held up";
+pub(super) const GROWTH: &str = "its table can grow without limit";
+
+/// The failures of the cases that have run.
+#[derive(Default)]
+pub(super) struct Report(Vec<String>);
+
+impl Report {
+    /// Returns whether the case has passed.
+    pub(super) fn run(
+        &mut self,
+        name: &str,
+        cost: &str,
+        case: impl Future<Output = Checked>,
+    ) -> impl Future<Output = bool> {
+        let case = Box::pin(case);
+        async move {
+            let cause = match timeout(DEADLINE, case).await {
+                Ok(Ok(())) => return true,
+                Ok(Err(cause)) => chain(&*cause),
+                Err(_) => format!("it has not reached the expected state after {DEADLINE:?}"),
+            };
+            self.0.push(format!("the store fails the case {name:?}, so {cost}: {cause}"));
+            false
+        }
+    }
+
+    /// Adds the failures of another suite.
+    #[cfg(feature = "portable")]
+    pub(super) fn include(&mut self, suite: Result<()>) {
+        self.0.extend(suite.err().map(|error| error.to_string()));
+    }
+
+    pub(super) fn finish(self) -> Result<()> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        Err(Error::new(ErrorKind::Store, self.0.join("\n")))
     }
 }
 

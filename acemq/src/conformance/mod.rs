@@ -1,6 +1,6 @@
 //! The test suite that every inbox and outbox must pass. It needs your database, but no broker.
 //!
-//! Each function runs the cases of one trait, and stops at the first that fails. For a client of the
+//! Each function runs all cases of one trait, and reports every failure. For a client of the
 //! portable stores, `portable` runs all of them. Use tables that nothing else uses: the cases purge
 //! rows, claim every record, and leave rows behind.
 //!
@@ -18,8 +18,16 @@
 //! ```
 //!
 //! The suite includes the provided methods that protect messages, so it also fails for a wrapper
-//! that does not forward them. It does not cover batches, ordered claims, or whether a commit
-//! survives a crash of the database.
+//! that does not forward them.
+//!
+//! # What it cannot test
+//!
+//! - That an outbox adds a record in the caller's transaction, because `add` always commits. Add a
+//!   record, roll back, and check that none is pending.
+//! - That the claims of an outbox or a transactional inbox are atomic across processes. Those
+//!   functions take one instance, so a mutex in it passes.
+//! - That an inbox does not swap its lease and its retention, because both get the same value.
+//! - Batches, ordered claims, and whether a commit survives a crash of the database.
 
 mod case;
 mod idempotency;

@@ -1,11 +1,14 @@
 //! The cases of an outbox. Each leaves no pending record.
 
-use std::{slice, time::Duration};
+use std::{mem, slice, time::Duration};
 
 use futures_util::future::try_join_all;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::case::{Checked, HOUR, MOMENT, SIMILAR_KEYS, expect, racing, run, unique, until};
+use super::case::{
+    Checked, DEADLINE, GROWTH, HOUR, LOSS, MOMENT, Report, SIMILAR_KEYS, STALLS, expect, racing,
+    unique, until,
+};
 use crate::{
     envelope::Envelope,
     error::{BoxError, Result},
@@ -13,15 +16,18 @@ use crate::{
         Discard, OutboxRecord, OutboxStore,
         store::{ClaimedRecord, FailedRecord, RecordClaim},
     },
+    util::sync::Mutex,
 };
+
+const REPUBLISHING: &str = "records can be published twice";
 
 /// Tests an [`OutboxStore`]: bodies, similar and repeated ids, racing relays, fencing, delays, stuck
 /// records and purging.
 ///
-/// The store must have no unpublished records. `add` adds a record and commits.
+/// The store must have no unpublished records, or no case runs. `add` adds a record and commits.
 ///
 /// # Errors
-/// Names the case that failed. One that hangs fails after 90 seconds.
+/// Lists each case that failed, with its cost. One that hangs fails after 90 seconds.
 ///
 /// # Cancellation
 /// Dropping the future may leave unpublished records.
@@ -29,20 +35,27 @@ pub async fn outbox(
     store: &impl OutboxStore,
     add: impl AsyncFn(&OutboxRecord) -> Result<(), BoxError>,
 ) -> Result<()> {
-    let suite = Suite { store, add };
-    run("an empty outbox", suite.expect_counts([0, 0, 0, 0])).await?;
-    run("bodies", suite.bodies()).await?;
-    run("similar and repeated ids", suite.ids()).await?;
-    run("racing relays", suite.races()).await?;
-    run("a lost claim", suite.lost_claim()).await?;
-    run("delays", suite.delays()).await?;
-    run("a stuck record", suite.stuck()).await?;
-    run("purging", suite.purging()).await
+    let suite = Suite { store, add, ids: Mutex::default(), claims: Mutex::default() };
+    let mut report = Report::default();
+    // The cases would mark someone else's records as published.
+    if report.run("an empty outbox", "no other case has run", suite.expect_counts([0; 4])).await {
+        let report = &mut report;
+        suite.run(report, "bodies", "messages can be changed or misrouted", suite.bodies()).await;
+        suite.run(report, "similar and repeated ids", LOSS, suite.ids()).await;
+        suite.run(report, "racing relays", REPUBLISHING, suite.races()).await;
+        suite.run(report, "a lost claim", REPUBLISHING, suite.lost_claim()).await;
+        suite
+            .run(report, "delays", "records can be published early or never", suite.delays())
+            .await;
+        suite.run(report, "a stuck record", STALLS, suite.stuck()).await;
+        suite.run(report, "purging", GROWTH, suite.purging()).await;
+    }
+    report.finish()
 }
 
 pub(super) fn record(id: &str, message_type: &str, body: &[u8]) -> Result<OutboxRecord> {
     let envelope = Envelope { id: id.into(), ..Envelope::new(message_type) };
-    OutboxRecord::new("", "Grüße", "text/plain", body.to_vec(), &envelope)
+    OutboxRecord::new("Shop.events", "Grüße", "text/plain", body.to_vec(), &envelope)
 }
 
 fn failure(claim: &RecordClaim, retry_after: Duration) -> [FailedRecord; 1] {
@@ -52,19 +65,59 @@ fn failure(claim: &RecordClaim, retry_after: Duration) -> [FailedRecord; 1] {
 struct Suite<'a, S, F> {
     store: &'a S,
     add: F,
+    /// What the current case has added and claimed.
+    ids: Mutex<Vec<String>>,
+    claims: Mutex<Vec<RecordClaim>>,
 }
 
 impl<S: OutboxStore, F: AsyncFn(&OutboxRecord) -> Checked> Suite<'_, S, F> {
+    /// Removes the records of a failed case, which would fail the next ones too.
+    fn run(
+        &self,
+        report: &mut Report,
+        name: &str,
+        cost: &str,
+        case: impl Future<Output = Checked>,
+    ) -> impl Future<Output = ()> {
+        let case = report.run(name, cost, case);
+        async move {
+            let has_passed = case.await;
+            let ids = mem::take(&mut *self.ids.lock());
+            let claims = mem::take(&mut *self.claims.lock());
+            if !has_passed {
+                let _ = timeout(DEADLINE, Box::pin(self.remove(&ids, &claims))).await;
+            }
+        }
+    }
+
+    async fn remove(&self, ids: &[String], claims: &[RecordClaim]) {
+        let _ = self.store.mark_published(claims).await;
+        for id in ids {
+            let _ = self.store.discard(id).await;
+        }
+    }
+
+    async fn add(&self, record: &OutboxRecord) -> Checked {
+        self.ids.lock().push(record.id().to_owned());
+        (self.add)(record).await
+    }
+
+    async fn claim(&self, size: usize, lease: Duration) -> Result<Vec<ClaimedRecord>> {
+        let claimed = self.store.claim_batch(size, lease).await?;
+        self.claims.lock().extend(claimed.iter().map(|record| record.claim().clone()));
+        Ok(claimed)
+    }
+
     async fn add_new(&self) -> Checked<String> {
         let id = unique();
-        (self.add)(&record(&id, "placed", b"{}")?).await?;
+        self.add(&record(&id, "placed", b"{}")?).await?;
         Ok(id)
     }
 
     /// Waits for the oldest available record.
     async fn next(&self, lease: Duration) -> Checked<ClaimedRecord> {
         loop {
-            let mut claimed = self.store.claim_batch(1, lease).await?;
+            let mut claimed = self.claim(1, lease).await?;
             if let Some(record) = claimed.pop() {
                 return expect("records beyond the batch size", claimed.len(), 0).map(|()| record);
             }
@@ -77,7 +130,7 @@ impl<S: OutboxStore, F: AsyncFn(&OutboxRecord) -> Checked> Suite<'_, S, F> {
     }
 
     async fn expect_no_claim(&self, what: &str) -> Checked {
-        expect(&format!("claims of {what}"), self.store.claim_batch(10, HOUR).await?.len(), 0)
+        expect(&format!("claims of {what}"), self.claim(10, HOUR).await?.len(), 0)
     }
 
     async fn expect_counts(&self, expected: [u64; 4]) -> Checked {
@@ -93,13 +146,15 @@ impl<S: OutboxStore, F: AsyncFn(&OutboxRecord) -> Checked> Suite<'_, S, F> {
     /// Adds each record twice, and expects each once, unchanged and in order.
     async fn round_trip(&self, records: &[OutboxRecord]) -> Checked {
         for record in records.iter().chain(records) {
-            (self.add)(record).await?;
+            self.add(record).await?;
         }
         self.expect_counts([records.len() as u64, 0, 0, 0]).await?;
         for added in records {
             let claimed = self.next(HOUR).await?;
             let read = claimed.content().map_err(ToString::to_string)?;
             expect("the oldest record", read.id(), added.id())?;
+            expect("the exchange", read.exchange(), added.exchange())?;
+            expect("the content type", read.content_type(), added.content_type())?;
             expect("the routing key", read.routing_key(), added.routing_key())?;
             expect("the headers", read.headers_json(), added.headers_json())?;
             expect("the body is unchanged", read.body() == added.body(), true)?;
@@ -111,7 +166,15 @@ impl<S: OutboxStore, F: AsyncFn(&OutboxRecord) -> Checked> Suite<'_, S, F> {
     async fn bodies(&self) -> Checked {
         let bodies = [Vec::new(), "é📦 %41'?\\ ".into(), (0..=255).collect(), vec![b'x'; 300_000]];
         let records = bodies.iter().map(|body| record(&unique(), "Grüße", body));
-        self.round_trip(&records.collect::<Result<Vec<_>>>()?).await
+        let to_queue = OutboxRecord::new(
+            "",
+            "orders",
+            "application/json",
+            b"{}".to_vec(),
+            &Envelope::new("placed"),
+        );
+        let records = [to_queue].into_iter().chain(records).collect::<Result<Vec<_>>>()?;
+        self.round_trip(&records).await
     }
 
     async fn ids(&self) -> Checked {
@@ -119,7 +182,7 @@ impl<S: OutboxStore, F: AsyncFn(&OutboxRecord) -> Checked> Suite<'_, S, F> {
         let records = SIMILAR_KEYS.iter().map(|id| record(&format!("{prefix}{id}"), "placed", b""));
         let records = records.collect::<Result<Vec<_>>>()?;
         self.round_trip(&records).await?;
-        let reused = (self.add)(&record(records[0].id(), "paid", b"")?).await;
+        let reused = self.add(&record(records[0].id(), "paid", b"")?).await;
         expect("another message with a known id is refused", reused.is_err(), true)
     }
 
@@ -130,7 +193,7 @@ impl<S: OutboxStore, F: AsyncFn(&OutboxRecord) -> Checked> Suite<'_, S, F> {
         }
         let mut claims = Vec::new();
         while claims.len() < RECORDS {
-            let relays = (0..4).map(|_| racing(|| self.store.claim_batch(3, HOUR)));
+            let relays = (0..4).map(|_| racing(|| self.claim(3, HOUR)));
             let batches = try_join_all(relays).await?;
             claims.extend(batches.iter().flatten().map(|record| record.claim().clone()));
             tokio::task::yield_now().await;
@@ -166,8 +229,8 @@ impl<S: OutboxStore, F: AsyncFn(&OutboxRecord) -> Checked> Suite<'_, S, F> {
 
     async fn delays(&self) -> Checked {
         let [later, soon] = [unique(), unique()];
-        (self.add)(&record(&later, "due", b"")?.after(HOUR)).await?;
-        (self.add)(&record(&soon, "due", b"")?.after(MOMENT)).await?;
+        self.add(&record(&later, "due", b"")?.after(HOUR)).await?;
+        self.add(&record(&soon, "due", b"")?.after(MOMENT)).await?;
         let due = self.next(HOUR).await?;
         expect("the due record", due.claim().id(), &soon)?;
         self.expect_counts([0, 1, 0, 1]).await?;
@@ -210,11 +273,13 @@ impl<S: OutboxStore, F: AsyncFn(&OutboxRecord) -> Checked> Suite<'_, S, F> {
         self.publish(&self.next(HOUR).await?).await
     }
 
-    /// The previous case has left a published record.
     async fn purging(&self) -> Checked {
+        self.add_new().await?;
+        self.publish(&self.next(HOUR).await?).await?;
         self.add_new().await?;
         expect("recent records that are purged", self.store.purge_published(HOUR).await?, 0)?;
         until(async || Ok(self.store.purge_published(Duration::ZERO).await? > 0)).await?;
+        until(async || Ok(self.store.purge_published(Duration::ZERO).await? == 0)).await?;
         self.expect_counts([1, 0, 0, 0]).await?;
         self.publish(&self.next(HOUR).await?).await
     }

@@ -1,7 +1,7 @@
 //! The whole suite on the portable stores, and the cases of their client.
 
 use super::{
-    case::{Checked, HOUR, MOMENT, expect, run, unique},
+    case::{Checked, HOUR, MOMENT, REPEATS, Report, STALLS, expect, unique},
     idempotency::idempotency,
     outbox::{outbox, record},
     transactional::transactional,
@@ -20,12 +20,13 @@ use crate::{
 /// The pool needs at least two connections, and its user the right to create and drop tables.
 ///
 /// # Errors
-/// Names the case that failed. One that hangs fails after 90 seconds.
+/// Lists each case that failed, with its cost. One that hangs fails after 90 seconds.
 ///
 /// # Cancellation
-/// Dropping the future leaves tables whose names start with `acemq_conformance_`.
+/// Dropping the future leaves tables whose names start with `acemq_test_`.
 pub async fn portable<C: Connection>(database: &Database<C>) -> Result<()> {
-    let tables = [(); 4].map(|()| format!("acemq_conformance_{:.12}", unique()));
+    // Some databases allow only 30 characters, and the name of an index adds 8.
+    let tables = [(); 4].map(|()| format!("acemq_test_{:.11}", unique()));
     let mut result = Box::pin(run_in(database, &tables)).await;
     for table in tables {
         result = result.and(commit(database, &format!("DROP TABLE {table}")).await);
@@ -41,18 +42,27 @@ async fn run_in<C: Connection>(database: &Database<C>, tables: &[String; 4]) -> 
     records.create_table_if_absent().await?;
     commit(database, &format!("CREATE TABLE {effects} (id VARCHAR(64))")).await?;
 
-    run("a table without a primary key", unsound_table(database, unsound)).await?;
-    run("a write after the server's rollback", late_write(database, effects)).await?;
-    run("the session's lock timeout and `is_contention`", lock_timeout(&inbox)).await?;
-    run("a relay beside an open transaction", open_writer(database, &records)).await?;
-    idempotency(|lifetime| inbox.clone().lease(lifetime).retention(lifetime)).await?;
-    transactional(&inbox, effects, async |tx, sql| Ok(tx.execute(sql, &[]).await?)).await?;
-    outbox(&records, async |record| {
+    let mut report = Report::default();
+    report.include(idempotency(|lifetime| inbox.clone().lease(lifetime).retention(lifetime)).await);
+    let handled = transactional(&inbox, effects, async |tx, sql| Ok(tx.execute(sql, &[]).await?));
+    report.include(handled.await);
+    let relayed = outbox(&records, async |record| {
         let mut tx = database.begin().await?;
         records.add(&mut tx, record).await?;
         Ok(tx.commit().await?)
-    })
-    .await
+    });
+    report.include(relayed.await);
+
+    // These come last, because one that fails can leave locks and records behind.
+    let partial = "half a transaction can commit";
+    report.run("a table without a primary key", REPEATS, unsound_table(database, unsound)).await;
+    report.run("a write after the server's rollback", partial, late_write(database, effects)).await;
+    report.run("an error handled inside `call`", partial, handled_error(database, keys)).await;
+    report
+        .run("the session's lock timeout and `is_contention`", STALLS, lock_timeout(&inbox))
+        .await;
+    report.run("a relay beside an open transaction", STALLS, open_writer(database, &records)).await;
+    report.finish()
 }
 
 async fn commit<C: Connection>(database: &Database<C>, sql: &str) -> Result<()> {
@@ -81,9 +91,26 @@ async fn late_write<C: Connection>(database: &Database<C>, effects: &str) -> Che
     tx.rollback().await?;
 
     let mut tx = database.begin().await?;
-    let rows = tx.query(&format!("SELECT id FROM {effects}"), &[]).await?;
+    let rows = tx.query(&format!("SELECT id FROM {effects} WHERE id = 'late'"), &[]).await?;
     tx.rollback().await?;
     expect("writes that committed by themselves after `Control::Begin`", rows.len(), 0)
+}
+
+/// The database may undo the statement or the transaction, but not commit only what follows.
+async fn handled_error<C: Connection>(database: &Database<C>, keys: &str) -> Checked {
+    let [order, event] =
+        ["order", "event"].map(|id| format!("INSERT INTO {keys} (id) VALUES ('{id}')"));
+    let mut tx = database.begin().await?;
+    tx.execute(&order, &[]).await?;
+    tx.call(async move |client: &mut C| Ok(client.execute(&order, &[]).await.is_err())).await?;
+    let _ = tx.execute(&event, &[]).await;
+    let expected = if tx.commit().await.is_ok() { 2 } else { 0 };
+
+    let mut tx = database.begin().await?;
+    let select = format!("SELECT id FROM {keys} WHERE id IN ('order', 'event')");
+    let rows = tx.query(&select, &[]).await?;
+    tx.rollback().await?;
+    expect("the writes before and after a duplicate key", rows.len(), expected)
 }
 
 async fn lock_timeout<C: Connection>(inbox: &PortableInbox<C>) -> Checked {

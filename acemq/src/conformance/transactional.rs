@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::case::{Checked, MOMENT, expect, run, similar_keys, unique};
+use super::case::{Checked, LOSS, LOSS_OR_REPEATS, MOMENT, Report, expect, similar_keys, unique};
 use crate::{
     error::{BoxError, Result},
     handler::{CommitError, TransactionClaim, TransactionalStore},
@@ -20,7 +20,7 @@ const RIVAL_WAIT: Duration = Duration::from_secs(3);
 /// `execute` runs a statement as a handler would, and returns the number of rows that it changed.
 ///
 /// # Errors
-/// Names the case that failed. One that hangs fails after 90 seconds.
+/// Lists each case that failed, with its cost. One that hangs fails after 90 seconds.
 ///
 /// # Cancellation
 /// The future may be dropped at any time.
@@ -30,14 +30,17 @@ pub async fn transactional<S: TransactionalStore>(
     execute: impl AsyncFn(&mut S::Transaction, &str) -> Result<u64, BoxError>,
 ) -> Result<()> {
     let suite = Suite { store, effects, execute };
-    run("commit", suite.commits()).await?;
-    run("rollback", suite.rolls_back()).await?;
-    run("a dropped transaction", suite.dropped()).await?;
-    run("a held key", suite.held_key()).await?;
-    run("similar keys in transactions", suite.keys()).await?;
-    run("another type with a known id in a transaction", suite.types()).await?;
-    run("an ignored error", suite.interrupted_by(&format!("UPDATE {effects} SET no = 1"))).await?;
-    run("the handler's own rollback", suite.interrupted_by("ROLLBACK")).await
+    let mut report = Report::default();
+    report.run("commit", LOSS_OR_REPEATS, suite.commits()).await;
+    report.run("rollback", LOSS_OR_REPEATS, suite.rolls_back()).await;
+    report.run("a dropped transaction", LOSS_OR_REPEATS, suite.dropped()).await;
+    report.run("a held key", LOSS_OR_REPEATS, suite.held_key()).await;
+    report.run("similar keys in transactions", LOSS, suite.keys()).await;
+    report.run("another type with a known id in a transaction", LOSS, suite.types()).await;
+    let invalid = format!("UPDATE {effects} SET no = 1");
+    report.run("an ignored error", LOSS, suite.interrupted_by(&invalid)).await;
+    report.run("the handler's own rollback", LOSS, suite.interrupted_by("ROLLBACK")).await;
+    report.finish()
 }
 
 struct Suite<'a, S, F> {

@@ -1,5 +1,7 @@
 //! The conformance suite on the built-in stores, and on a wrapper that forwards too little.
 
+mod planted_bugs;
+
 use std::time::Duration;
 
 use acemq::{
@@ -100,7 +102,7 @@ impl IdempotencyStore for Wrapper {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn wrapper_without_typed_claims_fails() {
     let inbox = MemoryIdempotencyStore::new();
     let checked = conformance::idempotency(|time| Wrapper(inbox.clone().lease(time))).await;
