@@ -1,4 +1,4 @@
-//! A client for SQL Server. Its statements parse, but it has never run against a server.
+//! A client for SQL Server. It has never run against a server.
 
 use acemq::portable::{Connection, Control, Database, Value};
 use anyhow::ensure;
@@ -15,11 +15,12 @@ const SESSION: &str = "SET LOCK_TIMEOUT 2000; SET XACT_ABORT ON; SET NOCOUNT OFF
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
 const READS_SNAPSHOTS: &str =
     "SELECT name FROM sys.databases WHERE name = DB_NAME() AND is_read_committed_snapshot_on = 1";
-/// If the server rolls back, implicit mode keeps the next statement from committing by itself.
-const BEGIN: &str = "BEGIN TRANSACTION; SET IMPLICIT_TRANSACTIONS ON";
-/// In a nested transaction, `COMMIT` would only lower the count.
-const COMMIT: &str = "IF @@TRANCOUNT <> 1 THROW 50000, 'unbalanced transaction', 1; \
-    COMMIT; SET IMPLICIT_TRANSACTIONS OFF";
+/// If the server rolls back, implicit mode keeps the next statement from committing by itself. That
+/// statement begins a transaction of depth 1, so a depth of 2 identifies the original one.
+const BEGIN: &str = "BEGIN TRANSACTION; BEGIN TRANSACTION; SET IMPLICIT_TRANSACTIONS ON";
+/// The first `COMMIT` only lowers the depth.
+const COMMIT: &str = "IF @@TRANCOUNT <> 2 THROW 50000, 'rolled back or unbalanced transaction', 1; \
+    COMMIT; COMMIT; SET IMPLICIT_TRANSACTIONS OFF";
 const ROLLBACK: &str = "IF @@TRANCOUNT > 0 ROLLBACK; SET IMPLICIT_TRANSACTIONS OFF";
 
 pub fn database(config: Config) -> Database<SqlServer> {
