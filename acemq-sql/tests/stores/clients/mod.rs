@@ -5,6 +5,8 @@ mod first_use;
 mod pools;
 mod program;
 mod sharing;
+#[cfg(feature = "_mysql")]
+mod troubles;
 
 use std::{error::Error as StdError, time::Duration};
 

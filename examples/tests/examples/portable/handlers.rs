@@ -44,9 +44,11 @@ struct Shop {
     database: Database<H2>,
     fault: Fault,
     runs: AtomicU32,
+    last_attempt: AtomicU32,
 }
 
-async fn charge(shop: Arc<Shop>, _: Message<OrderPlaced>, tx: &mut Tx<H2>) -> Result<()> {
+async fn charge(shop: Arc<Shop>, order: Message<OrderPlaced>, tx: &mut Tx<H2>) -> Result<()> {
+    shop.last_attempt.store(order.attempt(), Ordering::SeqCst);
     tx.execute("INSERT INTO effects VALUES (1)", &[]).await?;
     if shop.runs.fetch_add(1, Ordering::SeqCst) == 0 {
         inject(&shop, tx).await?;
@@ -93,7 +95,12 @@ async fn check(database: &Database<H2>, fault: Fault, attempts: u32, runs: u32) 
     inbox.create_table_if_absent().await?;
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await?;
-    let shop = Arc::new(Shop { database: database.clone(), fault, runs: AtomicU32::new(0) });
+    let shop = Arc::new(Shop {
+        database: database.clone(),
+        fault,
+        runs: AtomicU32::new(0),
+        last_attempt: AtomicU32::new(0),
+    });
     let billing = mq.subscribe("billing", Router::with_state(Arc::clone(&shop)).on_event(charge));
     let retry = RetryPolicy::fixed(attempts, Duration::from_millis(10));
     let _billing = billing.retry(retry).in_transaction(inbox).await?;
@@ -103,6 +110,7 @@ async fn check(database: &Database<H2>, fault: Fault, attempts: u32, runs: u32) 
         ensure!(select(database, "SELECT id FROM effects ORDER BY id").await? == ["1", "2"]);
     }
     ensure!(shop.runs.load(Ordering::SeqCst) == runs);
+    ensure!(shop.last_attempt.load(Ordering::SeqCst) == attempts);
     mq.close().await?;
     Ok(execute(database, "DELETE FROM effects").await?)
 }

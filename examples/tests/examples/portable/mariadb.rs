@@ -7,9 +7,9 @@ use sqlx::{
     query::Query,
 };
 
-pub(super) struct MariaDb(MySqlConnection);
+pub(crate) struct MariaDb(MySqlConnection);
 
-pub(super) fn database(url: &str) -> Database<MariaDb> {
+pub(crate) fn database(url: &str) -> Database<MariaDb> {
     let url = url.to_owned();
     let connect = async move || {
         let mut connection = MySqlConnection::connect(&url).await?;

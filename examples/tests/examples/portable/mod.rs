@@ -1,5 +1,6 @@
 //! The portable stores on H2, PostgreSQL and MariaDB.
 
+mod errors;
 #[path = "../../../h2_shop/client.rs"]
 mod h2;
 mod handlers;

@@ -110,14 +110,14 @@ async fn kept_tx_cannot_reach_next_transaction() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn refused_commit_fails_and_unanswered_one_is_in_doubt() -> Result<()> {
+async fn refused_or_unanswered_commit_is_in_doubt() -> Result<()> {
     let server = PostgresDatabase::create().await;
     let mut network = Proxy::in_front_of(server.url()).await;
     let database = postgres::database(&network.url_for(server.url()));
     execute(&database, "CREATE TABLE effects (id BIGINT UNIQUE INITIALLY DEFERRED)").await?;
     let refused = execute(&database, "INSERT INTO effects VALUES (1), (1)").await;
     let refused = refused.err().context("the ids repeat")?;
-    ensure!(refused.kind() == ErrorKind::Store);
+    ensure!(refused.kind() == ErrorKind::InDoubt);
     ensure!(refused.get_ref().is_some_and(|cause| cause.is::<sqlx::Error>()));
 
     let mut tx = database.begin().await?;
