@@ -71,7 +71,7 @@ impl<T, C> ConsumerBuilder<T, C> {
                 "this store or its database cannot share transactions, so each message gets its own; \
                  use `in_transaction`"
             );
-            return StartConsumer { settings, processor: Arc::new(processor) };
+            return StartConsumer::new(settings, processor);
         }
         start((settings, processor), InTurn, Fill::Adaptive)
     }
@@ -171,7 +171,7 @@ where
     let batches =
         TypedBatchProcessor { processor: Arc::clone(&processor), handler: Arc::new(handler) };
     settings.batching = Some(Batching { fill, processor: Arc::new(batches) });
-    StartConsumer { settings, processor }
+    StartConsumer::with_shared(settings, processor)
 }
 
 /// A batch builder with shared state. Created by [`BatchBuilder::with_state`].

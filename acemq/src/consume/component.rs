@@ -103,6 +103,9 @@ impl Shared {
         // A half-open consumer is subscribed, but the outage is not over.
         let trip = self.settings.breaker.as_ref().and_then(|it| it.trip.borrow().clone());
         let half_open = trip.map(|trip| ConsumerState::CircuitOpen { reason: trip.reason });
-        half_open.map(|state| state.condition()).or_else(|| self.outcomes.condition())
+        half_open
+            .map(|state| state.condition())
+            .or_else(|| self.outcomes.condition())
+            .or_else(|| self.failures.condition())
     }
 }

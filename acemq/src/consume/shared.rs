@@ -9,6 +9,7 @@ use super::{
     control::Control,
     crashes::Crashes,
     dispatch::Dispatcher,
+    failure_streak::FailureStreak,
     history::{Outcomes, TimedOut},
     redeliveries::Redeliveries,
     retry_wait::RetryWaits,
@@ -34,6 +35,7 @@ pub(super) struct Shared {
     pub(super) timed_out: TimedOut,
     pub(super) skip_list: SkipList,
     pub(super) outcomes: Outcomes,
+    pub(super) failures: Arc<FailureStreak>,
     /// Whether the queue has a single active consumer and no delivery limit. Asked when needed.
     pub(super) may_hand_over: OnceCell<bool>,
     pub(super) redeliveries: Redeliveries,

@@ -13,6 +13,7 @@ use super::{
     control::Control,
     crashes::Crashes,
     dispatch::Dispatcher,
+    failure_streak::FailureStreak,
     history::{Outcomes, TimedOut},
     redeliveries::Redeliveries,
     retry_wait::RetryWaits,
@@ -37,11 +38,16 @@ use crate::{
 pub struct StartConsumer {
     pub(crate) settings: Settings,
     pub(super) processor: Arc<dyn Processor>,
+    failures: Arc<FailureStreak>,
 }
 
 impl StartConsumer {
     pub(crate) fn new(settings: Settings, processor: impl Processor + 'static) -> Self {
-        Self { settings, processor: Arc::new(processor) }
+        Self::with_shared(settings, Arc::new(processor))
+    }
+
+    pub(super) fn with_shared(settings: Settings, processor: Arc<dyn Processor>) -> Self {
+        Self { settings, processor, failures: Arc::default() }
     }
 
     /// The same consumer for each of these queues.
@@ -49,6 +55,7 @@ impl StartConsumer {
         let for_queue = |queue: String| Self {
             settings: Settings { queue: queue.into(), ..self.settings.clone() },
             processor: Arc::clone(&self.processor),
+            failures: Arc::default(),
         };
         queues.into_iter().map(for_queue).collect()
     }
@@ -207,6 +214,7 @@ impl StartConsumer {
             timed_out: TimedOut::default(),
             skip_list: SkipList::from_env(&settings.queue),
             outcomes: Outcomes::default(),
+            failures: Arc::clone(&self.failures),
             may_hand_over: OnceCell::new(),
             redeliveries: Redeliveries::default(),
             is_group_member,

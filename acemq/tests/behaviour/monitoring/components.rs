@@ -3,12 +3,15 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use acemq::{
-    ConnectionState, HandlerError, HealthStatus, MemoryOutboxStore, Message, OnFailure,
-    OutboxRelay, Queue, RetryPolicy, Topology, pipeline::Pipeline, testing::MemoryBroker,
-    topology::Overflow,
+    Client, ConnectionState, Consumer, HandlerError, HealthStatus, MemoryOutboxStore, Message,
+    OnFailure, OutboxRelay, Queue, RetryPolicy, Topology, consume::Router, pipeline::Pipeline,
+    testing::MemoryBroker, topology::Overflow,
 };
 use serde_json::json;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use super::{
     deploy::{deploy, promtool},
@@ -188,4 +191,53 @@ async fn every_loop_on_a_refusal_fires_alert_until_it_ends() {
     recording.record(&metrics, 4).await;
     assert_eq!(mq.health().await.status, HealthStatus::Up);
     recording.assert_firing(&[]);
+}
+
+/// Starts three replicas whose calls fail for `outage`, each after `call`, and sends them orders.
+async fn failing_replicas(
+    mq: &Client,
+    queue: &str,
+    (call, outage): (Duration, Duration),
+    orders: u32,
+) -> Vec<Consumer> {
+    let recovery = Instant::now() + outage;
+    let charge = move |_: Message<u32>| async move {
+        if Instant::now() < recovery {
+            sleep(call).await;
+            anyhow::bail!("unavailable");
+        }
+        Ok(())
+    };
+    let mut replicas = Vec::new();
+    for _ in 0..3 {
+        replicas.push(mq.subscribe(queue, Router::new().on("order", charge)).await.unwrap());
+    }
+    for order in 0..orders {
+        mq.send_to_queue(queue, &order).message_type("order").await.unwrap();
+    }
+    replicas
+}
+
+// promise: HE-15
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn bad_deploy_fires_alert_before_its_first_dead_letter() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let (fails, hangs, until_rollback) = (Duration::ZERO, 60 * MINUTE, 10 * MINUTE);
+    let services = [
+        failing_replicas(&mq, "failing", (fails, until_rollback), 30).await,
+        failing_replicas(&mq, "hanging", (hangs, until_rollback), 30).await,
+        failing_replicas(&mq, "poison", (fails, until_rollback), 1).await,
+        failing_replicas(&mq, "outage", (fails, 30 * SECOND), 30).await,
+    ];
+    let mut recording = Recording::default();
+    recording.record(&metrics, 6).await;
+    recording.assert_firing(&[("Degraded", "failing")]);
+    recording.record(&metrics, 3).await;
+    recording.assert_firing(&[("Degraded", "failing"), ("Degraded", "hanging")]);
+    recording.record(&metrics, 7).await;
+    recording.assert_firing(&[]);
+    let handled = services.iter().flatten().map(|replica| replica.counters().acknowledged);
+    assert_eq!(handled.sum::<u64>(), 91);
 }

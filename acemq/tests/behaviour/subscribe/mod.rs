@@ -1,5 +1,6 @@
 //! `Client::subscribe`. Tests with events have a broker of their own, because the names are constants.
 
+mod bad_deploy;
 mod blocking;
 mod changes;
 mod failing_key;
