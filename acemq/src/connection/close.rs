@@ -1,4 +1,4 @@
-//! Graceful shutdown: producers, consumers, responders, requesters, then the connections.
+//! Graceful shutdown: producers and consumers, responders, requesters, then the connections.
 
 use std::sync::{Arc, Weak};
 
@@ -15,8 +15,10 @@ use crate::{
 pub(crate) type HealthCheck =
     Arc<dyn Fn() -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync>;
 
-const PHASES: [Phase; 4] =
-    [Phase::Producers, Phase::Consumers, Phase::Responders, Phase::Requesters];
+/// The phases of one stage stop together. Consumers that waited for a slow producer would keep
+/// starting handlers, and have no time left to finish them.
+const STAGES: [&[Phase]; 3] =
+    [&[Phase::Producers, Phase::Consumers], &[Phase::Responders], &[Phase::Requesters]];
 
 /// A client's components and health checks.
 #[derive(Default)]
@@ -30,9 +32,9 @@ pub(crate) struct ComponentRegistry {
 impl Client {
     /// Shuts down gracefully. Calling it again is harmless. These steps share the drain timeout:
     ///
-    /// 1. Relays finish their current batch.
-    /// 2. Consumers wait for running handlers, then requeue prefetched messages. Responders do so
-    ///    after the others, whose handlers may still send them requests.
+    /// 1. Relays finish their current batch, and saga workers their running steps. Meanwhile,
+    ///    consumers wait for running handlers, then requeue prefetched messages.
+    /// 2. Responders drain too. Until now, handlers and steps could still send them requests.
     /// 3. Requesters fail their pending requests.
     /// 4. Outstanding publishes wait for their confirms, and the connections close.
     ///
@@ -53,8 +55,8 @@ impl Client {
     pub(super) async fn close_by(&self, deadline: Instant) -> Result<()> {
         self.0.registry.lock().closing.cancel();
         let mut first_error = None;
-        for phase in PHASES {
-            let components = self.components_in(&[phase]);
+        for phases in STAGES {
+            let components = self.components_in(phases);
             let stops = components.iter().map(|component| component.shutdown(deadline));
             for stopped in futures_util::future::join_all(stops).await {
                 if let Err(error) = stopped {
@@ -122,7 +124,7 @@ impl Client {
     }
 
     pub(crate) fn components(&self) -> Vec<Arc<dyn Component>> {
-        self.components_in(&PHASES)
+        self.components_in(&STAGES.concat())
     }
 
     /// Describes the work that an interrupted shutdown abandons.

@@ -37,6 +37,7 @@ pub(crate) trait Component: Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Producers,
+    /// Together with the producers.
     Consumers,
     /// After the other consumers, whose draining handlers may still send them requests.
     Responders,

@@ -85,7 +85,7 @@ async fn relay_close_never_hangs() {
 
 // promise: OB-31
 #[tokio::test(start_paused = true)]
-async fn client_closes_relays_then_consumers_then_links() {
+async fn client_closes_relays_and_consumers_before_links() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
@@ -119,4 +119,29 @@ async fn client_closes_relays_then_consumers_then_links() {
     assert_eq!(consumer.counters().acknowledged, 1);
     assert_eq!(broker.queue("answers").unwrap().len(), 1);
     assert!(!relay.is_running());
+}
+
+// promise: OB-31
+#[tokio::test(start_paused = true)]
+async fn close_beside_slow_relay_starts_no_handler() {
+    let broker = MemoryBroker::new();
+    let mq = connected(&broker).await;
+    mq.publisher("", "orders").send_all(&[1, 2, 3]).await.unwrap();
+    let slow = async |_: Message<u32>| {
+        sleep(Duration::from_secs(3)).await;
+        Ok(())
+    };
+    let consumer = mq.consumer("orders").start(slow).await.unwrap();
+    let outbox = MemoryOutboxStore::new();
+    outbox.add(&record("orders"));
+    broker.block("low on memory");
+    let relay = OutboxRelay::builder(&mq, outbox).start();
+    sleep(Duration::from_secs(1)).await;
+    let unblock = async {
+        sleep(Duration::from_secs(19)).await;
+        broker.unblock();
+    };
+    let (closed, ()) = tokio::join!(mq.close(), unblock);
+    closed.unwrap();
+    assert_eq!((consumer.counters().acknowledged, relay.published(), in_queue(&broker)), (1, 1, 3));
 }
