@@ -5,13 +5,14 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use tokio::time::timeout;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{retry_wait::HOLD, settings::Settings, shared::Shared, subscription::redeclare};
 use crate::{
@@ -42,13 +43,25 @@ pub(super) struct AckToken<'a> {
     pub(super) keeps_place: bool,
     /// A second settlement would close the channel.
     used: AtomicBool,
+    /// Held from the ack on. Counters, metrics and interceptors follow it before this is dropped.
+    unreported: OnceLock<TaskTrackerToken>,
 }
 
 impl<'t> AckToken<'t> {
     pub(super) fn new(consumer: &'t Shared, settler: &'t dyn Settler, tag: u64) -> Self {
         let (Shared { cx, settings, .. }, used) = (consumer, AtomicBool::new(false));
         let keeps_place = settings.is_ordered();
-        Self { consumer, cx, settings, settler, tag, is_suspect: false, keeps_place, used }
+        Self {
+            consumer,
+            cx,
+            settings,
+            settler,
+            tag,
+            is_suspect: false,
+            keeps_place,
+            used,
+            unreported: OnceLock::new(),
+        }
     }
 
     pub(super) fn settle<'a>(&'a self, received: &'a Received, verdict: &'a Verdict) -> Settle<'a> {
@@ -365,6 +378,9 @@ impl<'t> AckToken<'t> {
 
     fn ack(&self, settlement: Settlement) -> Settlement {
         self.used.store(true, Ordering::Relaxed);
+        if let Some(acks) = &self.consumer.unreported_acks {
+            self.unreported.get_or_init(|| acks.token());
+        }
         if self.settler.ack(self.tag) { settlement } else { Settlement::Returned }
     }
 

@@ -3,6 +3,7 @@
 use std::sync::{Arc, atomic::AtomicBool};
 
 use tokio::sync::OnceCell;
+use tokio_util::task::TaskTracker;
 
 use super::{
     batch_size::BatchSize,
@@ -39,6 +40,8 @@ pub(super) struct Shared {
     /// Whether the queue has a single active consumer and no delivery limit. Asked when needed.
     pub(super) may_hand_over: OnceCell<bool>,
     pub(super) redeliveries: Redeliveries,
+    /// Set on a memory broker, which is not idle until its acks have been reported.
+    pub(super) unreported_acks: Option<TaskTracker>,
     pub(super) is_group_member: bool,
     /// Whether the consumer closed before the broker had taken its last acks.
     pub(super) flush_timed_out: AtomicBool,

@@ -217,6 +217,7 @@ impl StartConsumer {
             failures: Arc::clone(&self.failures),
             may_hand_over: OnceCell::new(),
             redeliveries: Redeliveries::default(),
+            unreported_acks: settings.client.memory_broker().map(|it| it.unreported_acks().clone()),
             is_group_member,
             flush_timed_out: AtomicBool::new(false),
         });

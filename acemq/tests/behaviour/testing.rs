@@ -7,8 +7,9 @@ use std::{
 };
 
 use acemq::{
-    BoxError, Client, ErrorKind, HandlerError, MemoryIdempotencyStore, MemoryOutboxStore, Message,
-    OutboxRelay, Queue, RetryPolicy,
+    BoxError, Client, ConsumeContext, ConsumeInterceptor, ErrorKind, HandlerError,
+    MemoryIdempotencyStore, MemoryOutboxStore, Message, OutboxRelay, Queue, RetryPolicy,
+    Settlement,
     testing::{Faults, MemoryBroker},
 };
 use futures_util::FutureExt as _;
@@ -218,4 +219,28 @@ async fn invalid_settings_fail_the_test() {
         let failure = failure_of(faults.run(async |_| Ok(()))).await;
         assert!(failure.contains(fix), "{failure}");
     }
+}
+
+/// Delays the last report of a settlement, as a preempted thread would.
+#[derive(Clone, Default)]
+struct SlowAudit(Arc<Mutex<Vec<Settlement>>>);
+
+impl ConsumeInterceptor for SlowAudit {
+    fn after_handle(&self, _: &ConsumeContext, settlement: Settlement) {
+        tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(100)));
+        self.0.lock().unwrap().push(settlement);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wait_until_idle_returns_after_settlement_is_reported() {
+    let (broker, audit) = (MemoryBroker::new(), SlowAudit::default());
+    let mq = acemq::connect(broker.url()).intercept_consume(audit.clone()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+    let park = async |_: Message<u32>| Ok(acemq::Ack::park("unknown currency"));
+    let consumer = mq.consumer("orders").start(park).await.unwrap();
+    mq.send_to_queue("orders", &1).await.unwrap();
+    broker.wait_until_idle(HOUR / 60).await.unwrap();
+    assert_eq!(consumer.counters().parked, 1);
+    assert_eq!(*audit.0.lock().unwrap(), [Settlement::Parked]);
 }

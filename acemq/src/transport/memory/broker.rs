@@ -12,6 +12,7 @@ use tokio::{
     task::JoinHandle,
     time::sleep_until,
 };
+use tokio_util::task::TaskTracker;
 
 use super::state::{Id, State};
 use crate::{
@@ -42,6 +43,7 @@ pub(super) struct Broker {
     /// Wakes the timer task.
     new_deadline: Arc<Notify>,
     timer: Mutex<Option<JoinHandle<()>>>,
+    pub(super) unreported_acks: TaskTracker,
     pub(super) outboxes: Mutex<Vec<Backlog>>,
     pub(super) sagas: Mutex<Vec<SagaActivity>>,
 }
@@ -54,6 +56,7 @@ impl Broker {
             notifying: Mutex::default(),
             new_deadline: Arc::default(),
             timer: Mutex::default(),
+            unreported_acks: TaskTracker::new(),
             outboxes: Mutex::default(),
             sagas: Mutex::default(),
         })

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use tokio_util::task::TaskTracker;
+
 use super::{
     broker,
     broker::{Backlog, Broker, SagaActivity, SagaDelays},
@@ -58,6 +60,11 @@ impl MemoryBroker {
         self.broker.act(|state| state.faults.log.clone())
     }
 
+    /// The acknowledged deliveries that their consumers have yet to count and report.
+    pub(crate) fn unreported_acks(&self) -> &TaskTracker {
+        &self.broker.unreported_acks
+    }
+
     /// The outboxes that belong to the flow under test.
     pub(crate) fn outboxes(&self) -> &Mutex<Vec<Backlog>> {
         &self.broker.outboxes
@@ -93,6 +100,9 @@ impl MemoryBroker {
         let has_stores = !outboxes.is_empty() || !sagas.is_empty();
         if busy.is_empty() && has_stores && self.publish_count() != publishes {
             busy.push("a publisher".to_owned());
+        }
+        if busy.is_empty() && !self.unreported_acks().is_empty() {
+            busy.push("a consumer that is reporting a settlement".to_owned());
         }
         Ok(busy)
     }
