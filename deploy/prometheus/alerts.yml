@@ -37,6 +37,8 @@ groups:
         annotations:
           summary: "The {{ $labels.kind }} {{ $labels.name }} of {{ $labels.job }} is down. /acemq-health has the reason."
 
+      # An idle consumer stays degraded for about three minutes after its last failure. With a shorter
+      # wait, an outage of 30 seconds could fire this.
       - alert: AcemqComponentDegraded
         expr: sum by (namespace, job, kind, name) (max_over_time(acemq_components{status="degraded"}[1m])) > 0
         for: 5m
@@ -104,6 +106,20 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Instances of {{ $labels.saga }} keep failing at a step. Run acemq saga list --retrying."
+
+      # The short window is for a busy saga, and the long one for a quiet saga. Cancelled and abandoned
+      # instances count neither as failures nor as successes.
+      - alert: AcemqSagaFailing
+        expr: |
+          (sum by (namespace, job, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out"}[5m])) >= 10)
+            / sum by (namespace, job, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out|none"}[5m])) > 0.9
+          or
+          (sum by (namespace, job, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out"}[1h])) >= 10)
+            / sum by (namespace, job, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out|none"}[1h])) > 0.9
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Nearly every instance of {{ $labels.saga }} fails. The panel Saga endings has the cause."
 
       - alert: AcemqSagaHalted
         expr: max by (namespace, job, saga) (acemq_saga_halted) > 0

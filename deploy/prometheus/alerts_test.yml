@@ -145,6 +145,50 @@ tests:
     promql_expr_test:
       - { expr: 'count_over_time(ALERTS{alertstate="firing"}[4m])', eval_time: 4m, exp_samples: [] }
 
+  - name: a busy saga fails for ten minutes, another one in a burst on three replicas, and a quiet one always
+    interval: 1m
+    input_series:
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="busy",outcome="completed",cause="none"}', values: 0+100x30 3000x9 3100+100x9 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="busy",outcome="compensated",cause="refused"}', values: 0x30 100+100x9 1000x9 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="busy",outcome="compensated",cause="cancelled"}', values: 0+50x50 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="burst",outcome="compensated",cause="refused"}', values: 0x30 8x19 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="b",saga="burst",outcome="compensated",cause="refused"}', values: 0x30 8x19 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="c",saga="burst",outcome="compensated",cause="refused"}', values: 0x30 9x19 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="quiet",outcome="compensated",cause="timed_out"}', values: 0+0.3x50 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 30m, exp_samples: [] }
+      - expr: &failing count by (saga) (ALERTS{alertname="AcemqSagaFailing",alertstate="firing"})
+        eval_time: 38m
+        exp_samples:
+          - { labels: '{saga="burst"}', value: 1 }
+          - { labels: '{saga="busy"}', value: 1 }
+          - { labels: '{saga="quiet"}', value: 1 }
+      - expr: *failing
+        eval_time: 42m
+        exp_samples:
+          - { labels: '{saga="burst"}', value: 1 }
+          - { labels: '{saga="quiet"}', value: 1 }
+
+  - name: declined cards across a restart, cancellations, a few failures at night and an idle saga
+    interval: 1m
+    input_series:
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="cards",outcome="completed",cause="none"}', values: 0+70x10 0+70x9 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="cards",outcome="compensated",cause="refused"}', values: 0+30x10 0+30x9 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="recall",outcome="compensated",cause="cancelled"}', values: 0+100x20 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="night",outcome="compensated",cause="refused"}', values: 0x5 4x14 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="idle",outcome="completed",cause="none"}', values: 0x20 }
+      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="idle",outcome="compensated",cause="refused"}', values: 0x20 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS[20m])', eval_time: 20m, exp_samples: [] }
+
+  # The worst case: other replicas handle the retries, so it stays degraded for another 185 s.
+  - name: a handler's outage of 30 seconds
+    interval: 15s
+    input_series:
+      - { series: 'acemq_components{job="j",instance="a",kind="consumer",name="q",status="degraded"}', values: 0 1x14 0x24 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[10m])', eval_time: 10m, exp_samples: [] }
+
   - name: the last relay stops
     interval: 1m
     input_series:
