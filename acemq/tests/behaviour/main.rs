@@ -55,3 +55,4 @@ mod testing;
 mod topology;
 #[cfg(feature = "opentelemetry")]
 mod traces;
+mod user_code;

@@ -163,28 +163,6 @@ on_every_broker! {
         fixture.mq.close().await.unwrap();
     }
 
-    async fn handler_timeout_cancels_and_retries(broker: Broker) {
-        let fixture = Fixture::new(&broker).await;
-        let handler = |message: Message<String>| async move {
-            if message.attempt() == 1 {
-                tokio::time::sleep(VERY_LONG).await;
-            }
-            Ok::<_, HandlerError>(())
-        };
-        let consumer = fixture
-            .mq
-            .consumer::<String>(&*fixture.queue)
-            .handler_timeout(Duration::from_millis(50))
-            .retry(RetryPolicy::fixed(2, Duration::from_millis(10)))
-            .start(handler)
-            .await
-            .unwrap();
-        fixture.send("o-1").await;
-        settled(&consumer, 1).await;
-        assert_eq!(consumer.counters().retried, 1);
-        fixture.mq.close().await.unwrap();
-    }
-
     async fn undecodable_messages_do_not_block_good_one(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let json = RawBytes::of_type("application/json");

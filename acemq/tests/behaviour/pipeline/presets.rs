@@ -35,30 +35,6 @@ async fn in_memory() -> (Fixture, Seen) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn step_with_presets_outlasts_failure_and_hang() {
-    let (fixture, seen) = in_memory().await;
-    let flaky = async |text: Message<String>| match text.attempt() {
-        1 => anyhow::bail!("unavailable"),
-        2 => pending().await,
-        attempt => Ok(Some(format!("attempt {attempt}"))),
-    };
-    let steps = Pipeline::builder(&fixture.mq, &*fixture.name).with_state(seen.clone());
-    let line = steps.step("a", flaky).last("b", note).start().await.unwrap();
-    line.send(&String::new()).await.unwrap();
-    eventually("it arrives", 4 * SOON, async || seen.all() == ["attempt 3"]).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn fatal_error_in_anyhow_dead_letters_run_at_once() {
-    let (fixture, _) = in_memory().await;
-    let refuse = async |_: Message<String>| -> anyhow::Result<()> { Err(acemq::fatal("a virus"))? };
-    let line = Pipeline::builder(&fixture.mq, &*fixture.name).last("a", refuse);
-    let line = line.start().await.unwrap();
-    line.send(&String::new()).await.unwrap();
-    assert!(fixture.reasons("a", 1).await[0].contains("the handler rejected it"));
-}
-
-#[tokio::test(start_paused = true)]
 async fn consumer_options_apply_to_their_step_only() {
     let (fixture, seen) = in_memory().await;
     let line = Pipeline::builder(&fixture.mq, &*fixture.name)

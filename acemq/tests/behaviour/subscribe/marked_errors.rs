@@ -1,4 +1,4 @@
-//! `fatal`, `in_doubt` and `retry_after` through other error types.
+//! `fatal` and `in_doubt` through other error types.
 
 use acemq::{BoxError, MarkedError};
 use anyhow::Context as _;
@@ -53,18 +53,4 @@ async fn fatal_error_through_anyhow_does_not_stop_ordered_queue() {
     sleep(SOON).await;
     assert_eq!(broker.queue("billing.dlq").unwrap().len(), 1);
     assert_eq!(consumer.counters().acknowledged, 20);
-}
-
-#[tokio::test(start_paused = true)]
-async fn retry_after_through_anyhow_delays_the_next_attempt() {
-    let (_broker, mq) = client().await;
-    let throttled = async |_: Message<Changed>| -> anyhow::Result<()> {
-        Err(acemq::retry_after(HOUR, "429")).context("charging")
-    };
-    let consumer = mq.subscribe("billing", Router::new().on_event(throttled)).await.unwrap();
-    mq.send(&Changed('a', 1)).await.unwrap();
-    sleep(HOUR - SOON).await;
-    assert_eq!(consumer.counters().retried, 1);
-    sleep(2 * SOON).await;
-    assert_eq!(consumer.counters().retried, 2);
 }

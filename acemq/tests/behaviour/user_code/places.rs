@@ -1,0 +1,275 @@
+//! Runs the code in each place, with the calls that the manual teaches.
+
+use std::{any::Any, fmt, time::Duration};
+
+use acemq::{
+    HandlerError, Message, OutboxRecord, Queue, Result, Saga, StepContext, Stream, StreamConsumer,
+    StreamOffset,
+    consume::Router,
+    pipeline::Pipeline,
+    saga::{DurableSaga, SagaFailure, SagaStatus},
+    testing::MemoryBroker,
+};
+
+use super::{
+    code::{Code, Trouble},
+    store::{Store, Tx},
+};
+use crate::support::Broker;
+
+const TYPE: &str = "order.placed";
+const WAIT: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_secs(86_400);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Place {
+    Handler(Handler),
+    Step(Step),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Handler {
+    Subscription,
+    InTransaction,
+    Ordered,
+    Partitioned,
+    PipelineStep,
+    Consumer,
+    Batch,
+    Responder,
+    Stream,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Step {
+    External,
+    Transactional,
+    Message,
+    Check,
+    OnTimeout,
+    ExternalPivot,
+    MessagePivot,
+    AfterPivot,
+    Hook,
+    Undo,
+    ExternalCompensation,
+    TransactionalCompensation,
+    MessageCompensation,
+}
+
+/// What has become of an order that met a trouble.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Ending {
+    Pending,
+    /// The code has succeeded, once.
+    Retried,
+    DeadLetter,
+    Halts,
+    Compensates,
+    Unresolved,
+}
+
+impl fmt::Display for Ending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Pending => "pending",
+            Self::Retried => "retried",
+            Self::DeadLetter => "dead letter",
+            Self::Halts => "halts",
+            Self::Compensates => "compensates",
+            Self::Unresolved => "unresolved",
+        })
+    }
+}
+
+type Checkout = DurableSaga<(), (), Store>;
+
+pub(super) struct Service {
+    pub(super) code: Code,
+    broker: Option<MemoryBroker>,
+    saga: Option<Checkout>,
+    /// The consumer, pipeline or worker.
+    handle: Box<dyn Any>,
+}
+
+impl Service {
+    pub(super) async fn ending(&self) -> Ending {
+        let has_succeeded = self.code.calls().successes == 1;
+        if let Some(saga) = &self.saga {
+            let instance = saga.instances().find("0").await.unwrap().unwrap();
+            return match instance.status {
+                _ if instance.is_halted => Ending::Halts,
+                SagaStatus::Unresolved => Ending::Unresolved,
+                SagaStatus::Running | SagaStatus::Compensating => Ending::Pending,
+                _ if has_succeeded => Ending::Retried,
+                SagaStatus::Compensated => Ending::Compensates,
+                _ => Ending::Pending,
+            };
+        }
+        let mut queues = self.broker.iter().flat_map(MemoryBroker::queues);
+        if queues.any(|queue| queue.name.ends_with(".dlq") && queue.messages > 0) {
+            Ending::DeadLetter
+        } else if self.handle.downcast_ref().and_then(StreamConsumer::stopped_by).is_some() {
+            Ending::Halts
+        } else if has_succeeded {
+            Ending::Retried
+        } else {
+            Ending::Pending
+        }
+    }
+}
+
+impl Place {
+    /// Starts a service that runs the code here, and gives it this many orders.
+    pub(super) async fn start(self, broker: &Broker, trouble: Trouble, orders: u32) -> Service {
+        let code = Code::new(broker.client().await, trouble);
+        let (saga, handle): (_, Box<dyn Any>) = match self {
+            Self::Handler(handler) => {
+                (None, handler.start(&code, &broker.name("orders"), orders).await.unwrap())
+            }
+            Self::Step(step) => {
+                let saga = step.saga(code.clone()).unwrap();
+                for order in 0..orders {
+                    let _ = saga.start(&order.to_string(), &()).await.unwrap();
+                }
+                let worker = saga.worker().owned_by(&code.mq).start();
+                (Some(saga), Box::new(worker))
+            }
+        };
+        Service { code, broker: broker.memory.clone(), saga, handle }
+    }
+}
+
+impl Handler {
+    async fn start(self, code: &Code, queue: &str, orders: u32) -> Result<Box<dyn Any>> {
+        let (mq, state) = (&code.mq, code.clone());
+        let subscribe = || mq.subscribe(queue, Router::with_state(code.clone()).on(TYPE, handle));
+        let consumer = async || {
+            let declared = mq.declare_queue(&Queue::new(queue).dead_letters()).await;
+            declared.map(|_| mq.consumer::<u32>(queue))
+        };
+        let without_state = move |order| {
+            let handling = handle(state.clone(), order);
+            async { handling.await.map_err(HandlerError::from) }
+        };
+        let started: Box<dyn Any> = match self {
+            Self::Subscription => Box::new(subscribe().await?),
+            Self::InTransaction => {
+                let router = Router::with_state(code.clone()).on(TYPE, handle_in_transaction);
+                Box::new(mq.subscribe(queue, router).in_transaction(Store::new()).await?)
+            }
+            Self::Ordered => Box::new(subscribe().ordered().await?),
+            Self::Partitioned => Box::new(subscribe().partitions(2).await?),
+            Self::PipelineStep => {
+                let steps = Pipeline::builder(mq, queue).with_state(code.clone());
+                let pipeline = steps.last("charge", handle).start().await?;
+                for order in 0..orders {
+                    pipeline.send(&order).await?;
+                }
+                return Ok(Box::new(pipeline));
+            }
+            Self::Consumer => Box::new(consumer().await?.start(without_state).await?),
+            Self::Batch => {
+                let batches = consumer().await?.batch(10, WAIT).with_state(code.clone());
+                Box::new(batches.start(handle_batch).await?)
+            }
+            Self::Responder => {
+                mq.declare_queue(&Queue::new("replies")).await?;
+                Box::new(consumer().await?.respond(without_state).await?)
+            }
+            Self::Stream => {
+                mq.declare_stream(&Stream::new(queue)).await?;
+                let reader = mq.stream_consumer(queue).from(StreamOffset::First);
+                Box::new(reader.start(without_state).await?)
+            }
+        };
+        for order in 0..orders {
+            let send = mq.send_to_queue(queue, &order).message_type(TYPE);
+            send.ordering_key(order.to_string()).reply_to("replies").await?;
+        }
+        Ok(started)
+    }
+}
+
+async fn handle(code: Code, _: Message<u32>) -> anyhow::Result<()> {
+    code.call().await
+}
+
+async fn handle_in_transaction(code: Code, _: Message<u32>, _: &mut Tx) -> anyhow::Result<()> {
+    code.call().await
+}
+
+async fn handle_batch(code: Code, _: Vec<Message<u32>>) -> anyhow::Result<()> {
+    code.call().await
+}
+
+impl Step {
+    fn saga(self, code: Code) -> Result<Checkout> {
+        let mut saga = Saga::durable("checkout", Store::new()).with_state(code);
+        if self == Self::Hook {
+            saga = saga.on_failure(hook);
+        }
+        let steps = saga.external_step("reserve", succeed, succeed);
+        let steps = match self {
+            Self::External => steps.external_step("pay", external, succeed),
+            Self::Transactional => steps.transactional_step("pay", transactional),
+            Self::Message => steps.message_step("pay", message, command),
+            Self::Check => steps.wait_until("pay", DAY, check),
+            Self::OnTimeout => steps.wait_until("pay", WAIT, never).on_timeout(transactional),
+            Self::ExternalPivot => steps.external_action("pay", external).pivot(),
+            Self::MessagePivot => steps.message_action("pay", message).pivot(),
+            Self::AfterPivot => {
+                steps.external_action("pay", succeed).pivot().external_action("ship", external)
+            }
+            Self::Hook => refused(steps),
+            Self::Undo => refused(steps.external_step("pay", succeed, external)),
+            Self::ExternalCompensation => refused(steps.external_compensation(external)),
+            Self::TransactionalCompensation => {
+                refused(steps.transactional_compensation(transactional))
+            }
+            Self::MessageCompensation => refused(steps.message_compensation(message)),
+        };
+        steps.build()
+    }
+}
+
+type Steps = acemq::saga::DurableStepBuilder<(), (), (), Store, Code>;
+type Context = StepContext<Code>;
+
+/// Adds a last step that fails the saga.
+fn refused(steps: Steps) -> Steps {
+    steps.external_step("ship", async |(), _| Err(acemq::fatal("sold out")), succeed)
+}
+
+async fn succeed((): (), _: Context) -> anyhow::Result<()> {
+    Ok(())
+}
+
+async fn never((): (), _: Context, _: &mut Tx) -> anyhow::Result<Option<()>> {
+    Ok(None)
+}
+
+async fn command((): (), step: Context) -> anyhow::Result<[OutboxRecord; 1]> {
+    Ok([step.state().mq.publisher::<u32>("", "payments").record(&1).await?])
+}
+
+async fn external((): (), step: Context) -> anyhow::Result<()> {
+    step.state().call().await
+}
+
+async fn transactional((): (), step: Context, _: &mut Tx) -> anyhow::Result<()> {
+    step.state().call().await
+}
+
+async fn message((): (), step: Context) -> anyhow::Result<[OutboxRecord; 1]> {
+    step.state().call().await?;
+    command((), step).await
+}
+
+async fn check((): (), step: Context, _: &mut Tx) -> anyhow::Result<Option<()>> {
+    step.state().call().await.map(Some)
+}
+
+async fn hook(_: SagaFailure<()>, step: Context, _: &mut Tx) -> anyhow::Result<()> {
+    step.state().call().await
+}

@@ -1,0 +1,96 @@
+//! An in-memory store with empty transactions, because sqlx does not work under a paused clock.
+
+use std::{error::Error, time::Duration};
+
+use acemq::{
+    CommitError, MemoryOutboxStore, MemorySagaStore, Result, TransactionClaim, TransactionalStore,
+    saga::{
+        SagaStatus,
+        store::{
+            ClaimedSaga, NewSaga, SagaClaim, SagaQuery, SagaStore, SagaWrite, StoredSaga,
+            TransactionalSagaStore,
+        },
+    },
+};
+
+#[derive(Clone)]
+pub(super) struct Store(MemorySagaStore);
+
+pub(super) struct Tx;
+
+impl Store {
+    pub(super) fn new() -> Self {
+        Self(MemorySagaStore::new().outbox(MemoryOutboxStore::new()))
+    }
+}
+
+macro_rules! delegate {
+    ($($method:ident($($argument:ident: $type:ty),*) -> $output:ty;)*) => {$(
+        async fn $method(&self, $($argument: $type),*) -> Result<$output> {
+            self.0.$method($($argument),*).await
+        }
+    )*};
+}
+
+impl SagaStore for Store {
+    delegate! {
+        insert(new: &NewSaga, lease: Duration) -> Option<ClaimedSaga>;
+        claim_due(saga: &str, steps: &str, most: usize, lease: Duration) -> Vec<ClaimedSaga>;
+        claim(key: &str, steps: &str, lease: Duration) -> Option<ClaimedSaga>;
+        write(claim: &SagaClaim, write: &SagaWrite) -> bool;
+        renew(claim: &SagaClaim, lease: Duration) -> bool;
+        change(read: &StoredSaga, write: &SagaWrite) -> bool;
+        find(key: &str) -> Option<StoredSaga>;
+        list(query: &SagaQuery) -> Vec<StoredSaga>;
+        with_other_steps(saga: &str, steps: &str, most: usize) -> Vec<StoredSaga>;
+        count(saga: &str, status: SagaStatus, limit: u64) -> u64;
+    }
+
+    fn sends(&self) -> bool {
+        true
+    }
+}
+
+impl TransactionalSagaStore for Store {
+    type Transaction = Tx;
+    type Hold = ();
+
+    async fn open(&self) -> Result<(Tx, ())> {
+        Ok((Tx, ()))
+    }
+
+    async fn commit(
+        &self,
+        (): (),
+        _: Tx,
+        claim: &SagaClaim,
+        write: &SagaWrite,
+    ) -> Result<bool, CommitError> {
+        self.write(claim, write).await.map_err(CommitError::RolledBack)
+    }
+
+    async fn roll_back(&self, (): ()) {}
+
+    fn is_conflict(&self, _: &(dyn Error + 'static)) -> bool {
+        false
+    }
+}
+
+impl TransactionalStore for Store {
+    type Transaction = Tx;
+    type Hold = ();
+
+    async fn begin(&self, _: &str, _: Duration) -> Result<TransactionClaim<Tx, ()>> {
+        Ok(TransactionClaim::Owned { transaction: Tx, hold: () })
+    }
+
+    async fn commit(&self, (): (), _: Tx) -> Result<(), CommitError> {
+        Ok(())
+    }
+
+    async fn roll_back(&self, (): ()) {}
+
+    fn is_conflict(&self, _: &(dyn Error + 'static)) -> bool {
+        false
+    }
+}
