@@ -218,7 +218,7 @@ fn add_effects(report: &mut Report, history: &History, evidence: &Evidence) {
         report.add(format!("  {name} again"), all - orders);
     }
     report.add("effects under a shifted clock", entries().filter(|entry| entry.shifted).count());
-    for status in [rules::COMPLETED, rules::COMPENSATED] {
+    for status in [rules::COMPLETED, rules::HALTED, rules::COMPENSATED] {
         let sagas = evidence.sagas.values().filter(|found| *found == status);
         report.add(format!("sagas {}", status.to_lowercase()), sagas.count());
     }

@@ -60,7 +60,15 @@ pub(crate) enum Effect {
     ReviewSeen,
     /// The wait for the review has timed out.
     ReviewWaived,
+    /// The saga's pivot.
     Captured,
+    /// Its number is the attempt that the bank refused.
+    CaptureRefused,
+    Invoiced,
+    /// The saga's failure hook, with the cause `Refused`.
+    MarkedRefused,
+    /// The same, with the cause `Cancelled`.
+    MarkedCancelled,
     /// Its number is [`IN_TIME`] or [`TOO_LATE`].
     Cancelled,
     Picked,

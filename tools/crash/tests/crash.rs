@@ -245,7 +245,7 @@ fn killed_database_costs_no_record() {
     assert!(numbers.of("database interrupted") > 0);
 }
 
-// promise: BX-8, BX-9, OR-3, PL-17, SC-6, SG-5, SG-18, SG-19
+// promise: BX-8, BX-9, OR-3, PL-17, SC-6, SG-5, SG-18, SG-19, SG-21, SG-22
 #[test]
 #[ignore = "needs RabbitMQ, PostgreSQL and root"]
 fn short_chaos_run_keeps_books_consistent() {
@@ -263,10 +263,13 @@ fn short_chaos_run_keeps_books_consistent() {
         "effects under a shifted clock",
         "orders rolled back",
         "sagas completed",
+        "sagas halted",
         "sagas compensated",
         "  of which cancelled",
         "orders review seen",
         "orders review waived",
+        "orders capture refused",
+        "orders marked refused",
         "poison planted",
     ] {
         assert!(numbers.of(name) > 0, "{name}: {}", numbers.0);

@@ -17,7 +17,7 @@ use crate::{
 pub(super) struct Evidence {
     /// Each order's effects, oldest first.
     pub(super) journal: BTreeMap<String, Vec<Entry>>,
-    /// The status of each order's saga.
+    /// The status of each order's saga, or `HALTED`.
     pub(super) sagas: BTreeMap<String, String>,
     /// Unpublished records of the ordered outbox.
     pub(super) unpublished: Vec<String>,
@@ -46,7 +46,9 @@ impl Evidence {
         let texts = async |sql: &'static str| {
             sqlx::query_scalar::<_, String>(sql).fetch_all(&shop.pool).await
         };
-        let sagas = "SELECT split_part(instance, '/', 2), status::text FROM acemq_saga";
+        let sagas = "SELECT split_part(instance, '/', 2), \
+            CASE WHEN state::jsonb ->> 'halted' = 'true' THEN 'HALTED' ELSE status::text END \
+            FROM acemq_saga";
         let sagas: Vec<(String, String)> = sqlx::query_as(sagas).fetch_all(&shop.pool).await?;
         let failed = "SELECT concat(id, ': ', last_error) FROM acemq_outbox WHERE attempts > 0";
         let mut evidence = Self {
@@ -102,6 +104,11 @@ impl Evidence {
 
     pub(super) fn has(&self, order: &str, effect: Effect) -> bool {
         self.entries(order, effect).next().is_some()
+    }
+
+    /// Whether the bank refused a capture that followed an unanswered or interrupted one.
+    pub(super) fn was_retry_refused(&self, order: &str) -> bool {
+        self.entries(order, Effect::CaptureRefused).any(|entry| entry.number > 1)
     }
 
     /// Whether the saga accepted the `notify` or `cancel` that this effect records.

@@ -13,7 +13,7 @@ use clap::ValueEnum as _;
 use super::{
     deploy::{self, Deploys},
     evidence::{Entry, Evidence},
-    expected::{Expected, expected},
+    expected::{Expected, expected, is_left_in_doubt, is_refused},
 };
 use crate::{
     history::{History, Holds, Violation, allowed, broken, lease_violations},
@@ -21,7 +21,7 @@ use crate::{
     role::Role,
     shop::{
         Effect,
-        order_kind::{self, OrderKind},
+        order_kind::{self, Ending, OrderKind},
         payment::REVIEW_TIMEOUT,
         routes,
     },
@@ -29,6 +29,10 @@ use crate::{
 
 pub(super) const COMPLETED: &str = "COMPLETED";
 pub(super) const COMPENSATED: &str = "COMPENSATED";
+pub(super) const HALTED: &str = "HALTED";
+const UNRESOLVED: &str = "UNRESOLVED";
+const HOOKS: [Effect; 2] = [Effect::MarkedRefused, Effect::MarkedCancelled];
+const UNDOS: [Effect; 3] = [Effect::Voided, Effect::Unbooked, Effect::Released];
 /// The resolution to which two processes' clocks are compared.
 const EARLY: Duration = Duration::from_millis(2);
 
@@ -55,7 +59,11 @@ fn rules(
         ("each customer's postings are in order", overtaken(evidence)),
         ("no reminder is early", early(evidence)),
         ("no wait times out early", timed_out_early(evidence)),
-        ("every saga is done, or undone if it was declined or cancelled", sagas(orders, evidence)),
+        ("every saga completes, compensates or halts as planted", sagas(orders, evidence)),
+        ("nothing is undone once the pivot has happened", undone_past_pivot(evidence)),
+        ("the hook commits once per failure", miscounted_hooks(evidence)),
+        ("the hook commits before any undo", undone_before_hook(evidence)),
+        ("only doubt halts an instance before its pivot succeeds", halted_without_doubt(evidence)),
         ("the ordered outbox is empty", evidence.unpublished.clone()),
         ("no ordered record has failed by its own fault", evidence.failed.clone()),
         ("no two couriers hold one record", lease_violations(&couriers, lease)),
@@ -72,7 +80,7 @@ fn rules(
 
 /// Whether a saga with this status still has work to do.
 pub(super) fn is_running(status: &str) -> bool {
-    ![COMPLETED, COMPENSATED, "UNRESOLVED"].contains(&status)
+    ![COMPLETED, COMPENSATED, UNRESOLVED, HALTED].contains(&status)
 }
 
 fn is_missing(order: &str, effect: Effect, evidence: &Evidence) -> bool {
@@ -142,6 +150,7 @@ fn doubled(evidence: &Evidence, packers: &Holds<'_>) -> Vec<String> {
             Effect::Picked | Effect::Scheduled => usize::MAX,
             Effect::Inspected | Effect::Dispatched => usize::MAX,
             Effect::Booked | Effect::Unbooked | Effect::Authorized | Effect::Voided => usize::MAX,
+            Effect::Captured | Effect::CaptureRefused => usize::MAX,
             // Idempotent, outside of a transaction.
             Effect::Shipped => allowed(packers.on(order), |hold| hold.was_interrupted_in_handler()),
             _ => 1,
@@ -162,6 +171,7 @@ fn out_of_order(evidence: &Evidence) -> Vec<String> {
             Effect::ReviewSeen | Effect::ReviewWaived => Effect::ApprovalSeen,
             Effect::Captured if first(Effect::ReviewSeen).is_some() => Effect::ReviewSeen,
             Effect::Captured => Effect::ReviewWaived,
+            Effect::Invoiced => Effect::Captured,
             // Compensations run in reverse.
             Effect::Released if first(Effect::Unbooked).is_some() => Effect::Unbooked,
             Effect::Released => Effect::Reserved,
@@ -211,14 +221,53 @@ fn sagas(orders: &Orders, evidence: &Evidence) -> Vec<String> {
     let violations = all.into_iter().filter_map(|order| {
         let due = match orders.contains(order).then(|| OrderKind::of(order)) {
             None | Some(OrderKind::Unbillable) => "none",
-            Some(OrderKind::Declined) => COMPENSATED,
+            Some(_) if is_refused(order, evidence) => COMPENSATED,
             Some(_) if evidence.came_in_time(order, Effect::Cancelled) => COMPENSATED,
+            Some(_) if is_left_in_doubt(order, evidence) => HALTED,
+            Some(_) if Ending::of(order) == Ending::NoInvoice => HALTED,
             Some(_) => COMPLETED,
         };
         let found = evidence.sagas.get(order).map_or("none", String::as_str);
         (found != due).then(|| format!("{order}: {found} instead of {due}"))
     });
     violations.collect()
+}
+
+fn undone_past_pivot(evidence: &Evidence) -> Vec<String> {
+    let captured = evidence.journal.keys().filter(|order| evidence.has(order, Effect::Captured));
+    effects_where(captured, |order, effect| {
+        (HOOKS.contains(&effect) || UNDOS.contains(&effect)) && evidence.has(order, effect)
+    })
+}
+
+fn hooks<'a>(order: &'a str, evidence: &'a Evidence) -> impl Iterator<Item = &'a Entry> {
+    HOOKS.into_iter().flat_map(move |hook| evidence.entries(order, hook))
+}
+
+fn miscounted_hooks(evidence: &Evidence) -> Vec<String> {
+    let violations = evidence.sagas.iter().filter_map(|(order, status)| {
+        let has_failed = [COMPENSATED, UNRESOLVED].contains(&status.as_str());
+        let commits = hooks(order, evidence).count();
+        (commits != usize::from(has_failed)).then(|| format!("{order}: {commits} while {status}"))
+    });
+    violations.collect()
+}
+
+fn undone_before_hook(evidence: &Evidence) -> Vec<String> {
+    effects_where(evidence.journal.keys(), |order, effect| {
+        let is_early =
+            |undo: &Entry| hooks(order, evidence).all(|hook| undo.position < hook.position);
+        UNDOS.contains(&effect) && evidence.entries(order, effect).any(is_early)
+    })
+}
+
+/// Judges by what the bank has seen, because the doubt that the saga stores is under test.
+fn halted_without_doubt(evidence: &Evidence) -> Vec<String> {
+    let may_halt =
+        |order: &str| evidence.has(order, Effect::Captured) || is_left_in_doubt(order, evidence);
+    let violations =
+        evidence.sagas.iter().filter(|(order, status)| *status == HALTED && !may_halt(order));
+    violations.map(|(order, _)| order.clone()).collect()
 }
 
 /// Returns the id of each poison message, and the queues in one of which it must end.

@@ -79,7 +79,9 @@ async fn decisions(mq: &Client, order: &str) -> acemq::Result<Vec<OutboxRecord>>
         records.push(mq.record(&Reviewed(order.to_owned())).after(delay).await?);
     }
     if kind.is_cancelled() {
-        records.push(mq.record(&CancellationRequested(order.to_owned())).after(delay()).await?);
+        // The pivot comes late, and some regrets must come after it.
+        let delay = if kind == OrderKind::Regretted { 2 * delay() } else { delay() };
+        records.push(mq.record(&CancellationRequested(order.to_owned())).after(delay).await?);
     }
     Ok(records)
 }

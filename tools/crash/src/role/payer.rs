@@ -106,6 +106,7 @@ async fn cancel(
     tx: &mut PostgresTx,
 ) -> Result<()> {
     let CancellationRequested(order) = request.payload();
+    // While the pivot is in doubt, this fails and the request is retried.
     let outcome = match payment.cancel(tx, order, "the customer asked").await? {
         CancelOutcome::Accepted => IN_TIME,
         CancelOutcome::AlreadyCompleted => TOO_LATE,

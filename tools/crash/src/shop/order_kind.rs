@@ -23,7 +23,7 @@ pub(crate) enum OrderKind {
     Unbookable,
     /// It is never approved, and is cancelled.
     Abandoned,
-    /// Its cancellation races with the completion of its saga.
+    /// Its cancellation races with the pivot of its saga.
     Regretted,
 }
 
@@ -54,6 +54,36 @@ impl OrderKind {
 
     pub(crate) fn is_cancelled(self) -> bool {
         matches!(self, Self::Unbookable | Self::Abandoned | Self::Regretted)
+    }
+}
+
+/// The failure planted in an order's saga from its pivot on, in addition to its [`OrderKind`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Plain,
+    /// The first capture takes effect but is not answered. The next succeeds.
+    AnswerLost,
+    /// The first capture fails without an effect, and the next is ruled out.
+    RuledOut,
+    /// The capture fails with a fatal error. The saga halts only if a fault has hit an earlier attempt.
+    Refused,
+    /// The first capture takes effect but is not answered, and the next fails with a fatal error.
+    LockedOut,
+    /// The step after the capture fails with a fatal error.
+    NoInvoice,
+}
+
+impl Ending {
+    pub(crate) fn of(order: &str) -> Self {
+        match serial(order) % 24 {
+            4 => Self::RuledOut,
+            5 => Self::Refused,
+            // The last two are regretted, so that some cancellations find the pivot in doubt.
+            6 | 11 | 23 => Self::AnswerLost,
+            7 => Self::LockedOut,
+            12 => Self::NoInvoice,
+            _ => Self::Plain,
+        }
     }
 }
 

@@ -1,15 +1,18 @@
-//! An order's durable saga, which has a step of each kind.
+//! An order's durable saga, which has a step of each kind, a pivot and a failure hook.
 
 use std::time::Duration;
 
-use acemq::{Client, DurableSaga, OutboxRecord, Saga, StepContext};
+use acemq::{
+    Client, DurableSaga, OutboxRecord, Saga, StepContext,
+    saga::{FailureCause, SagaFailure},
+};
 use acemq_sql::{PostgresSagaStore, PostgresTx};
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 
 use super::{
     ATTEMPTS, Effect, IN_TIME, Shop,
     events::{Authorize, Void},
-    order_kind::OrderKind,
+    order_kind::{Ending, OrderKind},
     retry_policy,
 };
 
@@ -21,7 +24,7 @@ pub(crate) const REVIEW_TIMEOUT: Duration = Duration::from_secs(1);
 /// Outlasts any run. The last check at a timeout would hide a lost `notify`.
 const NO_TIMEOUT: Duration = Duration::from_hours(24 * 30);
 /// Long enough that some cancellations find the step running.
-const BOOKING_TIME: Duration = Duration::from_millis(50);
+const CALL_TIME: Duration = Duration::from_millis(50);
 
 /// An instance needs no data apart from its id, which is the order's.
 pub(crate) type Payment = DurableSaga<(), (), PostgresSagaStore>;
@@ -38,6 +41,7 @@ pub(crate) fn saga(shop: &Shop, mq: &Client) -> acemq::Result<Payment> {
         .with_state(State { shop: shop.clone(), mq: mq.clone() })
         .lease(shop.lease)
         .max_crashes(ATTEMPTS)
+        .on_failure(failed)
         .transactional_step("reserve", reserve)
         .retry(retry_policy())
         .transactional_compensation(release)
@@ -54,7 +58,10 @@ pub(crate) fn saga(shop: &Shop, mq: &Client) -> acemq::Result<Payment> {
         .wait_until(REVIEW, REVIEW_TIMEOUT, review)
         .retry(retry_policy())
         .on_timeout(waive_review)
-        .transactional_step("capture", capture)
+        .external_action("capture", capture)
+        .pivot()
+        .retry(retry_policy())
+        .transactional_step("invoice", invoice)
         .retry(retry_policy())
         .build()
 }
@@ -71,7 +78,7 @@ async fn release((): (), step: Step, tx: &mut PostgresTx) -> Result<()> {
 async fn book((): (), step: Step) -> Result<()> {
     let shop = &step.state().shop;
     shop.record(&shop.pool, step.id(), Effect::Booked, 0).await?;
-    tokio::time::sleep(BOOKING_TIME).await;
+    tokio::time::sleep(CALL_TIME).await;
     let is_answered = match OrderKind::of(step.id()) {
         OrderKind::Unbookable => false,
         OrderKind::Flaky => step.attempt() > 1,
@@ -109,8 +116,46 @@ async fn waive_review((): (), step: Step, tx: &mut PostgresTx) -> Result<()> {
     record(&step, Effect::ReviewWaived, tx).await
 }
 
-async fn capture((): (), step: Step, tx: &mut PostgresTx) -> Result<()> {
-    record(&step, Effect::Captured, tx).await
+/// Stands for a call to the bank that cannot be taken back.
+async fn capture((): (), step: Step) -> Result<()> {
+    let shop = &step.state().shop;
+    let ending = Ending::of(step.id());
+    let is_first = step.attempt() == 1;
+    let refusal = match ending {
+        Ending::RuledOut if is_first => bail!("the bank is busy"),
+        Ending::RuledOut => Some(acemq::ruled_out("the bank has declined this key")),
+        Ending::Refused => Some(acemq::fatal("the credentials are wrong")),
+        Ending::LockedOut if !is_first => Some(acemq::fatal("the credentials have expired")),
+        _ => None,
+    };
+    if let Some(refusal) = refusal {
+        shop.record(&shop.pool, step.id(), Effect::CaptureRefused, step.attempt().into()).await?;
+        bail!(refusal);
+    }
+    shop.record(&shop.pool, step.id(), Effect::Captured, 0).await?;
+    tokio::time::sleep(CALL_TIME).await;
+    let is_answer_lost = is_first && matches!(ending, Ending::AnswerLost | Ending::LockedOut);
+    ensure!(!is_answer_lost, "the bank did not answer");
+    Ok(())
+}
+
+async fn invoice((): (), step: Step, tx: &mut PostgresTx) -> Result<()> {
+    record(&step, Effect::Invoiced, tx).await?;
+    ensure!(Ending::of(step.id()) != Ending::NoInvoice, acemq::fatal("the tax number is invalid"));
+    Ok(())
+}
+
+async fn failed(failure: SagaFailure<()>, step: Step, tx: &mut PostgresTx) -> Result<()> {
+    let effect = match failure.cause {
+        FailureCause::Refused => Effect::MarkedRefused,
+        FailureCause::Cancelled => Effect::MarkedCancelled,
+        // No fault may fail a saga.
+        other => bail!(acemq::fatal(format!("the saga failed with the cause {other}"))),
+    };
+    record(&step, effect, tx).await?;
+    // Leaves some hooks a write to roll back.
+    ensure!(step.attempt() > 1 || OrderKind::of(step.id()) != OrderKind::Declined, "not yet");
+    Ok(())
 }
 
 async fn record(step: &Step, effect: Effect, tx: &mut PostgresTx) -> Result<()> {

@@ -15,29 +15,40 @@ struct Run {
 }
 
 impl Run {
-    /// One order of each kind. `o-1`, `o-6` and `o-11` belong to the same customer.
+    /// One order of each kind and ending. `o-1`, `o-6`, `o-11` and `o-31` belong to the same customer.
     fn new() -> Self {
         let mut run = Self { history: History::default(), evidence: Evidence::default() };
-        let waived =
-            &[Reserved, Booked, Authorized, Approved, ApprovalSeen, ReviewWaived, Captured];
-        let reviewed =
-            &[Reserved, Booked, Authorized, Approved, ApprovalSeen, Reviewed, ReviewSeen, Captured];
-        let sagas: [(&str, &[Effect], _); 9] = [
-            ("o-1", reviewed, Some(COMPLETED)),
-            ("o-2", &[Reserved, Booked, Approved, Unbooked, Released], Some(COMPENSATED)),
+        let approved = [Reserved, Booked, Authorized, Approved, ApprovalSeen];
+        let waived = |rest: &[Effect]| [&approved[..], &[ReviewWaived], rest].concat();
+        let reviewed = |rest: &[Effect]| [&approved[..], &[Reviewed, ReviewSeen], rest].concat();
+        let refused = waived(&[CaptureRefused, MarkedRefused, Voided, Unbooked, Released]);
+        let cancelled = |done: &[Effect], undone: &[Effect]| {
+            [done, &[Cancelled, MarkedCancelled], undone].concat()
+        };
+        let sagas: [(&str, &[Effect], _); 12] = [
+            ("o-1", &reviewed(&[Captured, Invoiced]), Some(COMPLETED)),
+            (
+                "o-2",
+                &[Reserved, Booked, Approved, MarkedRefused, Unbooked, Released],
+                Some(COMPENSATED),
+            ),
             ("o-3", &[], None),
-            ("o-4", waived, Some(COMPLETED)),
-            ("o-5", waived, Some(COMPLETED)),
-            ("o-6", waived, Some(COMPLETED)),
+            ("o-4", &refused, Some(COMPENSATED)),
+            ("o-5", &refused, Some(COMPENSATED)),
+            ("o-6", &waived(&[Captured, Captured, Invoiced]), Some(COMPLETED)),
             // The booking was in doubt.
-            ("o-9", &[Reserved, Approved, Cancelled, Unbooked, Released], Some(COMPENSATED)),
+            ("o-9", &cancelled(&[Reserved, Approved], &[Unbooked, Released]), Some(COMPENSATED)),
             (
                 "o-10",
-                &[Reserved, Booked, Booked, Authorized, Cancelled, Unbooked, Voided, Released],
+                &cancelled(&[Reserved, Booked, Booked, Authorized], &[Unbooked, Voided, Released]),
                 Some(COMPENSATED),
             ),
             // It was cancelled before its first step.
-            ("o-11", &[Cancelled, Approved, Reviewed], Some(COMPENSATED)),
+            ("o-11", &[Cancelled, MarkedCancelled, Approved, Reviewed], Some(COMPENSATED)),
+            ("o-12", &reviewed(&[Captured]), Some(HALTED)),
+            // Like `o-5`, but a fault interrupted its first capture.
+            ("o-29", &waived(&[CaptureRefused]), Some(HALTED)),
+            ("o-31", &reviewed(&[Captured, CaptureRefused]), Some(HALTED)),
         ];
         for (order, steps, saga) in sagas {
             run.history.orders.insert(order.to_owned());
@@ -57,16 +68,29 @@ impl Run {
         run.evidence.deploys = Some(Deploys { from: Moment(10), to: Moment(20), stalled: vec![] });
         run.live(Role::Biller, &["11 11 redelivered billing/o-1/1"; 8]);
         run.live(Role::Biller, &["21 21 redelivered billing/o-1/1"]);
-        for (order, number) in [("o-6", 2), ("o-9", 2), ("o-10", 2), ("o-11", 3)] {
+        let postings = [
+            ("o-6", 2),
+            ("o-9", 2),
+            ("o-10", 2),
+            ("o-11", 3),
+            ("o-12", 2),
+            ("o-29", 3),
+            ("o-31", 4),
+        ];
+        for (order, number) in postings {
             run.entry(order, Posted).number = number;
         }
-        for order in ["o-4", "o-5", "o-6"] {
+        for order in ["o-4", "o-29", "o-31"] {
+            run.entry(order, CaptureRefused).number = 2;
+        }
+        for order in ["o-4", "o-5", "o-6", "o-29"] {
             run.entry(order, ReviewWaived).moment = Moment(NOW).later(REVIEW_TIMEOUT);
         }
         run.entry("o-1", Reminded).number = NOW;
         run.dead_letter_queues("billing.dlq", "o-3");
         run.dead_letter_queues("fulfilment.pick.dlq", "o-4");
         run.dead_letter_queues("postings.p1.parked", "o-5:garbled");
+        run.dead_letter_queues("postings.p1.parked", "o-29:garbled");
         run
     }
 
@@ -134,6 +158,20 @@ fn each_shop_rule_detects_corrupted_books() {
         ("twice", "o-10: Released", |run| run.add("o-10", Released)),
         ("saga", "o-11: COMPLETED", |run| run.saga("o-11", COMPLETED)),
         ("saga", "o-11: COMPENSATED", |run| run.entry("o-11", Cancelled).number = 0),
+        // The pivot and the hook.
+        ("pivot has happened", "o-12: Released", |run| run.add("o-12", Released)),
+        ("pivot has happened", "o-31: MarkedRefused", |run| run.add("o-31", MarkedRefused)),
+        ("pivot has happened", "o-10: Voided", |run| run.add("o-10", Captured)),
+        ("once per failure", "o-2: 2", |run| run.add("o-2", MarkedRefused)),
+        ("once per failure", "o-11: 0", |run| run.remove("o-11", MarkedCancelled)),
+        ("once per failure", "o-29: 1", |run| run.add("o-29", MarkedRefused)),
+        ("before any undo", "o-2: Unbooked", |run| run.entry("o-2", MarkedRefused).position = 999),
+        ("has no effect", "o-4: MarkedCancelled", |run| run.add("o-4", MarkedCancelled)),
+        ("only doubt", "o-2", |run| run.saga("o-2", HALTED)),
+        ("only doubt", "o-4", |run| run.saga("o-4", HALTED)),
+        ("only doubt", "o-5", |run| run.saga("o-5", HALTED)),
+        ("saga", "o-6: HALTED", |run| run.saga("o-6", HALTED)),
+        ("saga", "o-29: COMPENSATED", |run| run.saga("o-29", COMPENSATED)),
         // A wait ends by its event if that was in time, and otherwise by its timeout.
         ("has no effect", "o-1: ReviewWaived", |run| run.add("o-1", ReviewWaived)),
         ("has no effect", "o-1: ReviewSeen", |run| run.entry("o-1", Reviewed).number = 0),
