@@ -4,6 +4,7 @@
 
 mod broadcast;
 mod clients;
+mod participant;
 mod permissions;
 mod recipes;
 
@@ -198,7 +199,7 @@ example!(saga_replies, "how_to_saga_steps", 1, |mq| {
     ensure!(replies.counters().retried == 0);
 });
 
-example!(changed_saga, "how_to_saga_steps", 2, |mq| {
+example!(changed_saga, "how_to_saga_steps", 3, |mq| {
     let (pool, _) = database().await?;
     let store = SqliteSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;
@@ -206,6 +207,15 @@ example!(changed_saga, "how_to_saga_steps", 2, |mq| {
     let saga = invoice(&store)?;
     ensure!(saga.run("older", &100).await?.output() == Some(&100));
     ensure!(saga.run("newer", &100).await?.output() == Some(&120));
+
+    let _ = saga.start("before the rollback", &100).await?;
+    let newer = Saga::durable("invoice", store.clone()).transactional_step("tax", add_tax);
+    let rolled_back = Saga::durable("invoice", store.clone())
+        .with_earlier(newer.transactional_step("bill", bill).build()?)
+        .transactional_step("bill", bill)
+        .build()?;
+    ensure!(rolled_back.run("before the rollback", &100).await?.output() == Some(&120));
+    ensure!(rolled_back.run("after the rollback", &100).await?.output() == Some(&100));
 
     let renamed = Saga::durable("invoice-2", store).transactional_step("bill", bill).build()?;
     for id in ["older", "renamed"] {

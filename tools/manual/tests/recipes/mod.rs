@@ -1,4 +1,4 @@
-//! Runs the workflow and saga recipes, on PostgreSQL and the in-memory broker.
+//! Runs the recipes of `docs/how-to/saga-recipes.md`, on PostgreSQL and the in-memory broker.
 
 mod sagas;
 
@@ -22,12 +22,8 @@ struct Service {
 async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<()> {
     let database = PostgresDatabase::create().await;
     let pool = PgPool::connect(database.url()).await?;
-    for tables in [
-        include_str!(concat!(env!("OUT_DIR"), "/how_to_workflow_recipes-1.sql")),
-        include_str!(concat!(env!("OUT_DIR"), "/how_to_saga_recipes-1.sql")),
-    ] {
-        sqlx::raw_sql(tables).execute(&pool).await?;
-    }
+    let tables = include_str!(concat!(env!("OUT_DIR"), "/how_to_saga_recipes-1.sql"));
+    sqlx::raw_sql(tables).execute(&pool).await?;
     let store = PostgresSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;
     let inbox = PostgresIdempotency::new(pool.clone());
@@ -45,7 +41,7 @@ async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<
 mod fan_out {
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_workflow_recipes", 1);
+    manual::block!("how_to_saga_recipes", 3);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -114,7 +110,7 @@ mod fan_out {
 mod debounce {
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_workflow_recipes", 2);
+    manual::block!("how_to_saga_recipes", 6);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -145,7 +141,7 @@ mod debounce {
 mod fairness {
     use super::{Service, ensure, with_service};
 
-    manual::block!("how_to_workflow_recipes", 3);
+    manual::block!("how_to_saga_recipes", 7);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]

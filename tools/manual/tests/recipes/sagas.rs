@@ -1,4 +1,4 @@
-//! The recipes of `docs/how-to/saga-recipes.md`.
+//! The recipes that shape the steps of a saga.
 
 use acemq::{OutboxRelay, consume::Router};
 use anyhow::ensure;
@@ -53,15 +53,92 @@ mod send_then_wait {
     }
 }
 
-mod vote {
-    use super::{DEADLINE, Service, ensure, timeout, with_service};
+mod giving_up {
+    use acemq::saga::NotifyOutcome;
+
+    use super::{DEADLINE, OutboxRelay, Service, ensure, timeout, with_service};
 
     manual::block!("how_to_saga_recipes", 2);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
+    async fn only_meal_without_driver_is_refunded_and_both_complete() -> anyhow::Result<()> {
+        with_service(async |Service { broker, mq, pool, outbox, store, .. }| {
+            for queue in ["kitchen", "refunds"] {
+                mq.declare_queue(&acemq::Queue::new(queue)).await?;
+            }
+            let saga = meal(mq, outbox, store.clone())?;
+            let _relay = OutboxRelay::builder(mq, outbox.clone()).start();
+            let _worker = saga.worker().owned_by(mq).start();
+            for id in ["driven", "cold"] {
+                let _ = saga.start(id, &()).await?;
+            }
+            saga.pass_time(Duration::from_mins(10)).await?;
+            let mut tx = pool.begin().await?;
+            sqlx::query("INSERT INTO rides VALUES ('driven')").execute(&mut *tx).await?;
+            ensure!(saga.notify(&mut tx, "driven", "driver").await? == NotifyOutcome::InTime);
+            tx.commit().await?;
+            saga.pass_time(Duration::from_hours(1)).await?;
+
+            for (id, has_driver) in [("driven", true), ("cold", false)] {
+                let result = timeout(DEADLINE, saga.run(id, &())).await??;
+                ensure!(result.output() == Some(&has_driver), "{result:?}");
+            }
+            broker.wait_until_idle(DEADLINE).await?;
+            let refunds = broker.messages::<String>("refunds").await?;
+            ensure!(refunds.iter().map(acemq::Message::payload).eq(["cold"]), "{refunds:?}");
+            let mut tx = pool.begin().await?;
+            ensure!(saga.notify(&mut tx, "cold", "driver").await? == NotifyOutcome::TooLate);
+            Ok(tx.rollback().await?)
+        })
+        .await
+    }
+}
+
+/// The page describes this recipe without code.
+mod vote {
+    use std::time::Duration;
+
+    use acemq::{
+        Saga,
+        saga::{DurableSaga, StepContext},
+    };
+    use acemq_sql::{PostgresSagaStore, PostgresTx};
+    use sqlx::PgPool;
+
+    use super::{DEADLINE, Service, ensure, timeout, with_service};
+
+    const TABLE: &str = "CREATE TABLE polls (
+        id TEXT PRIMARY KEY, votes INT NOT NULL DEFAULT 0, is_open BOOLEAN NOT NULL DEFAULT TRUE)";
+
+    // Returns whether the vote counts.
+    async fn vote(pool: &PgPool, poll: &str) -> anyhow::Result<bool> {
+        let update = sqlx::query("UPDATE polls SET votes = votes + 1 WHERE id = $1 AND is_open");
+        Ok(update.bind(poll).execute(pool).await?.rows_affected() == 1)
+    }
+
+    async fn pause(_: (), _: StepContext, _: &mut PostgresTx) -> anyhow::Result<Option<i32>> {
+        Ok(None)
+    }
+
+    async fn close(_: (), step: StepContext, tx: &mut PostgresTx) -> anyhow::Result<i32> {
+        let update =
+            sqlx::query_scalar("UPDATE polls SET is_open = FALSE WHERE id = $1 RETURNING votes");
+        Ok(update.bind(step.id()).fetch_one(&mut **tx).await?)
+    }
+
+    fn poll(
+        store: PostgresSagaStore,
+        open_for: Duration,
+    ) -> acemq::Result<DurableSaga<(), i32, PostgresSagaStore>> {
+        Saga::durable("poll", store).wait_until("voting", open_for, pause).on_timeout(close).build()
+    }
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn poll_closes_while_votes_keep_coming_and_counts_each() -> anyhow::Result<()> {
         with_service(async |Service { pool, store, .. }| {
+            sqlx::query(TABLE).execute(pool).await?;
             sqlx::query("INSERT INTO polls (id) VALUES ('lunch')").execute(pool).await?;
             let saga = poll(store.clone(), Duration::from_millis(300))?;
             let _worker = saga.worker().start();
@@ -85,7 +162,7 @@ mod vote {
 mod children {
     use super::{DEADLINE, Service, ensure, timeout, with_service};
 
-    manual::block!("how_to_saga_recipes", 3);
+    manual::block!("how_to_saga_recipes", 4);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -118,7 +195,7 @@ mod membership {
 
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_saga_recipes", 4);
+    manual::block!("how_to_saga_recipes", 5);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
