@@ -1,9 +1,7 @@
 //! Runs the saga of `docs/how-to/saga-steps.md` against that page's participant.
 
-use std::time::Duration;
-
 use acemq::{OutboxRelay, Queue, testing::MemoryBroker};
-use anyhow::{Result, ensure};
+use anyhow::ensure;
 use tokio::time::timeout;
 
 use self::courier::Service;
@@ -16,7 +14,6 @@ const TWO_DAYS: Duration = Duration::from_hours(48);
 mod courier {
     use acemq::{Consumer, OutboxRelay, consume::Router, testing::MemoryBroker};
     use acemq_sql::SqliteIdempotency;
-    use anyhow::Result;
     use sqlx::SqlitePool;
 
     manual::block!("how_to_saga_steps", 2);
@@ -28,7 +25,7 @@ mod courier {
     }
 
     impl Service {
-        pub(super) async fn start(broker: &MemoryBroker, mq: &Client) -> Result<Self> {
+        pub(super) async fn start(broker: &MemoryBroker, mq: &Client) -> anyhow::Result<Self> {
             let (pool, outbox) = crate::database().await?;
             sqlx::query(TABLE).execute(&pool).await?;
             let inbox = SqliteIdempotency::new(pool.clone());
@@ -44,13 +41,13 @@ mod courier {
             Ok(Self { courier, pool, _running: (commands, undos, relay) })
         }
 
-        pub(super) async fn dispatch(&self, id: &str, number: u32) -> Result<()> {
+        pub(super) async fn dispatch(&self, id: &str, number: u32) -> anyhow::Result<()> {
             let mut tx = self.pool.begin().await?;
             answer(&self.courier, &mut tx, id, Some(number)).await?;
             Ok(tx.commit().await?)
         }
 
-        pub(super) async fn statuses(&self) -> Result<Vec<String>> {
+        pub(super) async fn statuses(&self) -> anyhow::Result<Vec<String>> {
             let select = sqlx::query_scalar("SELECT status FROM bookings ORDER BY id");
             Ok(select.fetch_all(&self.pool).await?)
         }
@@ -58,7 +55,7 @@ mod courier {
 }
 
 #[tokio::test]
-async fn saga_and_courier_agree_on_prompt_late_and_missing_replies() -> Result<()> {
+async fn saga_and_courier_agree_on_prompt_late_and_missing_replies() -> anyhow::Result<()> {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await?;
     let courier = Service::start(&broker, &mq).await?;
@@ -91,7 +88,7 @@ async fn saga_and_courier_agree_on_prompt_late_and_missing_replies() -> Result<(
 }
 
 #[tokio::test]
-async fn command_after_its_undo_books_nothing() -> Result<()> {
+async fn command_after_its_undo_books_nothing() -> anyhow::Result<()> {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await?;
     mq.declare_queue(&Queue::new("courier.answered")).await?;
