@@ -77,7 +77,7 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
         self
     }
 
-    /// Attaches the worker to a client. [`Client::close`] stops it first, within the client's drain
+    /// Attaches the worker to a client. [`Client::close`] drains it, within the client's drain
     /// timeout, so its steps can still publish. [`Client::health`] reports it.
     pub fn owned_by(mut self, client: &Client) -> Self {
         self.client = Some(client.clone());
