@@ -56,18 +56,14 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         Vec::new()
     }
 
-    /// Marks the keys of a failed handler, unless its transaction is still open.
-    pub(super) async fn mark_if_ended(
-        &self,
-        connection: &mut D::Owned,
-        keys: &[String],
-    ) -> sqlx::Result<()> {
-        if let Some(mark) = self.mark(keys)
-            && !connection.before_commit().await?
-        {
-            connection.link().run(mark).await.inspect_err(|_| self.report(keys))?;
+    /// Marks the keys of a failed handler, unless its transaction is still open. The check fails on a
+    /// lost connection and in an aborted transaction, which the rollback that follows tells apart.
+    pub(super) async fn mark_if_ended(&self, connection: &mut D::Owned, keys: &[String]) {
+        let Some(mark) = self.mark(keys) else { return };
+        let has_ended = matches!(connection.before_commit().await, Ok(false));
+        if has_ended && connection.link().run(mark).await.is_err() {
+            self.report(keys);
         }
-        Ok(())
     }
 
     /// Marks the keys after a refused commit, which has closed the handler's connection.

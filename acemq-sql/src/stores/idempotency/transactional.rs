@@ -10,10 +10,7 @@ use acemq::{
 use super::{KeyRow, SqlIdempotency, check_key, own_commit};
 use crate::{
     connection::failure::failed,
-    database::{
-        DialectOf, SqlDatabase,
-        transaction::{Fault, TransactionDialect},
-    },
+    database::{DialectOf, SqlDatabase, transaction::TransactionDialect},
     sql::{
         idempotency::IdempotencySql,
         statement::{Planned, Statement},
@@ -99,11 +96,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
     async fn recover(&self, hold: D::Hold) -> bool {
         let dropped = life_cycle::take_dropped::<DB, D>(&hold, self.table.table());
         let Some(mut connection) = dropped else { return false };
-        match self.mark_if_ended(&mut connection, &D::lender(&hold).keys).await {
-            Err(error) if Fault::of::<DB>(&error) == Fault::Lost => true,
-            // On PostgreSQL, the check also fails in a transaction that an error has aborted.
-            _ => connection.recover().await,
-        }
+        self.mark_if_ended(&mut connection, &D::lender(&hold).keys).await;
+        connection.recover().await
     }
 
     fn is_conflict(&self, error: &(dyn StdError + 'static)) -> bool {
