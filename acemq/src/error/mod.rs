@@ -85,10 +85,11 @@ pub enum ErrorKind {
     /// The transport or store does not support the operation. Not transient.
     Unsupported,
     /// A saga instance has halted at or after its [pivot](crate::saga::DurableStepBuilder::pivot).
-    /// Not transient: an operator must resume it.
+    /// Not transient: `acemq saga show` lists the ways out.
     Halted,
     /// It is not known yet whether a saga's [pivot](crate::saga::DurableStepBuilder::pivot) has
-    /// happened, so the instance cannot be cancelled. Transient.
+    /// happened, so the instance cannot be cancelled. Transient. A portable store also returns it for
+    /// a commit that may have succeeded, so check before you repeat that work.
     InDoubt,
 }
 
