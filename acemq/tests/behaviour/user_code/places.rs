@@ -57,7 +57,7 @@ pub(super) enum Step {
     MessageCompensation,
 }
 
-/// What has become of an order that met a trouble.
+/// The outcome of an order after a fault.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Ending {
     Pending,

@@ -23,8 +23,8 @@ use crate::{
 
 const MIN_BACKOFF: Duration = Duration::from_millis(2);
 const MAX_BACKOFF: Duration = Duration::from_millis(50);
-/// The limit for the work between two skips. It outlasts a step's default timeout.
-const MAX_BUSY: Duration = Duration::from_secs(60);
+/// The time for the work between two skips. It outlasts a step's default timeout.
+const MAX_WORK: Duration = Duration::from_secs(60);
 
 impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// Lets `span` pass for this saga's instances, without waiting for it. It is for tests, because
@@ -39,7 +39,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// before each skip, so that a reply that is on its way does not time out.
     ///
     /// Steps and handlers run in real time, so imitate an outage with an error instead of a call that
-    /// hangs. Other sagas, outbox timers and the retries of subscriptions keep their own time.
+    /// hangs. Other sagas, outbox timers, the retries of subscriptions and a dropped worker's leases keep
+    /// their own time.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -65,7 +66,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     ///
     /// # Errors
     /// A store error or unreadable state. [`ErrorKind::Timeout`] if the work before one skip takes more
-    /// than 60 seconds, naming what is still busy.
+    /// than the saga's [lease](crate::saga::DurableSagaBuilder::lease) plus 60 seconds, naming what is
+    /// still busy.
     ///
     /// # Cancellation
     /// If the future is dropped, only a part of `span` has passed, which may differ between instances.
@@ -87,6 +89,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// Waits until only time can move an instance. Returns the unfinished ones, earliest due first.
     async fn until_all_sleep(&self) -> Result<Vec<StoredSaga>> {
         let broker = self.engine.faults.lock().clone();
+        // After a crash, the work begins only when the lease has expired.
+        let limit = self.engine.newest.settings.lease + MAX_WORK;
         let started = Instant::now();
         let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         let mut seen = None;
@@ -106,9 +110,9 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
             if busy.is_empty() && before == seen {
                 return Ok(instances);
             }
-            if started.elapsed() >= MAX_BUSY {
+            if started.elapsed() >= limit {
                 let text = format!(
-                    "cannot pass time for saga {:?}: still busy after {MAX_BUSY:?}: {}",
+                    "cannot pass time for saga {:?}: still busy after {limit:?}: {}",
                     self.name(),
                     busy.join(", ")
                 );

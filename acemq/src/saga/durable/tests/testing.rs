@@ -99,3 +99,22 @@ async fn pass_time_makes_same_calls_in_same_order_as_waiting() {
     assert_eq!(calls[0], calls[1]);
     assert_eq!(calls[0].len(), 12 + 9 + 8);
 }
+
+#[tokio::test(start_paused = true)]
+async fn pass_time_outlasts_lease_of_dropped_worker() {
+    let charge = async |cents: u32, _: StepContext| {
+        tokio::time::sleep(3 * SECOND).await;
+        anyhow::Ok(cents)
+    };
+    let steps = Saga::durable("order", MemorySagaStore::new());
+    let saga = steps.external_step("charge", charge, fails).build().unwrap();
+    let _ = saga.start("o-1", &1).await.unwrap();
+    let crashing = saga.worker().start();
+    tokio::time::sleep(SECOND).await;
+    drop(crashing);
+
+    let _worker = saga.worker().start();
+    saga.pass_time(LEASE).await.unwrap();
+    let instance = saga.instances().find("o-1").await.unwrap().unwrap();
+    assert_eq!((instance.status, instance.steps[0].attempts.crashed), (SagaStatus::Completed, 1));
+}
