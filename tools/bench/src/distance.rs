@@ -14,6 +14,8 @@ use anyhow::{Context as _, Result};
 use tokio::net::TcpListener;
 use url::Url;
 
+/// Begins the description of a row that uses the proxies.
+pub(crate) const ABOUT: &str = "at 2 ms from the servers: ";
 /// Only replies are delayed, by the whole round trip. A client cannot tell the difference.
 const ROUND_TRIP: Duration = Duration::from_millis(2);
 const BUFFER_BYTES: usize = 64 * 1024;

@@ -16,6 +16,7 @@ mod scheduled_claim;
 mod scheduler_memory;
 mod sharing_memory;
 mod snapshot;
+mod start;
 mod stuck_key;
 mod topology;
 mod trace;
@@ -66,7 +67,7 @@ pub(crate) fn all() -> Vec<Row> {
         row("distance/round-trip", round_trip::ABOUT, round_trip::FIGURES, round_trip::run)
             .rounds(101)
             .at_distance(),
-        row("program/start", program::START, program::START_FIGURES, program::start).rounds(25),
+        row("program/start", start::ABOUT, start::FIGURES, start::run).rounds(25),
         row("program/dlq-list", program::LIST, program::LIST_FIGURES, program::list)
             .messages(10_000),
         row("topology/growth", topology::ABOUT, topology::FIGURES, topology::run).messages(10_000),
@@ -174,15 +175,17 @@ async fn peak_and_growth(
     Ok(rounds)
 }
 
+/// The command for a [`measured_process`].
+fn child(bench: &Bench, arguments: &[&str]) -> Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["--broker", &bench.broker, "--postgres", &bench.postgres]).args(arguments);
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
+    Ok(command)
+}
+
 /// Runs a [`measured_process`], and returns the JSON that it prints.
 async fn in_child<T: DeserializeOwned>(bench: &Bench, arguments: &[&str]) -> Result<T> {
-    let output = Command::new(std::env::current_exe()?)
-        .args(["--broker", &bench.broker, "--postgres", &bench.postgres])
-        .args(arguments)
-        .stderr(Stdio::inherit())
-        .kill_on_drop(true)
-        .output()
-        .await?;
+    let output = child(bench, arguments)?.spawn()?.wait_with_output().await?;
     ensure!(output.status.success(), "the measured process failed: {}", output.status);
     Ok(serde_json::from_slice(&output.stdout)?)
 }
@@ -204,6 +207,7 @@ pub(crate) fn measured_process(options: &Options) -> Option<LocalBoxFuture<'_, R
         Options { batches: Some(queue), .. } => Box::pin(batch_memory::consume(options, queue)),
         Options { share: Some(queue), .. } => Box::pin(sharing_memory::consume(options, queue)),
         Options { idle: true, .. } => Box::pin(idle::idle(options)),
+        Options { connect: true, .. } => Box::pin(start::connect(options)),
         _ => return None,
     })
 }

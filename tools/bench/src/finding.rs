@@ -85,6 +85,20 @@ pub(crate) enum Verdict {
     None,
 }
 
+impl Finding {
+    pub(crate) fn verdict(&self) -> Option<&Verdict> {
+        match self {
+            Self::Comparison(comparison) => Some(&comparison.verdict),
+            Self::Figure(figure) => Some(&figure.verdict),
+            Self::Growth(_) | Self::Peers(_) | Self::Failure(_) => None,
+        }
+    }
+
+    pub(crate) fn fails_the_run(&self) -> bool {
+        matches!(self, Self::Failure(_)) || self.verdict() == Some(&Verdict::Broken)
+    }
+}
+
 impl Measure {
     pub(crate) const FOR_INFORMATION: Self = Self::Throughput { at_least: None };
 
@@ -196,6 +210,13 @@ pub(crate) mod tests {
             (100.0, 50.0)
         );
         assert_eq!(compared(measure, &[(1.0, 0.5); 6]).verdict, Verdict::Kept);
+    }
+
+    #[test]
+    fn broken_limit_fails_the_run_but_unclear_does_not() {
+        let slow = |pairs| Finding::Comparison(compared(Measure::time_at_most(1.0), pairs));
+        assert!(slow(&[(1.0, 2.0); 6]).fails_the_run());
+        assert!(!slow(&[(1.0, 2.0); 5]).fails_the_run());
     }
 
     #[test]

@@ -75,7 +75,7 @@ fn measure(options: &Options, all: &[Row], selected: &[&Row]) -> Result<()> {
     let mut failed = Vec::new();
     for group in selected.chunk_by(|row, next| row.overlaps && next.overlaps) {
         for entry in run_together(options, &origin, group)? {
-            if matches!(entry.findings[..], [Finding::Failure(_)]) {
+            if entry.findings.iter().any(Finding::fails_the_run) {
                 failed.push(entry.row.clone());
             }
             print!("{entry}");
@@ -86,7 +86,7 @@ fn measure(options: &Options, all: &[Row], selected: &[&Row]) -> Result<()> {
             report.write(file)?;
         }
     }
-    ensure!(failed.is_empty(), "these rows failed: {}", failed.join(", "));
+    ensure!(failed.is_empty(), "these rows failed or broke a limit: {}", failed.join(", "));
     Ok(())
 }
 

@@ -68,6 +68,9 @@ pub(crate) struct Options {
     /// The child process of `process/idle`: connects, idles and prints the cost.
     #[arg(long, hide = true)]
     pub(crate) idle: bool,
+    /// The child process of `program/start`: connects and waits for SIGTERM.
+    #[arg(long, hide = true)]
+    pub(crate) connect: bool,
     /// A child process of the `peers/…` rows: runs the jobs on standard input.
     #[arg(long, hide = true)]
     pub(crate) contestant: Option<BuiltIn>,

@@ -22,10 +22,14 @@ pub(crate) use self::{
     section::{cells, columns, section},
 };
 use self::{
-    contestants::{CONTESTANTS, Contestant, EXACTLY_ONCE, SAME_WORKERS},
+    contestants::{CONTESTANTS, Contestant, EXACTLY_ONCE, RIVER, SAME_WORKERS},
     runner::Runner,
 };
-use crate::{bench::Bench, finding::Finding, row::Row};
+use crate::{
+    bench::Bench,
+    finding::{Comparison, Finding, Measure},
+    row::Row,
+};
 
 const SERIAL: &str = "serial publishing; each message is persistent, mandatory and confirmed";
 const PIPELINED: &str = "publishing with 1,000 confirms in flight, persistent and mandatory";
@@ -50,7 +54,8 @@ pub(crate) fn all() -> Vec<Row> {
     let among = |contestants: &'static [Contestant]| {
         move |name: &str, about: &str, kind, window| {
             Row::new(name, about, async move |bench| {
-                compete(bench, kind, window, contestants).await
+                let runners = compete(bench, kind, window, contestants).await?;
+                Ok(vec![Finding::Peers(PeerResult::of_all(&runners, bench.messages)?)])
             })
         }
     };
@@ -61,14 +66,25 @@ pub(crate) fn all() -> Vec<Row> {
         row("peers/consume", CONSUME, Kind::Consume, 200).messages(4_000),
         row("peers/request", REQUEST, Kind::Request, 20).messages(150),
         row("peers/retry", RETRY, Kind::Retry, 200).messages(1_500),
-        row("peers/outbox/add", ADD, Kind::Add, 1).messages(300),
+        row("peers/outbox/add", ADD, Kind::Add, 1).rounds(41).messages(300),
         row("peers/outbox/relay", RELAY, Kind::Relay, 1_000).messages(6_000),
-        effects("peers/exactly-once/throughput", THROUGHPUT, Kind::ExactlyOnce, 8).messages(800),
+        Row::new("peers/exactly-once/throughput", THROUGHPUT, against_river)
+            .rounds(12)
+            .messages(800),
         effects("peers/exactly-once/latency", LATENCY, Kind::Latency, 1).messages(150),
         matched("peers/exactly-once/distance", THROUGHPUT, Kind::ExactlyOnce, 8)
             .messages(400)
             .at_distance(),
     ]
+}
+
+/// Also sets a limit on acemq's throughput over the tuned River's.
+async fn against_river(bench: &Bench) -> Result<Vec<Finding>> {
+    let runners = compete(bench, Kind::ExactlyOnce, 8, EXACTLY_ONCE).await?;
+    let pairs = results::pairs(&runners, RIVER)?;
+    let comparison = Comparison::of(Measure::throughput_at_least(0.75), bench.messages, pairs)?;
+    let results = PeerResult::of_all(&runners, bench.messages)?;
+    Ok(vec![Finding::Peers(results), Finding::Comparison(comparison)])
 }
 
 /// Runs every contestant once per round, in rotating order. The first round is a warm-up.
@@ -77,7 +93,7 @@ async fn compete(
     kind: Kind,
     window: u16,
     contestants: &'static [Contestant],
-) -> Result<Vec<Finding>> {
+) -> Result<Vec<Runner>> {
     let mut runners: Vec<_> =
         contestants.iter().filter_map(|contestant| Runner::open(contestant, kind)).collect();
     for round in 0..=bench.rounds {
@@ -92,5 +108,5 @@ async fn compete(
             runner.run_round(bench, window).await?;
         }
     }
-    Ok(vec![Finding::Peers(PeerResult::of_all(&runners, bench.messages)?)])
+    Ok(runners)
 }

@@ -147,6 +147,21 @@ mod tests {
     }
 
     #[test]
+    fn repeated_description_refers_to_its_first_row() {
+        let mut report = Report::default();
+        for (row, about) in
+            [("a", "sends"), ("b", "sends"), ("c", "at 2 ms from the servers: sends")]
+        {
+            let entry = Entry { about: about.to_owned(), ..entry(row, "", faster(2.0)) };
+            report.put(entry, &["a", "b", "c"]);
+        }
+        let text = Page::of(&report).text;
+        for part in ["| sends |", "| as `a` |", "| at 2 ms from the servers: as `a` |"] {
+            assert_eq!(text.matches(part).count(), 1, "{part} in {text}");
+        }
+    }
+
+    #[test]
     fn failed_row_shows_reason_instead_of_number() {
         let mut report = Report::default();
         report.put(entry("a", "", faster(2.0)), &["a"]);

@@ -83,7 +83,7 @@ impl Row {
 
     /// Reaches RabbitMQ and PostgreSQL through [proxies](distance).
     pub(crate) fn at_distance(self) -> Self {
-        let about = format!("at 2 ms from the servers: {}", self.about);
+        let about = format!("{}{}", distance::ABOUT, self.about);
         Self { about, is_distant: true, ..self }
     }
 

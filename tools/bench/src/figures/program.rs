@@ -1,4 +1,4 @@
-//! The CLI: relay startup time, relay memory and dead-letter listing speed.
+//! The CLI: relay memory and dead-letter listing speed.
 
 use acemq::{HandlerError, Message, OutboxStore as _, RawBytes};
 use anyhow::{Context as _, Result, ensure};
@@ -14,32 +14,13 @@ use crate::{
     outbox, program,
 };
 
-pub(super) const START: &str = "the time from starting `acemq relay --listen` on an empty outbox \
-    until it is connected, serves its metrics and has made its first claim";
 pub(super) const MEMORY: &str = "peak memory of `acemq relay --listen` draining a backlog with \
     default settings and no metrics scrapes, and its growth after the first fifth of the records";
 pub(super) const LIST: &str = "wall time of `acemq dlq list QUEUE.dlq --json`";
 
-pub(super) const START_FIGURES: &[Figure] = &[figure("active", "ms", Some(100.0))];
 pub(super) const MEMORY_FIGURES: &[Figure] =
     &[figure("peak", "MB", Some(60.0)), figure("growth", "MB", Some(10.0))];
 pub(super) const LIST_FIGURES: &[Figure] = &[figure("listed", "s", Some(3.0))];
-
-pub(super) async fn start(bench: &Bench) -> Result<Rounds> {
-    outbox::in_postgres(bench, async |outbox| {
-        let mut command = program::relay(bench, &outbox.table)?;
-        let mut rounds = Vec::with_capacity(bench.rounds);
-        for _ in 0..bench.rounds {
-            let started = Instant::now();
-            let mut relay = command.spawn()?;
-            program::wait_until_active(&mut relay).await?;
-            rounds.push(vec![started.elapsed().as_secs_f64() * 1e3]);
-            program::stop(relay).await?;
-        }
-        Ok(rounds)
-    })
-    .await
-}
 
 /// One reading, since it takes minutes.
 pub(super) async fn memory(bench: &Bench) -> Result<Rounds> {

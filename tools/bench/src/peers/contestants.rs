@@ -18,6 +18,7 @@ use crate::raw::Content;
 /// The baseline: the raw clients, writing the same headers as acemq.
 pub(super) const RAW: &str = "raw";
 pub(super) const ACEMQ: &str = "acemq";
+pub(super) const RIVER: &str = "River";
 
 const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
@@ -165,7 +166,7 @@ const CONCURRENT_ACEMQ: Contestant = Contestant {
 };
 
 const TUNED_RIVER: Contestant = Contestant {
-    name: "River",
+    name: RIVER,
     program: Program::River(&[]),
     packages: &["riverqueue"],
     capabilities: &[

@@ -7,7 +7,10 @@ use super::{
     contestants::{ACEMQ, RAW},
     runner::Runner,
 };
-use crate::stats::Estimate;
+use crate::{
+    pairs::{Pair, Reading},
+    stats::Estimate,
+};
 
 /// One contestant in one row.
 #[derive(Debug, Deserialize, Serialize)]
@@ -50,13 +53,7 @@ pub(super) struct Sample {
 impl PeerResult {
     /// Fails if either baseline, raw or acemq, has failed.
     pub(super) fn of_all(runners: &[Runner], messages: usize) -> Result<Vec<Self>> {
-        let samples_of = |name| {
-            let runner = runners.iter().find(|runner| runner.contestant.name == name);
-            let Some(runner) = runner else { return Ok([].as_slice()) };
-            runner.process.as_ref().map_err(|failure| anyhow!("{name} failed: {failure:#}"))?;
-            anyhow::Ok(runner.samples.as_slice())
-        };
-        let (raw, acemq) = (samples_of(RAW)?, samples_of(ACEMQ)?);
+        let (raw, acemq) = (samples_of(runners, RAW)?, samples_of(runners, ACEMQ)?);
         let result = |runner: &Runner| {
             let score = match &runner.process {
                 Ok(_) => Ok(Score::of(&runner.samples, raw, acemq, messages)
@@ -74,6 +71,22 @@ impl PeerResult {
         };
         runners.iter().map(result).collect()
     }
+}
+
+/// Pairs acemq's samples with those of the contestant `reference`, without the warm-up.
+pub(super) fn pairs(runners: &[Runner], reference: &str) -> Result<Vec<Pair>> {
+    let reading = |&Sample { seconds, cpu_seconds, .. }: &Sample| Reading { seconds, cpu_seconds };
+    let theirs = samples_of(runners, reference)?.iter().map(reading);
+    let ours = samples_of(runners, ACEMQ)?.iter().map(reading);
+    Ok(theirs.zip(ours).skip(1).map(|(reference, acemq)| Pair { reference, acemq }).collect())
+}
+
+/// Empty if the contestant is not in this row, and an error if it has failed.
+fn samples_of<'a>(runners: &'a [Runner], name: &str) -> Result<&'a [Sample]> {
+    let runner = runners.iter().find(|runner| runner.contestant.name == name);
+    let Some(runner) = runner else { return Ok(&[]) };
+    runner.process.as_ref().map_err(|failure| anyhow!("{name} failed: {failure:#}"))?;
+    Ok(&runner.samples)
 }
 
 impl Score {

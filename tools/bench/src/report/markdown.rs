@@ -1,7 +1,8 @@
 //! The report as a page.
 
-use super::{Origin, Report, cells, number};
+use super::{Entry, Origin, Report, cells, number};
 use crate::{
+    distance,
     finding::{Finding, Verdict},
     peers,
 };
@@ -48,11 +49,7 @@ fn summary(page: &mut Page, report: &Report) {
         "Written by `./bench`. [README.md](README.md) has the method. [The last section](#rows-and-runs) \
          describes each row, with its command, commit and machine.",
     );
-    let verdicts = report.findings(|finding| match finding {
-        Finding::Comparison(comparison) => Some(&comparison.verdict),
-        Finding::Figure(figure) => Some(&figure.verdict),
-        _ => None,
-    });
+    let verdicts = report.findings(Finding::verdict);
     let counts = [Verdict::Kept, Verdict::Unclear, Verdict::Broken].map(|verdict| {
         let rows = verdicts.iter().filter(|(_, found)| **found == verdict);
         let mut rows: Vec<_> = rows.map(|&(row, _)| row).collect();
@@ -140,10 +137,21 @@ fn origins(page: &mut Page, report: &Report) {
             entry.rounds.to_string(),
             number(entry.messages as f64),
             format!("{:.1}", entry.seconds),
-            entry.about.clone(),
+            description(report, entry),
         ]
     });
     page.table("row | run | rounds | messages | seconds | description", rows);
+}
+
+/// Refers to the first row with the same workload, instead of repeating its description.
+fn description(report: &Report, entry: &Entry) -> String {
+    let workload = entry.about.trim_start_matches(distance::ABOUT);
+    match report.rows.iter().find(|other| other.about == workload) {
+        Some(first) if first.row != entry.row => {
+            entry.about.replace(workload, &format!("as `{}`", first.row))
+        }
+        _ => entry.about.clone(),
+    }
 }
 
 fn named(row: &str, mut cells: Vec<String>) -> Vec<String> {

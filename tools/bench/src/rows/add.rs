@@ -19,7 +19,7 @@ const ABOUT: &str = "a transaction with an order and `add`, against the same tra
     handwritten insert; one connection, records built in advance";
 
 pub(super) fn rows() -> Vec<Row> {
-    vec![Row::compare("add", ABOUT, Measure::Time { at_most: None }, run).rounds(41).messages(150)]
+    vec![Row::compare("add", ABOUT, Measure::time_at_most(1.15), run).rounds(41).messages(150)]
 }
 
 async fn run(bench: &Bench) -> Result<Vec<Pair>> {

@@ -29,7 +29,7 @@ const LEASE: Duration = Duration::from_secs(60);
 pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::time_at_most(1.20);
     vec![
-        Row::compare("claim/backlog", BACKLOG, limit, backlog).rounds(9).messages(5_000),
+        Row::compare("claim/backlog", BACKLOG, limit, backlog).rounds(25).messages(5_000),
         Row::compare("claim/exhausted", EXHAUSTED, Measure::Time { at_most: None }, exhausted)
             .rounds(9)
             .messages(5_000),

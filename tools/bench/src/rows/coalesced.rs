@@ -27,7 +27,7 @@ const CONNECTIONS: u32 = 8;
 
 pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::throughput_at_least(3.0);
-    vec![Row::compare("idempotency/coalesced", ABOUT, limit, run).messages(2_000)]
+    vec![Row::compare("idempotency/coalesced", ABOUT, limit, run).rounds(25).messages(2_000)]
 }
 
 async fn run(bench: &Bench) -> Result<Vec<Pair>> {

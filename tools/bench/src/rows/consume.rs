@@ -32,14 +32,14 @@ pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::throughput_at_least(0.95);
     let concurrent = QueueKind::BOTH.map(|kind| {
         let pairs = async move |bench: &Bench| run(bench, kind, PREFETCH, MANY_HANDLERS).await;
-        Row::compare(format!("consume/{kind}"), ABOUT, limit, pairs).rounds(9).messages(6_000)
+        Row::compare(format!("consume/{kind}"), ABOUT, limit, pairs).rounds(33).messages(6_000)
     });
     let in_order = async |bench: &Bench| run(bench, QueueKind::Quorum, PREFETCH, ONE_HANDLER).await;
     let others = [
         Row::compare("consume/in-order/quorum", IN_ORDER, Measure::FOR_INFORMATION, in_order)
             .messages(6_000),
-        Row::compare("consume/defaults", DEFAULTS, Measure::FOR_INFORMATION, defaults)
-            .rounds(9)
+        Row::compare("consume/defaults", DEFAULTS, Measure::throughput_at_least(0.85), defaults)
+            .rounds(25)
             .messages(3_000),
         Row::compare("distance/consume", DEFAULTS, Measure::FOR_INFORMATION, defaults)
             .messages(2_000)

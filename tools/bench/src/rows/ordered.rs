@@ -37,13 +37,15 @@ impl Event for Keyed {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let row = |name, about, prefetch, handlers| {
+    let row = |name, about, limit, prefetch, handlers| {
         let pairs = async move |bench: &Bench| run(bench, prefetch, handlers).await;
-        Row::compare(name, about, Measure::FOR_INFORMATION, pairs).messages(4_000)
+        Row::compare(name, about, Measure::throughput_at_least(limit), pairs)
+            .rounds(17)
+            .messages(4_000)
     };
     vec![
-        row("consume/ordered", ABOUT, DEFAULT_PREFETCH, HANDLERS),
-        row("consume/by-key/quorum", MANY, PREFETCH, MANY_HANDLERS),
+        row("consume/ordered", ABOUT, 0.85, DEFAULT_PREFETCH, HANDLERS),
+        row("consume/by-key/quorum", MANY, 0.5, PREFETCH, MANY_HANDLERS),
     ]
 }
 

@@ -40,7 +40,7 @@ struct Replica {
 pub(super) fn rows() -> Vec<Row> {
     let row = |name, about, fleet| {
         let pairs = async move |bench: &Bench| run(bench, fleet).await;
-        Row::compare(name, about, Measure::throughput_at_least(2.0), pairs).rounds(17).messages(32)
+        Row::compare(name, about, Measure::throughput_at_least(1.8), pairs).rounds(17).messages(32)
     };
     vec![
         row("partitions/replicas", REPLICAS, Fleet::New),

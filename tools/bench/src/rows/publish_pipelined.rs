@@ -21,12 +21,12 @@ const IN_FLIGHT: usize = 1_000;
 pub(super) fn rows() -> Vec<Row> {
     let send_all = [
         (QueueKind::Classic, Measure::throughput_at_least(0.95)),
-        (QueueKind::Quorum, Measure::FOR_INFORMATION),
+        (QueueKind::Quorum, Measure::throughput_at_least(0.85)),
     ]
     .map(|(kind, limit)| {
         let pairs = async move |bench: &Bench| send_all(bench, kind).await;
         Row::compare(format!("publish/send_all/{kind}"), SEND_ALL, limit, pairs)
-            .rounds(9)
+            .rounds(17)
             .messages(8_000)
     });
     let quorum = async |bench: &Bench| self::send_all(bench, QueueKind::Quorum).await;

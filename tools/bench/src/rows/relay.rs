@@ -53,13 +53,9 @@ pub(super) fn rows() -> Vec<Row> {
         )
         .rounds(9)
         .messages(10_000),
-        Row::compare(
-            "relay/defaults/by-hand",
-            DEFAULTS,
-            Measure::FOR_INFORMATION,
-            defaults_against_baseline,
-        )
-        .messages(10_000),
+        Row::compare("relay/defaults/by-hand", DEFAULTS, at_least(0.85), defaults_against_baseline)
+            .rounds(17)
+            .messages(10_000),
         Row::compare(
             "distance/relay",
             DEFAULTS,

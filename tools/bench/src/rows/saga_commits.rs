@@ -19,7 +19,8 @@ const ABOUT: &str = "`run` of a saga with three transactional steps that each in
 const STEPS: usize = 3;
 
 pub(super) fn rows() -> Vec<Row> {
-    vec![Row::compare("saga/3-steps", ABOUT, Measure::FOR_INFORMATION, run).rounds(9).messages(100)]
+    let limit = Measure::throughput_at_least(0.6);
+    vec![Row::compare("saga/3-steps", ABOUT, limit, run).rounds(41).messages(100)]
 }
 
 async fn insert((): (), step: StepContext<SqlStr>, tx: &mut PostgresTx) -> Result<()> {

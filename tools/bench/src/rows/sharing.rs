@@ -56,7 +56,9 @@ pub(super) fn rows() -> Vec<Row> {
         ] {
             let (name, limit) = (format!("{prefix}/{name}"), Measure::throughput_at_least(limit));
             let run = async move |bench: &Bench| backlog(bench, handlers, work, against).await;
-            add(Row::compare(name, about, limit, run), near, far);
+            let row = Row::compare(name, about, limit, run);
+            // This limit has the smallest margin.
+            add(if matches!(against, PlainSqlx) { row.rounds(17) } else { row }, near, far);
         }
         let limit = Measure::time_at_most(1.1);
         add(Row::compare(format!("{prefix}/idle"), IDLE, limit, idle).rounds(12), 60, 30);

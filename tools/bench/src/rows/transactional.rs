@@ -47,12 +47,13 @@ pub(super) fn rows() -> Vec<Row> {
     // Five round trips against six give at most 1.2. Eight handlers wait for the pool instead.
     let saves_round_trip = Measure::throughput_at_least(1.1);
     vec![
-        row("exactly-once/8-handlers", ABOUT, limit, 8, Statements::Same).rounds(12).messages(600),
-        row("exactly-once/1-handler", ABOUT, limit, 1, Statements::Same).rounds(12).messages(200),
+        row("exactly-once/8-handlers", ABOUT, limit, 8, Statements::Same).rounds(25).messages(600),
+        row("exactly-once/1-handler", ABOUT, limit, 1, Statements::Same).rounds(41).messages(200),
         row("distance/exactly-once/8-handlers", ABOUT, limit, 8, Statements::Same)
             .messages(320)
             .at_distance(),
         row("distance/exactly-once/1-handler", ABOUT, saves_round_trip, 1, Statements::Same)
+            .rounds(15)
             .messages(50)
             .at_distance(),
         row("distance/exactly-once/unguarded", UNGUARDED, none, 8, Statements::Unguarded)
