@@ -21,7 +21,8 @@ pub enum NotifyOutcome {
     /// The step will check its condition after your commit, and before it can time out. The instance
     /// can still fail at another step, or be cancelled.
     InTime,
-    /// The step's condition already held, as when an event is delivered twice.
+    /// The step's condition already held. The event is a duplicate, or a second one that nothing will
+    /// act on, such as a second payment.
     AlreadyPassed,
     /// The wait has timed out, or the instance has failed or was cancelled. Nothing will act on the
     /// event: roll back, or undo its effect yourself.
