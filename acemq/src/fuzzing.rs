@@ -45,7 +45,7 @@ pub fn envelope(input: &[u8]) {
     // Compared as text, because NaN is not equal to itself.
     assert_eq!(format!("{again:?}"), format!("{:?}", properties.headers));
     let id = || received.envelope.id.clone();
-    check_texts(&for_queue("queue", properties, id, received.body.clone())).expect("it fits");
+    check_texts(&for_queue("queue", *properties, id, received.body.clone())).expect("it fits");
 }
 
 /// Follows the routing slip in a header table.

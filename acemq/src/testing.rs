@@ -52,7 +52,7 @@ use crate::{
     handler::{Message, Received, payload_of},
     outbox::{OutboxRecord, OutboxStore},
     runtime::store_call,
-    transport::{Delivery, Outgoing, Properties, SagaDelays},
+    transport::{Delivery, Outgoing, SagaDelays},
     util::clock::Clock,
 };
 
@@ -134,8 +134,14 @@ impl OutboxRecord {
         AnyFormat: Decode<T>,
     {
         let Outgoing { exchange, routing_key, properties, body, .. } = self.clone().into_outgoing();
-        let delivery =
-            Delivery { tag: 1, redelivered: false, exchange, routing_key, properties, body };
+        let delivery = Delivery {
+            tag: 1,
+            redelivered: false,
+            exchange,
+            routing_key,
+            properties: properties.into(),
+            body,
+        };
         decode(delivery, "test").await
     }
 }
@@ -174,7 +180,7 @@ impl<T> Message<T> {
             redelivered: false,
             exchange: "".into(),
             routing_key: "test".into(),
-            properties: Properties::default(),
+            properties: Box::default(),
             body: bytes::Bytes::new(),
         };
         Self::new(payload, Arc::new(Received::read(delivery, "test".into(), Clock::start())))

@@ -83,7 +83,7 @@ impl Shared {
             return tasks;
         }
         let read =
-            |Task { delivery, settler, key, .. }| (Arc::new(self.read(*delivery)), settler, key);
+            |Task { delivery, settler, key, .. }| (Arc::new(self.read(delivery)), settler, key);
         let deliveries: Vec<_> = tasks.into_iter().map(read).collect();
         let sources: Vec<_> = (deliveries.iter())
             .map(|(received, settler, _)| BatchSource {
@@ -116,11 +116,7 @@ impl Shared {
         let mut unsettled = Vec::new();
         for ((received, settler, key), source) in deliveries.iter().zip(&sources) {
             if source.token.is_unsettled() {
-                unsettled.push(Task::new(
-                    Box::new(received.delivery()),
-                    Arc::clone(settler),
-                    key.clone(),
-                ));
+                unsettled.push(Task::new(received.delivery(), Arc::clone(settler), key.clone()));
             } else {
                 self.dispatcher.done(key);
             }

@@ -25,7 +25,7 @@ use crate::{
 };
 
 pub(super) struct Task {
-    pub(super) delivery: Box<Delivery>,
+    pub(super) delivery: Delivery,
     pub(super) settler: Arc<dyn Settler>,
     pub(super) key: OrderKey,
     /// The client's suspect lock, if this message may crash the process.
@@ -37,7 +37,7 @@ pub(super) struct Task {
 }
 
 impl Task {
-    pub(super) fn new(delivery: Box<Delivery>, settler: Arc<dyn Settler>, key: OrderKey) -> Self {
+    pub(super) fn new(delivery: Delivery, settler: Arc<dyn Settler>, key: OrderKey) -> Self {
         Self { delivery, settler, key, suspect: None, left_batch: false, failures: 0 }
     }
 
@@ -390,10 +390,10 @@ mod tests {
             redelivered: false,
             exchange: "".into(),
             routing_key: "".into(),
-            properties: Properties::default(),
+            properties: Box::<Properties>::default(),
             body: Bytes::new(),
         };
-        Task::new(Box::new(delivery), Arc::new(Open(true)), OrderKey::Key(key.into()))
+        Task::new(delivery, Arc::new(Open(true)), OrderKey::Key(key.into()))
     }
 
     fn halt() -> Arc<Halt> {

@@ -59,7 +59,7 @@ pub(super) fn has_suspects(shared: &Shared) -> bool {
 pub(super) async fn isolate(
     shared: &Arc<Shared>,
     subscribed: &mut Subscribed,
-    first: (Screening, Box<Delivery>),
+    first: (Screening, Delivery),
     started: Instant,
 ) -> Result<bool, ConsumeEnd> {
     let Shared { cx, dispatcher, crashes, .. } = &**shared;
@@ -127,16 +127,16 @@ pub(super) async fn isolate(
 async fn collect(
     shared: &Shared,
     subscribed: &mut Subscribed,
-    first: (Screening, Box<Delivery>),
+    first: (Screening, Delivery),
     bound: Duration,
-) -> Result<Vec<(Screening, Box<Delivery>)>, ConsumeEnd> {
+) -> Result<Vec<(Screening, Delivery)>, ConsumeEnd> {
     let Shared { cx, crashes, .. } = shared;
     let note = |delivery: &Delivery| {
         if crashes.is_suspect(delivery) {
             *cx.client.last_suspect().lock() = Some(Instant::now());
         }
     };
-    let screen = |mut delivery: Box<Delivery>| {
+    let screen = |mut delivery: Delivery| {
         let screening = crashes.screen(&mut delivery, cx.client.clock());
         note(&delivery);
         (screening, delivery)

@@ -21,7 +21,7 @@ pub(super) struct Subscribed {
     /// Whether a prefetch has been searched for suspects.
     pub(super) is_screened: bool,
     /// A delivery whose ordering key has not been read yet.
-    pub(super) unkeyed: Option<Box<Delivery>>,
+    pub(super) unkeyed: Option<Delivery>,
 }
 
 impl Subscribed {
@@ -70,7 +70,7 @@ impl Subscribed {
     pub(super) async fn cancel(
         &mut self,
         deadline: Instant,
-        mut arrived: impl FnMut(Box<Delivery>),
+        mut arrived: impl FnMut(Delivery),
     ) -> Result<()> {
         self.paused = true;
         let channel = &mut self.channel;

@@ -37,7 +37,7 @@ enum PumpEnd {
     /// The desired state has changed, or shutdown has begun.
     Changed,
     /// This delivery may have crashed a process.
-    Flagged(Screening, Box<Delivery>),
+    Flagged(Screening, Delivery),
     Ended(ConsumeEnd),
 }
 

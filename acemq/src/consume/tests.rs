@@ -59,7 +59,7 @@ impl Fixture {
         };
         channel.settler().ack(delivery.tag);
         channel.close().await.unwrap();
-        *delivery
+        delivery
     }
 
     fn dead_letters(&self) -> String {
@@ -130,7 +130,7 @@ on_every_broker! {
         consumer.close().await.unwrap();
 
         assert_eq!(&dead.body[..], b"\"o-1\"");
-        let mut properties = dead.properties;
+        let mut properties = *dead.properties;
         let headers = std::mem::take(&mut properties.headers);
         let expected = Properties {
             priority,

@@ -56,7 +56,7 @@ impl Shared {
     /// Returns those whose copy failed.
     pub(super) async fn move_to_tail(&self, tasks: Vec<Task>) -> Vec<Task> {
         let try_move = async |task: Task| {
-            let received = self.read(Delivery::clone(&task.delivery));
+            let received = self.read(task.delivery.clone());
             let token = AckToken::new(self, &*task.settler, received.tag);
             let is_moved = token.move_to_tail(&received, false).await;
             (!is_moved).then_some(task)
@@ -101,7 +101,7 @@ impl Shared {
                 self.dispatcher.done(&key);
                 continue;
             }
-            let mut received = self.read(*delivery);
+            let mut received = self.read(delivery);
             received.envelope.attempt = received.envelope.attempt.saturating_add(failures);
             let received = Arc::new(received);
             let mut token = AckToken::new(&self, &*settler, received.tag);
@@ -208,7 +208,7 @@ impl WorkerSlot<'_> {
             _gauged: cx.meter.halted(),
         });
         let (settler, delivery) = (Arc::clone(self.settler), received.delivery());
-        let mut task = Task::new(Box::new(delivery), settler, self.key.clone());
+        let mut task = Task::new(delivery, settler, self.key.clone());
         if backoff.is_some() {
             task.failures = attempts;
         }

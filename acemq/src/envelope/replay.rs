@@ -72,7 +72,7 @@ mod tests {
             redelivered: false,
             exchange: "".into(),
             routing_key: "orders.new.dlq".into(),
-            properties: properties.clone(),
+            properties: properties.clone().into(),
             body: bytes::Bytes::new(),
         };
         if let Some(original) = Destination::of_queued(&delivery, "orders.new.dlq") {

@@ -24,7 +24,7 @@ pub(crate) struct Received {
     pub(crate) routing_key: SmallString,
     pub(crate) tag: u64,
     pub(crate) redelivered: bool,
-    pub(crate) properties: Properties,
+    pub(crate) properties: Box<Properties>,
     pub(crate) body: Bytes,
     pub(crate) clock: Clock,
     on_accept: Mutex<Option<Box<dyn OnAccept>>>,

@@ -121,7 +121,7 @@ impl<'de> Deserialize<'de> for QueuedMessage {
             redelivered: record.redelivered,
             exchange: record.exchange.into(),
             routing_key: record.routing_key.into(),
-            properties,
+            properties: properties.into(),
             body,
         };
         Ok(Self::new(record.queue.into(), record.position, delivery))

@@ -129,7 +129,7 @@ async fn check_publishing(client: &Client, queue: &str) -> Result<()> {
 /// The same message for the tail of `queue`. `CC` would route it to other queues as well, and the
 /// broker refuses another user's id.
 pub(super) fn republished(queue: &str, delivery: &Delivery, frame_max: Option<usize>) -> Outgoing {
-    let mut properties = Properties { user_id: None, ..delivery.properties.clone() };
+    let mut properties = Properties { user_id: None, ..Properties::clone(&delivery.properties) };
     for name in ["CC", "BCC", DELIVERY_COUNT, "x-acquired-count"] {
         properties.headers.others_mut().remove(name);
     }

@@ -508,7 +508,7 @@ fn matches(filter: impl Fn(&QueuedMessage) -> bool, message: &QueuedMessage) -> 
 
 fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing {
     let settings = &core.settings;
-    let mut properties = delivery.properties.clone();
+    let mut properties = (*delivery.properties).clone();
     let id = match properties.message_id.take().filter(|id| !id.is_empty()) {
         Some(id) => id,
         None => envelope::read(&properties.headers, ReadContext::default()).id,

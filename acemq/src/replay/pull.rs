@@ -153,7 +153,7 @@ impl Pull {
                     self.left = self.left.saturating_sub(1);
                     self.left_in_window -= 1;
                     self.current.delivered += 1;
-                    return Ok(Some(*delivery));
+                    return Ok(Some(delivery));
                 }
                 Ok(ConsumeEvent::Ended(end)) => {
                     self.reading = Reading::Over;

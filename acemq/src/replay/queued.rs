@@ -287,7 +287,8 @@ mod tests {
             properties: Properties {
                 content_type: content_type.map(str::to_owned).map(Into::into),
                 ..Properties::default()
-            },
+            }
+            .into(),
             body: Bytes::from_static(body),
         };
         QueuedMessage::new("q.dlq".into(), 1, delivery)

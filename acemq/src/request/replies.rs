@@ -276,7 +276,7 @@ impl Replies {
             match poll_fn(|context| source.poll_next(context)).await {
                 ConsumeEvent::Delivery(reply) => {
                     let tag = reply.tag;
-                    self.dispatch_reply(*reply);
+                    self.dispatch_reply(reply);
                     settler.ack(tag);
                 }
                 ConsumeEvent::Ended(end) => return end.to_string(),

@@ -104,7 +104,7 @@ impl Supervisor {
                 }
                 event = poll_fn(|context| subscribed.channel.poll_next(context)) => match event {
                     ConsumeEvent::Delivery(delivery) => {
-                        waiting.extend(self.receive(subscribed, *delivery).await?);
+                        waiting.extend(self.receive(subscribed, delivery).await?);
                     }
                     ConsumeEvent::Ended(end) => return Err(Lost::Channel(end)),
                 },

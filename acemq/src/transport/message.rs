@@ -52,6 +52,7 @@ pub(crate) struct Delivery {
     pub(crate) redelivered: bool,
     pub(crate) exchange: SmallString,
     pub(crate) routing_key: SmallString,
-    pub(crate) properties: Properties,
+    /// Boxed, because they are large, and move many times between the socket and the handler.
+    pub(crate) properties: Box<Properties>,
     pub(crate) body: Bytes,
 }

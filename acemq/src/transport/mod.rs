@@ -387,8 +387,7 @@ pub(crate) trait Settler: Send + Sync + fmt::Debug {
 
 #[derive(Debug)]
 pub(crate) enum ConsumeEvent {
-    /// Boxed, because it is large and is moved about twenty times before its handler runs.
-    Delivery(Box<Delivery>),
+    Delivery(Delivery),
     Ended(ConsumeEnd),
 }
 

@@ -76,7 +76,7 @@ impl Fixture {
         };
         channel.settler().ack(delivery.tag);
         channel.close().await.unwrap();
-        *delivery
+        delivery
     }
 
     async fn take_at(&self, step: &str) -> Delivery {

@@ -69,7 +69,7 @@ on_every_broker! {
         let onward = fixture.take_at("b").await;
         // The content encoding described the old body.
         let expected = Properties { content_encoding: None, ..expected(&arrived) };
-        assert_eq!(onward.properties, expected);
+        assert_eq!(*onward.properties, expected);
         assert_eq!(onward.body, "\"O-1\"");
         step.close().await.unwrap();
         fixture.mq.close().await.unwrap();
@@ -92,12 +92,12 @@ on_every_broker! {
         fixture.publish("a", arrived.clone(), " \"\\u006f-1\" ").await;
         let onward = fixture.take_at("b").await;
         assert_eq!(onward.body, " \"\\u006f-1\" ");
-        assert_eq!(onward.properties, expected(&arrived));
+        assert_eq!(*onward.properties, expected(&arrived));
 
         // A missing content type stays missing.
         arrived.content_type = None;
         fixture.publish("a", arrived.clone(), "\"o-1\"").await;
-        assert_eq!(fixture.take_at("b").await.properties, expected(&arrived));
+        assert_eq!(*fixture.take_at("b").await.properties, expected(&arrived));
         line.close().await.unwrap();
         fixture.mq.close().await.unwrap();
     }

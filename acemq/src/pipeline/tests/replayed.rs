@@ -17,7 +17,7 @@ use crate::{
 
 /// Republishes a dead letter to its queue with its attempts reset, as a replay does.
 async fn replay(mq: &Client, queue: &str, dead: Delivery) {
-    let mut properties = dead.properties;
+    let mut properties = *dead.properties;
     properties.headers.remove("x-acemq-error");
     properties.headers.insert("x-acemq-attempt".to_owned(), 1.into());
     properties.headers.insert("acemq-replayed-from".to_owned(), format!("{queue}.dlq").into());

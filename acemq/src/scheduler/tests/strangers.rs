@@ -79,7 +79,7 @@ impl Fixture {
                 panic!("the subscription ended")
             };
             if wanted(&delivery) {
-                break *delivery;
+                break delivery;
             }
         };
         channel.settler().ack(found.tag);

@@ -65,7 +65,7 @@ pub(crate) fn frame(input: &[u8]) {
         }
         Some(Payload::Content { properties, .. }) => {
             let length = properties_frame_len(&properties);
-            let once = written(properties);
+            let once = written(*properties);
             assert_eq!(once.len() + 8, length, "the length that is checked before writing");
             assert_eq!(properties_of(&once).map(written), Some(once));
         }
@@ -91,12 +91,12 @@ pub(crate) fn delivery(fields: &[u8]) -> Option<Delivery> {
     let mut assembly = Assembly::default();
     let (exchange, routing_key) = ("".into(), "queue".into());
     assembly.begin(Method::Deliver { tag: 1, redelivered: false, exchange, routing_key });
-    assembly.properties(0, properties).map(|delivery| *delivery)
+    assembly.properties(0, properties.into())
 }
 
 fn properties_of(content_header: &[u8]) -> Option<Properties> {
     match decode::read(2, content_header)? {
-        Payload::Content { properties, .. } => Some(properties),
+        Payload::Content { properties, .. } => Some(*properties),
         Payload::Method(_) | Payload::Body(_) => None,
     }
 }

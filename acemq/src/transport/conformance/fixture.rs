@@ -328,7 +328,7 @@ pub(super) async fn next(channel: &mut Channel) -> ConsumeEvent {
 
 pub(super) async fn delivery(channel: &mut Channel) -> Delivery {
     match next(channel).await {
-        ConsumeEvent::Delivery(delivery) => *delivery,
+        ConsumeEvent::Delivery(delivery) => delivery,
         ConsumeEvent::Ended(end) => panic!("the subscription ended: {end:?}"),
     }
 }

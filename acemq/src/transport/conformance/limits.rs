@@ -127,7 +127,7 @@ async fn properties_over_255_bytes_are_refused(fixture: Arc<Fixture>) {
     };
     let sent = fits.properties.clone();
     publish(&fixture.link, fits).await.unwrap();
-    assert_eq!(fixture.drain(&own).await[0].properties, sent);
+    assert_eq!(*fixture.drain(&own).await[0].properties, sent);
 }
 
 async fn arguments_over_frame_max_are_rejected(fixture: Arc<Fixture>) {

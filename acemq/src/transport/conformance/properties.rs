@@ -91,14 +91,14 @@ async fn all_properties_arrive_unchanged(fixture: Arc<Fixture>) {
     };
     let sent = Outgoing { properties: properties.clone(), ..message("", "", "body") };
     let arrived = through(&fixture, sent).await;
-    assert_eq!(arrived.properties, properties);
+    assert_eq!(*arrived.properties, properties);
     assert_eq!(arrived.body, "body");
     assert!(!arrived.redelivered);
 }
 
 async fn message_without_properties_arrives_bare(fixture: Arc<Fixture>) {
     let sent = Outgoing { properties: Properties::default(), ..message("", "", "bare") };
-    assert_eq!(through(&fixture, sent).await.properties, Properties::default());
+    assert_eq!(*through(&fixture, sent).await.properties, Properties::default());
 }
 
 async fn empty_nul_and_large_bodies_arrive_unchanged(fixture: Arc<Fixture>) {

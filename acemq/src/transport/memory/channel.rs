@@ -54,9 +54,7 @@ impl ConsumeChannel for MemoryChannel {
         let Some(next) = next else { return Poll::Pending };
         budget.made_progress();
         Poll::Ready(match next {
-            NextEvent::Delivery(tag, stored) => {
-                ConsumeEvent::Delivery(Box::new(delivery(tag, &stored)))
-            }
+            NextEvent::Delivery(tag, stored) => ConsumeEvent::Delivery(delivery(tag, &stored)),
             NextEvent::Ended(end) => {
                 self.ended = true;
                 ConsumeEvent::Ended(end)
@@ -139,7 +137,7 @@ fn delivery(tag: u64, stored: &Stored) -> Delivery {
         redelivered: stored.redelivered,
         exchange: message.exchange.clone(),
         routing_key: message.routing_key.clone(),
-        properties,
+        properties: properties.into(),
         body: message.body.clone(),
     }
 }

@@ -29,6 +29,7 @@ impl MemoryMessage {
 
     pub(crate) fn delivery(&self) -> Delivery {
         let Outgoing { exchange, routing_key, properties, body, .. } = (*self.message).clone();
+        let properties = Box::new(properties);
         Delivery { tag: 0, redelivered: self.redelivered, exchange, routing_key, properties, body }
     }
 

@@ -89,7 +89,7 @@ async fn next(channel: &mut Box<dyn ConsumeChannel>) -> ConsumeEvent {
 
 async fn delivery(channel: &mut Box<dyn ConsumeChannel>) -> Delivery {
     match next(channel).await {
-        ConsumeEvent::Delivery(delivery) => *delivery,
+        ConsumeEvent::Delivery(delivery) => delivery,
         ConsumeEvent::Ended(end) => panic!("the subscription ended: {end:?}"),
     }
 }

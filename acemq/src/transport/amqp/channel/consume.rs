@@ -54,7 +54,7 @@ pub(crate) async fn subscribe(
 struct AmqpConsume {
     inner: Arc<SubscriptionChannel>,
     /// A batch taken from the shared state under one lock.
-    taken: VecDeque<Box<Delivery>>,
+    taken: VecDeque<Delivery>,
     /// Whether `Ended` was returned.
     ended: bool,
 }

@@ -3,7 +3,10 @@
 use bytes::{Bytes, BytesMut};
 
 use super::decode::Method;
-use crate::transport::{Delivery, Properties};
+use crate::{
+    transport::{Delivery, Properties},
+    util::SmallString,
+};
 
 /// The most memory reserved on the strength of an announced body size.
 const MAX_PREALLOCATION: u64 = 1024 * 1024;
@@ -21,26 +24,25 @@ pub(crate) struct Assembly {
 
 #[derive(Debug)]
 struct Partial {
-    delivery: Box<Delivery>,
+    tag: u64,
+    redelivered: bool,
+    exchange: SmallString,
+    routing_key: SmallString,
+    /// The body's size and the properties, once the content header has come.
+    header: Option<(u64, Box<Properties>)>,
     body: Vec<u8>,
-    /// `None` until the properties have come.
-    size: Option<u64>,
 }
 
 impl Assembly {
     pub(crate) fn begin(&mut self, method: Method<'_>) {
         if let Method::Deliver { tag, redelivered, exchange, routing_key } = method {
             self.partial = Some(Partial {
-                delivery: Box::new(Delivery {
-                    tag,
-                    redelivered,
-                    exchange: exchange.as_ref().into(),
-                    routing_key: routing_key.as_ref().into(),
-                    properties: Properties::default(),
-                    body: Bytes::new(),
-                }),
+                tag,
+                redelivered,
+                exchange: exchange.as_ref().into(),
+                routing_key: routing_key.as_ref().into(),
+                header: None,
                 body: Vec::new(),
-                size: None,
             });
         }
     }
@@ -49,12 +51,9 @@ impl Assembly {
     pub(crate) fn properties(
         &mut self,
         size: u64,
-        properties: Properties,
-    ) -> Option<Box<Delivery>> {
-        if let Some(partial) = &mut self.partial {
-            partial.size = Some(size);
-            partial.delivery.properties = properties;
-        }
+        properties: Box<Properties>,
+    ) -> Option<Delivery> {
+        self.partial.as_mut()?.header = Some((size, properties));
         // Allocation is deferred, because most bodies fit one frame.
         if size > 0 {
             return None;
@@ -63,12 +62,12 @@ impl Assembly {
     }
 
     /// Adds a body frame. Returns the delivery once it is complete.
-    pub(crate) fn body(&mut self, part: &[u8]) -> Option<Box<Delivery>> {
+    pub(crate) fn body(&mut self, part: &[u8]) -> Option<Delivery> {
         let partial = self.partial.as_mut()?;
-        let size = partial.size?;
+        let &(size, _) = partial.header.as_ref()?;
         let whole = partial.body.is_empty() && part.len() as u64 == size;
-        if whole {
-            partial.delivery.body = keep(part, &mut self.page);
+        let body = if whole {
+            keep(part, &mut self.page)
         } else {
             if partial.body.is_empty() {
                 partial.body.reserve(size.min(MAX_PREALLOCATION) as usize);
@@ -77,9 +76,12 @@ impl Assembly {
             if (partial.body.len() as u64) < size {
                 return None;
             }
-            partial.delivery.body = std::mem::take(&mut partial.body).into();
-        }
-        self.partial.take().map(|partial| partial.delivery)
+            std::mem::take(&mut partial.body).into()
+        };
+        let Partial { tag, redelivered, exchange, routing_key, header, .. } =
+            self.partial.take()?;
+        let (_, properties) = header?;
+        Some(Delivery { tag, redelivered, exchange, routing_key, properties, body })
     }
 
     pub(crate) fn clear(&mut self) {

@@ -66,10 +66,9 @@ pub(crate) enum Method<'a> {
 }
 
 #[derive(Debug, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "read and taken apart at once: no box for each")]
 pub(crate) enum Payload<'a> {
     Method(Method<'a>),
-    Content { size: u64, properties: Properties },
+    Content { size: u64, properties: Box<Properties> },
     Body(&'a [u8]),
 }
 
@@ -143,10 +142,10 @@ impl<'a> Reader<'a> {
     }
 
     /// The properties in the order of their flags, from the highest bit down.
-    fn properties(&mut self) -> Option<Properties> {
+    fn properties(&mut self) -> Option<Box<Properties>> {
         let flags = self.u16()?;
         let has = |bit: u16| flags & (1 << bit) != 0;
-        let mut properties = Properties::default();
+        let mut properties = Box::<Properties>::default();
         macro_rules! read {
             ($($bit:literal $field:ident $read:ident)*) => {$(
                 if has($bit) {

@@ -486,7 +486,7 @@ fn message(arguments: &Arguments, properties: Properties, body: &[u8]) {
         properties: basic_properties(&properties),
     };
     let mut frames = vec![AMQPFrame::Method(channel, publish), AMQPFrame::Header(channel, header)];
-    reads(&frames[1], Payload::Content { size, properties: properties.clone() });
+    reads(&frames[1], Payload::Content { size, properties: properties.clone().into() });
     for part in body.chunks(120) {
         let frame = AMQPFrame::Body(channel, part.to_vec());
         reads(&frame, Payload::Body(part));

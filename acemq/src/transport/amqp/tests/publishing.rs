@@ -20,7 +20,7 @@ async fn published_message_arrives_unchanged() {
         verdict(send(&link, out.clone())).await.unwrap();
         let mut channel = subscribe(&link, &queue, 10).await;
         let ConsumeEvent::Delivery(delivery) = next(&mut channel).await else { panic!("ended") };
-        assert_eq!(delivery.properties, out.properties);
+        assert_eq!(*delivery.properties, out.properties);
         assert_eq!(delivery.body, out.body);
         assert_eq!(delivery.routing_key, queue);
         assert!(channel.settler().ack(delivery.tag));
@@ -231,7 +231,7 @@ async fn every_header_type_round_trips() {
             let ConsumeEvent::Delivery(delivery) = next(&mut channel).await else {
                 panic!("ended: {out:?}")
             };
-            assert_eq!(delivery.properties, out.properties);
+            assert_eq!(*delivery.properties, out.properties);
             channel.settler().ack(delivery.tag);
         }
         channel.close().await.unwrap();

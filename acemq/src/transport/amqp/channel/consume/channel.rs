@@ -50,7 +50,7 @@ pub(super) struct State {
     pub(super) out: BytesMut,
     /// Whether the driver knows that it has to write `out` and the acks.
     announced: bool,
-    pub(super) arrived: VecDeque<Box<Delivery>>,
+    pub(super) arrived: VecDeque<Delivery>,
     partial: Assembly,
     /// The task waiting for a delivery.
     pub(super) reader: Option<Waker>,
@@ -319,7 +319,7 @@ impl State {
         }
     }
 
-    fn take(&mut self, delivery: Option<Box<Delivery>>) {
+    fn take(&mut self, delivery: Option<Delivery>) {
         if let Some(delivery) = delivery.filter(|_| !self.closing) {
             self.arrived.push_back(delivery);
             self.wake();

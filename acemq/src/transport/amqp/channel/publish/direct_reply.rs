@@ -32,7 +32,7 @@ struct Inbox(Mutex<Arrived>);
 
 #[derive(Debug, Default)]
 struct Arrived {
-    replies: VecDeque<Box<Delivery>>,
+    replies: VecDeque<Delivery>,
     end: Option<ConsumeEnd>,
     reader: Option<Waker>,
 }
@@ -61,7 +61,7 @@ impl Listener {
         self.arriving.begin(method);
     }
 
-    pub(super) fn properties(&mut self, size: u64, properties: Properties) {
+    pub(super) fn properties(&mut self, size: u64, properties: Box<Properties>) {
         let whole = self.arriving.properties(size, properties);
         self.inbox.take(whole);
     }
@@ -79,7 +79,7 @@ impl Listener {
 }
 
 impl Inbox {
-    fn take(&self, reply: Option<Box<Delivery>>) {
+    fn take(&self, reply: Option<Delivery>) {
         if let Some(reply) = reply {
             let mut arrived = self.lock();
             arrived.replies.push_back(reply);

@@ -288,7 +288,7 @@ impl State {
     }
 
     /// Handles the content header of a returned message or a direct reply.
-    pub(super) fn on_content(&mut self, size: u64, properties: Properties) {
+    pub(super) fn on_content(&mut self, size: u64, properties: Box<Properties>) {
         match &mut self.listener {
             Some(listener) if self.returned.is_none() => listener.properties(size, properties),
             _ => self.take_return(&properties),

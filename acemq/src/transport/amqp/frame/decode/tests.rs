@@ -88,7 +88,7 @@ proptest! {
         message.properties = properties.clone();
         let frames = frames(&message, 4096);
         let size = body.len() as u64;
-        prop_assert_eq!(read(frames[1].0, &frames[1].1), Some(Payload::Content { size, properties }));
+        prop_assert_eq!(read(frames[1].0, &frames[1].1), Some(Payload::Content { size, properties: properties.into() }));
         let bodies: Vec<u8> = frames[2..].iter().flat_map(|(_, part)| part.clone()).collect();
         prop_assert_eq!(bodies, body);
     }
@@ -111,7 +111,7 @@ proptest! {
                 panic!("no properties");
             };
             prop_assert_eq!(&*properties.headers, &headers);
-            message.properties = properties;
+            message.properties = *properties;
         }
     }
 
