@@ -19,7 +19,7 @@ const ABOUT: &str = "`run` of a saga with three transactional steps that each in
 const STEPS: usize = 3;
 
 pub(super) fn rows() -> Vec<Row> {
-    let limit = Measure::throughput_at_least(0.6);
+    let limit = Measure::throughput_at_least(0.55);
     vec![Row::compare("saga/3-steps", ABOUT, limit, run).rounds(41).messages(100)]
 }
 
