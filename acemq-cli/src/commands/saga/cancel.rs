@@ -20,7 +20,7 @@ use crate::{
 /// Cancel an unfinished instance, so that a worker compensates its steps
 ///
 /// The instance must be between two attempts: waiting, due or in a retry delay. While a step is
-/// running, only the service can cancel it. Nothing can once its pivot may have happened.
+/// running, only the service can cancel it. Nothing can once its pivot has succeeded.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Cancel {
