@@ -22,7 +22,7 @@ pub(super) const ABOUT: &str = "the time from starting `acemq relay --listen` on
     process takes to connect with lapin and sqlx, in pairs";
 
 pub(super) const FIGURES: &[Figure] =
-    &[figure("time / time to connect", "", Some(1.0)), figure("time", "ms", None)];
+    &[figure("time / time to connect", "", Some(2.0)), figure("time", "ms", None)];
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
     let pairs = outbox::in_postgres(bench, async |outbox| {
