@@ -66,8 +66,11 @@ impl Latencies {
 pub(super) fn rows() -> Vec<Row> {
     vec![
         Row::new("relay/notify", NOTIFY, async |bench| run(bench, Signal::Notify).await)
+            .rounds(17)
             .messages(250),
-        Row::new("relay/wake", WAKE, async |bench| run(bench, Signal::Wake).await).messages(250),
+        Row::new("relay/wake", WAKE, async |bench| run(bench, Signal::Wake).await)
+            .rounds(17)
+            .messages(250),
     ]
 }
 

@@ -30,7 +30,7 @@ pub(super) fn rows() -> Vec<Row> {
     let row = |name| Row::compare(name, ABOUT, Measure::throughput_at_least(0.8), run);
     vec![
         row("exactly-once/tokio-postgres").rounds(12).messages(600),
-        row("distance/exactly-once/tokio-postgres").messages(320).at_distance(),
+        row("distance/exactly-once/tokio-postgres").rounds(17).messages(320).at_distance(),
     ]
 }
 

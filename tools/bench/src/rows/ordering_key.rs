@@ -42,7 +42,9 @@ pub(super) fn rows() -> Vec<Row> {
     vec![
         relay("relay/ordered", RELAY, at_least(0.75), Keys::Even).rounds(9).messages(10_000),
         relay("relay/hot-key", HOT_KEY, at_least(0.30), Keys::OneHot).messages(4_000),
-        Row::compare("exactly-once/ordered", END_TO_END, at_least(0.70), to_effect).messages(8_000),
+        Row::compare("exactly-once/ordered", END_TO_END, at_least(0.70), to_effect)
+            .rounds(17)
+            .messages(8_000),
     ]
 }
 

@@ -47,7 +47,7 @@ pub(super) fn rows() -> Vec<Row> {
     vec![
         row("portable/in-transaction", TRANSACTION, Mode::Transaction).rounds(9).messages(1_500),
         row("portable/idempotent", LEASE, Mode::Lease).rounds(9).messages(1_500),
-        Row::compare("portable/relay", RELAY, limit, relay).rounds(9).messages(6_000),
+        Row::compare("portable/relay", RELAY, limit, relay).rounds(17).messages(6_000),
     ]
 }
 

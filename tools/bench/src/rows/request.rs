@@ -41,7 +41,7 @@ pub(super) fn rows() -> Vec<Row> {
                 Measure::time_at_most(1.15),
                 pairs,
             )
-            .rounds(9)
+            .rounds(17)
             .messages(150)
         })
         .into()

@@ -48,7 +48,7 @@ pub(super) fn rows() -> Vec<Row> {
     let saves_round_trip = Measure::throughput_at_least(1.1);
     vec![
         row("exactly-once/8-handlers", ABOUT, limit, 8, Statements::Same).rounds(25).messages(600),
-        row("exactly-once/1-handler", ABOUT, limit, 1, Statements::Same).rounds(41).messages(200),
+        row("exactly-once/1-handler", ABOUT, limit, 1, Statements::Same).rounds(101).messages(200),
         row("distance/exactly-once/8-handlers", ABOUT, limit, 8, Statements::Same)
             .messages(320)
             .at_distance(),
