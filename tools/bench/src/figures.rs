@@ -107,7 +107,7 @@ pub(crate) fn all() -> Vec<Row> {
             ordered_memory::FIGURES,
             ordered_memory::run,
         )
-        .rounds(1)
+        .rounds(3)
         .messages(150_000),
         row(
             "republish/memory",
