@@ -77,7 +77,7 @@ impl Default for Options {
 /// Await the builder to connect now, or call [`Connect::lazy`] to connect on first use. If the broker
 /// may start later than the service, see [`Connect::wait_for_broker`]. By default,
 /// `amqps` verifies the broker's certificate against the system trust store. Change that with
-/// [`Connect::tls`] or URL parameters.
+/// `Connect::tls` or URL parameters.
 ///
 /// # URLs
 /// The format is `amqp[s]://user:password@host:port/vhost?name=value&…`. Percent-encode the user,
@@ -91,7 +91,7 @@ impl Default for Options {
 /// | `connection_timeout` | milliseconds for DNS lookup and TCP connect, capped by [`connect_timeout`](Connect::connect_timeout) |
 /// | `channel_max` | maximum channels per connection |
 /// | `frame_max` | maximum frame size in bytes, 4,096 to 1,048,576 (0 selects the maximum). 131,072 by default, capped by the broker's limit. RabbitMQ 4.2 requires at least 8,192 |
-/// | `auth_mechanism` | `plain` (default) or `external`: see [`Connect::external_login`] |
+/// | `auth_mechanism` | `plain` (default) or `external`: see `Connect::external_login` |
 /// | `cacertfile` | PEM file of CAs that replace the system trust store |
 /// | `certfile`, `keyfile` | PEM files of a client certificate and its key |
 /// | `verify` | `verify_peer` (default), or `verify_none` to skip verification |
