@@ -111,22 +111,11 @@ run_tests() {
     times=$times${2:+yes} run_profile "$1" "${filters[@]/#/-E}"
 }
 
-run_cargo_test() { cargo test | tee "$scratch/cargo-test"; }
-
-# Filters a list of tests. Only --all repeats, with all features, those that `cargo test` has passed.
-without_repeats() {
-    if [ "$tier" = all ]; then
-        cat
-    else
-        grep -vFf <(sed -n 's/^test \(.*\) \.\.\. ok$/test(=\1)/p' "$scratch/cargo-test")
-    fi
-}
-
 # Runs the tests of this tier that ./test has too, or with --invert-match the others.
 run_part() {
     local filters
     list_tests default >"$scratch/default" && list_tests "$tier" >"$scratch/tests" || return
-    mapfile -t filters < <(grep "$@" -xFf "$scratch/default" "$scratch/tests" | without_repeats | cut -d' ' -f2)
+    mapfile -t filters < <(grep "$@" -xFf "$scratch/default" "$scratch/tests" | cut -d' ' -f2)
     run_profile "$tier" "${filters[@]/#/-E}"
 }
 
