@@ -1,6 +1,6 @@
 # Alerts for services that use acemq, and for `acemq relay`.
 #
-# Each rule groups by namespace and job, so the replicas of a service raise one alert. Every replica
+# The rules group by namespace and job, so the replicas of a service raise one alert. Every replica
 # reports the whole outbox or saga table, so those gauges take max instead of sum.
 groups:
   - name: acemq-health
@@ -105,17 +105,32 @@ groups:
         for: 30s
         labels: { severity: warning }
         annotations:
-          summary: "Instances of {{ $labels.saga }} keep failing at a step. Run acemq saga list --retrying."
+          summary: "Instances of {{ $labels.saga }} keep failing at a step, or were asked to wait long. Run acemq saga list --retrying."
 
       # The short window is for a busy saga, and the long one for a quiet saga. Cancelled and abandoned
       # instances count neither as failures nor as successes.
+      #
+      # A declined card ends at once, but a success can end hours later and in another job. So this rule
+      # adds up all jobs, and counts a rise in waiting instances as successes.
       - alert: AcemqSagaFailing
         expr: |
-          (sum by (namespace, job, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out"}[5m])) >= 10)
-            / sum by (namespace, job, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out|none"}[5m])) > 0.9
+          (
+            (sum by (namespace, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out"}[5m])) >= 10)
+              / sum by (namespace, saga) (
+                increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out|none"}[5m])
+                or max by (namespace, saga) (acemq_saga_instances{status="waiting"})
+                  - min by (namespace, saga) (min_over_time(acemq_saga_instances{status="waiting"}[5m])) > 0
+              ) > 0.9
+          )
           or
-          (sum by (namespace, job, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out"}[1h])) >= 10)
-            / sum by (namespace, job, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out|none"}[1h])) > 0.9
+          (
+            (sum by (namespace, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out"}[1h])) >= 10)
+              / sum by (namespace, saga) (
+                increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out|none"}[1h])
+                or max by (namespace, saga) (acemq_saga_instances{status="waiting"})
+                  - min by (namespace, saga) (min_over_time(acemq_saga_instances{status="waiting"}[1h])) > 0
+              ) > 0.9
+          )
         for: 2m
         labels: { severity: critical }
         annotations:

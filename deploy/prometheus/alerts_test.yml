@@ -5,6 +5,53 @@ rule_files: [alerts.yml]
 evaluation_interval: 15s
 
 tests:
+  # Add the series of each new rule here.
+  - name: a healthy day with declined cards, waits overnight, web and worker jobs, and a deploy at noon
+    interval: 1m
+    input_series:
+      - { series: 'up{job="web",instance="web",library="acemq",lifetime="service"}', values: 1x1440 }
+      - { series: 'up{job="worker",instance="old",library="acemq",lifetime="service"}', values: 1x718 0 stale }
+      - { series: 'up{job="worker",instance="new",library="acemq",lifetime="service"}', values: _x717 0 1x722 }
+      # One card in ten is declined at once, in the web job. The warehouse works from 8:00 to 20:00.
+      - { series: 'acemq_saga_ended_total{job="web",instance="web",saga="order",outcome="compensated",cause="refused"}', values: 0+3x1440 }
+      - { series: 'acemq_saga_ended_total{job="worker",instance="old",saga="order",outcome="completed",cause="none"}', values: 0x479 0+54x239 stale }
+      - { series: 'acemq_saga_ended_total{job="worker",instance="new",saga="order",outcome="completed",cause="none"}', values: _x718 0 0 0+54x479 25920x240 }
+      - { series: 'acemq_saga_instances{job="worker",instance="old",saga="order",status="waiting"}', values: 6480+27x479 19440-27x239 stale }
+      - { series: 'acemq_saga_instances{job="worker",instance="new",saga="order",status="waiting"}', values: _x718 NaN 12987-27x480 0+27x240 }
+      # A quiet saga in one job, whose successes wait all day and through the deploy.
+      - { series: 'acemq_saga_ended_total{job="worker",instance="old",saga="preorder",outcome="compensated",cause="refused"}', values: 0+0.3x719 stale }
+      - { series: 'acemq_saga_ended_total{job="worker",instance="new",saga="preorder",outcome="compensated",cause="refused"}', values: _x718 0 0 0+0.3x720 }
+      - { series: 'acemq_saga_instances{job="worker",instance="old",saga="preorder",status="waiting"}', values: 0+3x719 stale }
+      - { series: 'acemq_saga_instances{job="worker",instance="new",saga="preorder",status="waiting"}', values: _x718 2154+3x722 }
+      # A saga that never waits, and whose successes end in the other job.
+      - { series: 'acemq_saga_ended_total{job="web",instance="web",saga="top-up",outcome="compensated",cause="refused"}', values: 0+3x1440 }
+      - { series: 'acemq_saga_ended_total{job="worker",instance="old",saga="top-up",outcome="completed",cause="none"}', values: 0+27x719 stale }
+      - { series: 'acemq_saga_ended_total{job="worker",instance="new",saga="top-up",outcome="completed",cause="none"}', values: _x718 0 0 0+27x720 }
+      # The other rules. Those for rare events have no series on such a day.
+      - { series: 'acemq_saga_store_up{job="worker",instance="old",saga="order"}', values: 1x719 stale }
+      - { series: 'acemq_saga_store_up{job="worker",instance="new",saga="order"}', values: _x718 1x722 }
+      - { series: 'acemq_outbox_store_up{job="worker",instance="old",outbox="o"}', values: 1x719 stale }
+      - { series: 'acemq_outbox_store_up{job="worker",instance="new",outbox="o"}', values: _x718 1x722 }
+      - { series: 'acemq_saga_instances{job="worker",instance="new",saga="order",status="unresolved"}', values: _x718 0x722 }
+      - { series: 'acemq_saga_halted{job="worker",instance="new",saga="order"}', values: _x718 0x722 }
+      - { series: 'acemq_saga_retrying{job="worker",instance="new",saga="order"}', values: _x718 0x722 }
+      - { series: 'acemq_outbox_oldest_age{job="worker",instance="new",outbox="o"}', values: _x718 0 0 70 1x719 }
+      - { series: 'acemq_outbox_stuck{job="worker",instance="new",outbox="o"}', values: _x718 0x722 }
+      - { series: 'acemq_connections{job="worker",instance="new",state="recovering"}', values: _x718 1 0x721 }
+      - { series: 'acemq_connections{job="worker",instance="new",state="blocked"}', values: _x718 0x722 }
+      - { series: 'acemq_components{job="worker",instance="new",kind="consumer",name="q",status="down"}', values: _x718 1 1 0x720 }
+      - { series: 'acemq_components{job="worker",instance="new",kind="consumer",name="q",status="degraded"}', values: _x718 0x99 1x2 0x619 }
+      - { series: 'acemq_consume_waiting_for_store{job="worker",instance="new",queue="q"}', values: _x718 1 0x721 }
+      - { series: 'acemq_consume_stalled{job="worker",instance="new",queue="q"}', values: _x718 0x99 1x2 0x619 }
+      - { series: 'acemq_consume_halted{job="worker",instance="new",queue="q"}', values: _x718 0x722 }
+      - { series: 'acemq_consume_stopped{job="worker",instance="new",queue="q"}', values: _x718 0x722 }
+      - { series: 'acemq_schedule_total{job="worker",instance="new",outcome="delivered"}', values: _x718 1+60x722 }
+      - { series: 'acemq_schedule_lag_bucket{job="worker",instance="new",le="1"}', values: _x718 1+59x722 }
+      - { series: 'acemq_schedule_lag_bucket{job="worker",instance="new",le="30"}', values: _x718 1+60x722 }
+      - { series: 'acemq_schedule_lag_bucket{job="worker",instance="new",le="+Inf"}', values: _x718 1+60x722 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 1d, exp_samples: [] }
+
   - name: healthy replicas with scheduled records, a short reconnect and a rolling deploy
     interval: 1m
     input_series:
@@ -168,6 +215,21 @@ tests:
         exp_samples:
           - { labels: '{saga="burst"}', value: 1 }
           - { labels: '{saga="quiet"}', value: 1 }
+
+  - name: a revoked API key while earlier orders wait, and a broken webhook
+    interval: 1m
+    input_series:
+      - { series: 'acemq_saga_ended_total{job="web",instance="a",saga="key",outcome="compensated",cause="refused"}', values: 0+3x29 90+30x10 }
+      - { series: 'acemq_saga_instances{job="worker",instance="b",saga="key",status="waiting"}', values: 0+27x29 810x10 }
+      - { series: 'acemq_saga_ended_total{job="worker",instance="b",saga="webhook",outcome="compensated",cause="timed_out"}', values: 0x29 0+30x10 }
+      - { series: 'acemq_saga_instances{job="worker",instance="b",saga="webhook",status="waiting"}', values: 0+30x29 900x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 30m, exp_samples: [] }
+      - expr: *failing
+        eval_time: 38m
+        exp_samples:
+          - { labels: '{saga="key"}', value: 1 }
+          - { labels: '{saga="webhook"}', value: 1 }
 
   - name: declined cards across a restart, cancellations, a few failures at night and an idle saga
     interval: 1m
