@@ -11,11 +11,11 @@ use acemq_sql::{
     SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
 };
 use anyhow::{Context as _, Result, bail, ensure};
-use sqlx::{MySql, Pool, Postgres, Sqlite};
+use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, parcels, portable,
+    DEADLINE, couriers, own_commit, parcels, portable,
     service::{
         self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, TYPES, emit,
     },
@@ -151,6 +151,7 @@ async fn databases() -> Result<()> {
 async fn portable_tables() -> Result<()> {
     let postgres = PostgresDatabase::create().await;
     portable::leave(postgres.url(), "").await?;
+    portable::leave_own_commit(postgres.url(), "").await?;
     save("portable.sql", &mut pg_dump(postgres.url()))
 }
 
@@ -160,7 +161,10 @@ fn pg_dump(url: &str) -> Command {
     dump
 }
 
-async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Result<()> {
+async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Result<()>
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+{
     let pool = Pool::<DB>::connect(url).await?;
     let mq = acemq::connect(format!("memory://{name}")).client_name("shop").await?;
     fill_keys_and_checkpoints(&pool).await?;
@@ -173,6 +177,8 @@ async fn write<DB: SqlDatabase>(name: &str, url: &str, dump: &mut Command) -> Re
     service::strand(&pool).await?;
     visits::leave(&pool, &mq, "").await?;
     parcels::leave(&pool, "").await?;
+    couriers::leave(&pool, "").await?;
+    own_commit::leave(&pool, "").await?;
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;
     save(name, dump)

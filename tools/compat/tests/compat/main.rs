@@ -2,7 +2,9 @@
 
 mod api;
 mod broker;
+mod couriers;
 mod generate;
+mod own_commit;
 mod parcels;
 mod paths;
 mod portable;
@@ -31,6 +33,7 @@ const FOURTH: &str = "c7b16ed";
 const FIFTH: &str = "4076cc45";
 const SIXTH: &str = "b6ffca6a";
 const SEVENTH: &str = "5b9af1f5";
+const EIGHTH: &str = "c33b479a";
 
 fn released(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(name)

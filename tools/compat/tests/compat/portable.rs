@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use acemq::{
     Client, Consumer, FailedRecord, IdempotencyStore as _, Json, Message, OutboxRecord,
-    OutboxRelay, OutboxStore as _,
+    OutboxRelay, OutboxStore as _, TransactionClaim, TransactionalStore as _,
     consume::Router,
     portable::{Database, PortableInbox, PortableOutbox, Tx},
 };
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use testkit::eventually;
 
 use self::client::Postgres;
 use crate::{
-    DEADLINE,
+    DEADLINE, own_commit,
     service::{self, DECADES, KEYS, TYPES, emit, receive},
 };
 
@@ -39,6 +39,23 @@ pub(crate) async fn finish(url: &str, prefix: &str) -> Result<()> {
     check_inbox(&database, &mq, prefix).await?;
     drain_outbox(&database, &mq, prefix).await?;
     Ok(mq.close().await?)
+}
+
+/// Leaves the row of a handler that has committed by itself. It follows [`leave`].
+pub(crate) async fn leave_own_commit(url: &str, prefix: &str) -> Result<()> {
+    let inbox = PortableInbox::new(client::database(url)).retention(DECADES);
+    let claim = inbox.begin(&own_commit::key(prefix), DEADLINE).await?;
+    let TransactionClaim::Owned { mut transaction, hold } = claim else { bail!("the key exists") };
+    transaction.execute("COMMIT", &[]).await?;
+    drop(transaction);
+    inbox.roll_back(hold).await;
+    Ok(())
+}
+
+pub(crate) async fn finish_own_commit(url: &str, prefix: &str) -> Result<()> {
+    let mq = connect().await?;
+    let consumer = subscribe(&client::database(url), &mq).await?;
+    own_commit::expect_parked(&mq, consumer, prefix).await
 }
 
 async fn connect() -> Result<Client> {

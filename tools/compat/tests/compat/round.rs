@@ -11,11 +11,11 @@ use acemq_sql::{
     SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
 };
 use anyhow::{Result, ensure};
-use sqlx::{MySql, Pool, Postgres, Sqlite};
+use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::eventually;
 
 use crate::{
-    DEADLINE, parcels, portable,
+    DEADLINE, couriers, own_commit, parcels, portable,
     service::{self, DECADES, KEYS, Order, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TYPES, order},
     visits,
 };
@@ -84,7 +84,10 @@ async fn pipeline(mq: &Client) -> Result<()> {
     Ok(pipeline.close().await?)
 }
 
-async fn tables<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Result<()> {
+async fn tables<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Result<()>
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+{
     let keys = SqlIdempotency::new(pool.clone());
     keys.create_table_if_absent().await?;
     idempotency(round, mq, keys).await?;
@@ -106,17 +109,23 @@ async fn tables<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Re
     sagas(round, mq, pool).await?;
     if let Some(before) = round.checked_sub(1) {
         visits::finish(pool, mq, &format!("{before}-")).await?;
+        couriers::finish(pool, &format!("{before}-")).await?;
+        own_commit::finish(pool, mq, &format!("{before}-")).await?;
         parcels::finish(pool, &format!("{before}-")).await?;
     }
     visits::leave(pool, mq, &format!("{round}-")).await?;
+    couriers::leave(pool, &format!("{round}-")).await?;
+    own_commit::leave(pool, &format!("{round}-")).await?;
     parcels::leave(pool, &format!("{round}-")).await
 }
 
 async fn portable_tables(round: u32, url: &str) -> Result<()> {
     if let Some(before) = round.checked_sub(1) {
         portable::finish(url, &format!("{before}-")).await?;
+        portable::finish_own_commit(url, &format!("{before}-")).await?;
     }
-    portable::leave(url, &format!("{round}-")).await
+    portable::leave(url, &format!("{round}-")).await?;
+    portable::leave_own_commit(url, &format!("{round}-")).await
 }
 
 /// The messages of the earlier rounds are duplicates.

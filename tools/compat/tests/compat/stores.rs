@@ -15,13 +15,14 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqli
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, FIFTH, FIRST, FOURTH, SEVENTH, SIXTH, THIRD, parcels, portable, released,
+    DEADLINE, EIGHTH, FIFTH, FIRST, FOURTH, SEVENTH, SIXTH, THIRD, couriers, own_commit, parcels,
+    portable, released,
     service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, TYPES, receive},
     visits,
 };
 
-/// The releases that have database dumps.
-const RELEASES: [&str; 6] = [FIRST, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
+/// The releases that have database dumps, oldest first.
+const RELEASES: [&str; 7] = [FIRST, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH];
 
 #[tokio::test]
 async fn stored_work_finishes_on_sqlite() -> Result<()> {
@@ -56,10 +57,16 @@ async fn stored_work_finishes_on_mariadb() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn stored_work_finishes_in_portable_tables() -> Result<()> {
-    let database = PostgresDatabase::create().await;
-    let dump = fs::read_to_string(released(SEVENTH, "portable.sql"))?;
-    run_script::<Postgres>(database.url(), dump).await?;
-    portable::finish(database.url(), "").await
+    for release in [SEVENTH, EIGHTH] {
+        let database = PostgresDatabase::create().await;
+        let dump = fs::read_to_string(released(release, "portable.sql"))?;
+        run_script::<Postgres>(database.url(), dump).await?;
+        portable::finish(database.url(), "").await.context(release)?;
+        if release == EIGHTH {
+            portable::finish_own_commit(database.url(), "").await?;
+        }
+    }
+    Ok(())
 }
 
 /// The rollback tests run only the previous release, but a service may also upgrade from 0.1.3.
@@ -102,8 +109,10 @@ async fn upgrade<DB: SqlDatabase>(release: &str, dump: &str, url: &str) -> Resul
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
-    if release == SEVENTH {
-        // Its dumps have only the table whose format it changed.
+    let position = |commit: &str| RELEASES.iter().position(|known| *known == commit);
+    let is_at_least = |oldest: &str| position(release) >= position(oldest);
+    if is_at_least(SEVENTH) {
+        // These dumps have only the tables whose format has changed.
         run_script::<DB>(url, fs::read_to_string(released(SIXTH, dump))?).await?;
         run_script::<DB>(url, "DROP TABLE acemq_saga".to_owned()).await?;
     }
@@ -113,24 +122,28 @@ where
     let mq = acemq::connect(format!("memory://{release}-{dump}")).await?;
     service::declare(&mq).await?;
     outbox(&pool, &mq).await?;
-    if release != FIRST {
+    if is_at_least(THIRD) {
         ordered_outbox(&pool, &mq).await?;
         timers(&pool, &mq).await?;
     }
-    if [FOURTH, FIFTH, SIXTH, SEVENTH].contains(&release) {
+    if is_at_least(FOURTH) {
         named_timers(&pool, &mq).await?;
         step_in_doubt(&pool).await?;
     }
-    if [FIFTH, SIXTH, SEVENTH].contains(&release) {
+    if is_at_least(FIFTH) {
         stranded_saga(&pool).await?;
         typed_inbox(&pool, &mq).await?;
     }
-    if [SIXTH, SEVENTH].contains(&release) {
+    if is_at_least(SIXTH) {
         causes(&pool, &mq).await?;
         visits::finish(&pool, &mq, "").await?;
     }
-    if release == SEVENTH {
+    if is_at_least(SEVENTH) {
         parcels::finish(&pool, "").await?;
+    }
+    if is_at_least(EIGHTH) {
+        couriers::finish(&pool, "").await?;
+        own_commit::finish(&pool, &mq, "").await?;
     }
     sagas(&pool, &mq).await?;
     idempotency(&pool, &mq).await?;
