@@ -38,6 +38,11 @@ pub trait IdempotencySyntax: Syntax {
         " RETURNING 1".to_owned()
     }
 
+    /// The table of [`IdempotencySql::set_tags`].
+    fn table_after_handler(&self) -> String {
+        self.table_by_primary_key()
+    }
+
     /// The upsert clause that confirms an existing row.
     fn or_confirm(&self) -> &'static str {
         "ON CONFLICT (message_id) DO UPDATE SET state = EXCLUDED.state, \
@@ -65,7 +70,7 @@ pub(crate) struct IdempotencySql {
     pub(crate) confirm: Arc<str>,
     /// `$1` keys, `$2` retention, [`TAG`]. Skips keys that have no row.
     pub(crate) confirm_batch: Arc<str>,
-    /// `$1` keys, [`TAG`]. Changes only confirmations.
+    /// `$1` keys, on MySQL `$2` the database of their claim, [`TAG`]. Changes only confirmations.
     pub(crate) set_tags: Arc<str>,
     /// `$1` key, `$2` token.
     pub(crate) release: Arc<str>,
@@ -122,7 +127,7 @@ impl IdempotencySql {
             .into(),
             set_tags: format!(
                 "UPDATE {} SET claimed_by = {TAG} WHERE state = 'CONFIRMED' AND {}",
-                syntax.table_by_primary_key(),
+                syntax.table_after_handler(),
                 syntax.in_list("message_id")
             )
             .into(),
@@ -140,7 +145,7 @@ impl IdempotencySql {
 /// The statements of a claim in a transaction.
 #[derive(Debug)]
 pub struct ClaimSql {
-    /// Bound by `TransactionDialect::claim_row`.
+    /// Bound by `TransactionDialect::claim_row`. Returns 1 if the key was new, and on MySQL the database.
     pub(crate) insert: Arc<str>,
     /// Bound by `TransactionDialect::lock_row`.
     pub(crate) select: Arc<str>,
@@ -152,7 +157,7 @@ pub struct ClaimSql {
 /// The statements that claim several keys.
 #[derive(Debug)]
 pub struct BatchClaimSql {
-    /// Bound by `TransactionDialect::claim_rows`.
+    /// Bound by `TransactionDialect::claim_rows`. Returns the new keys, and on MySQL the database.
     pub(crate) insert: Arc<str>,
     /// `$1` keys. Returns the [`ConfirmedColumns`] of those that are confirmed and have not expired.
     pub(crate) confirmed: Arc<str>,

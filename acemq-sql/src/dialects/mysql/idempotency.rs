@@ -28,6 +28,12 @@ impl IdempotencySyntax for MySqlSyntax<'_> {
         format!("; SELECT 1 FROM {} WHERE message_id = $1 AND claimed_by = $2", self.table())
     }
 
+    // The handler may have selected another database with `USE`.
+    fn table_after_handler(&self) -> String {
+        let database = if self.table.schema().is_some() { "" } else { "`$2`." };
+        format!("{database}{}", self.table_by_primary_key())
+    }
+
     fn or_confirm(&self) -> &'static str {
         "ON DUPLICATE KEY UPDATE state = VALUES(state), claimed_by = VALUES(claimed_by), \
          recorded_at = VALUES(recorded_at), expires_at = VALUES(expires_at)"

@@ -2,8 +2,10 @@
 
 use crate::sql::statement::{Statement, Value, fill};
 
+/// A placeholder between backticks stands for an identifier.
 pub(super) fn with_values(statement: &Statement) -> String {
     fill(&statement.sql, |number, sql| match statement.values.get(number.wrapping_sub(1)) {
+        Some(Value::Text(name)) if sql.ends_with('`') => sql.push_str(&name.replace('`', "``")),
         Some(Value::Text(text)) => sql.push_str(&literal(text)),
         Some(Value::Integer(integer)) => sql.push_str(&integer.to_string()),
         Some(Value::List(list)) => {

@@ -141,7 +141,7 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
         // that could hide recent commits from the handler. Only the token identifies a new row,
         // because sqlx counts matched rows. The commit replaces it with the tag.
         insert: format!(
-            "{}; SELECT 1 FROM {t} WHERE message_id = $1 AND claimed_by = $2 FOR UPDATE",
+            "{}; SELECT claimed_by <=> $2, DATABASE() FROM {t} WHERE message_id = $1 FOR UPDATE",
             with_lock_timeout(layout, "$4", &insert)
         )
         .into(),
@@ -170,9 +170,10 @@ pub(super) fn batch_claim_sql(
     let insert = with_lock_timeout(layout, "$2", &insert);
     let by_key = format!("{t} FORCE INDEX (PRIMARY)");
     let columns = ConfirmedColumns { key: &cast("message_id"), tag: &cast("claimed_by") };
-    let select = format!("SELECT {columns} FROM {by_key} WHERE message_id IN ($1)");
-    let owned = format!("{select} AND claimed_by = $4");
-    let confirmed = format!("{select} AND state = 'CONFIRMED' AND expires_at > {NOW}");
+    let listed = format!("FROM {by_key} WHERE message_id IN ($1)");
+    let owned = format!("SELECT {}, DATABASE() {listed} AND claimed_by = $4", cast("message_id"));
+    let confirmed =
+        format!("SELECT {columns} {listed} AND state = 'CONFIRMED' AND expires_at > {NOW}");
     if !in_transaction {
         let insert = format!("{READ_COMMITTED}{insert}; {owned}");
         return BatchClaimSql { insert: insert.into(), confirmed: confirmed.into() };

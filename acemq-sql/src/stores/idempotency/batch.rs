@@ -80,10 +80,10 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         let opening = self.transactions.open(&self.table, self.handler_timeout, &context).await?;
         let (mut connection, sql) = opening.connect().await?;
         match self.claim_batch_in(&mut connection, handlers, &sql, keys, wait).await {
-            Ok(found) => {
+            Ok((found, database)) => {
                 let owned = keys.iter().zip(&found).filter(|(_, found)| **found == KeyClaim::Owned);
                 let owned = Vec::from_iter(owned.map(|(key, _)| key));
-                let mut watched = Self::watch(&mut connection, &sql, &owned);
+                let mut watched = Self::watch(&mut connection, &sql, &owned, database);
                 if matches!(handlers, Handlers::InTurn) {
                     // A shared transaction refuses a handler's commit.
                     watched.clear();
@@ -98,7 +98,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         }
     }
 
-    /// Begins a transaction and confirms the absent keys in it.
+    /// Begins a transaction and confirms the absent keys in it. Also returns their database.
     async fn claim_batch_in(
         &self,
         connection: &mut D::Owned,
@@ -106,13 +106,13 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         sql: &IdempotencySql,
         keys: &[TypedKey],
         wait: Duration,
-    ) -> sqlx::Result<Vec<KeyClaim>> {
+    ) -> sqlx::Result<(Vec<KeyClaim>, Option<String>)> {
         match handlers {
             Handlers::One => connection.begin().await?,
             Handlers::InTurn => connection.begin_shared().await?,
         }
         if keys.is_empty() {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), None));
         }
         let (token, span) = (own_commit::token(), micros(self.retention));
         let rows = NewRows { keys: sorted(keys), state: CONFIRMED, token: &token, span };
@@ -123,7 +123,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         if let Some(lookup) = found.lookup(batch, keys) {
             found.confirmed = tags_of::<DB>(&connection.link().fetch(lookup).await?);
         }
-        Ok(keys.iter().map(|key| found.take(key)).collect())
+        let claims = keys.iter().map(|key| found.take(key)).collect();
+        Ok((claims, own_commit::database_of(&inserted)))
     }
 
     fn insert(&self, sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement {

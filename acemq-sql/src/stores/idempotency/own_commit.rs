@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::SqlIdempotency;
 use crate::{
-    connection::session::Session,
+    connection::{rows::Rows, session::Session},
     database::{DialectOf, SqlDatabase, limits::TransactionLimits as _},
     sql::{
         idempotency::{
@@ -40,18 +40,25 @@ pub(super) fn first_tag<DB: SqlDatabase>(key: &TypedKey) -> &str {
     if DialectOf::<DB>::COMMITS_IMPLICITLY { UNFINISHED } else { key.tag().unwrap_or_default() }
 }
 
+/// The database in which a claim has inserted, if our commit must write there again. Only the session
+/// knows it, because a pool's hooks can select any.
+pub(super) fn database_of<DB: SqlDatabase>(inserted: &Rows<DB>) -> Option<String> {
+    inserted.first().filter(|_| DialectOf::<DB>::COMMITS_IMPLICITLY)?.text(1)
+}
+
 impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     /// Follows the claim of `owned`. Returns the keys to mark if the handler ends the transaction.
     pub(super) fn watch(
         connection: &mut D::Owned,
         sql: &IdempotencySql,
         owned: &[&TypedKey],
+        database: Option<String>,
     ) -> Vec<String> {
         let keys = Vec::from_iter(owned.iter().map(|key| key.key().to_owned()));
         if !DialectOf::<DB>::COMMITS_IMPLICITLY || keys.is_empty() {
             return keys;
         }
-        let finish = Statement::new(&sql.set_tags).list(keys);
+        let finish = Statement::new(&sql.set_tags).list(keys).text(database.unwrap_or_default());
         connection.send_with_commit(with_tags(finish, &sql.is_listed, owned.iter().copied()));
         Vec::new()
     }

@@ -25,7 +25,8 @@ use crate::{
 
 /// The state of a key before this claim. An expired key counts as `Nothing`.
 enum Found {
-    Nothing,
+    /// With the result of [`own_commit::database_of`].
+    Nothing(Option<String>),
     /// With its tag.
     Confirmed(Option<String>),
     Claimed,
@@ -64,8 +65,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
                 },
             };
             return Ok(match found {
-                Found::Nothing => {
-                    let watched = Self::watch(&mut connection, &sql, &[typed]);
+                Found::Nothing(database) => {
+                    let watched = Self::watch(&mut connection, &sql, &[typed], database);
                     let (transaction, hold) = opening.lend_with(connection, watched).await?;
                     Ok(TransactionClaim::Owned { transaction, hold })
                 }
@@ -140,8 +141,10 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         let planned = |statement: Statement| self.table.plan(statement, Planned::Inlined);
         connection.begin().await?;
         let insert = DialectOf::<DB>::claim_row(sql, key, own_commit::token(), retention, wait);
-        if connection.link().fetch(planned(insert.text(tag))).await?.is_one() {
-            return Ok(Found::Nothing);
+        let inserted = connection.link().fetch(planned(insert.text(tag))).await?;
+        let database = own_commit::database_of(&inserted);
+        if inserted.is_one() {
+            return Ok(Found::Nothing(database));
         }
         let select = DialectOf::<DB>::lock_row(sql, key, wait);
         let rows = connection.link().fetch(planned(select)).await?;
@@ -157,6 +160,6 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         if !row.confirmed {
             self.warn_about_takeover(key);
         }
-        Ok(Found::Nothing)
+        Ok(Found::Nothing(database))
     }
 }

@@ -18,6 +18,9 @@ mod mariadb {
     mod suite;
 }
 
+#[cfg(feature = "_mysql")]
+mod tenants;
+
 #[cfg(feature = "_postgres")]
 #[path = "."]
 mod postgres {
