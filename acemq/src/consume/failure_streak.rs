@@ -1,14 +1,14 @@
 //! Detects a handler that only fails, long before its retries end in dead letters.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeMap, HashSet},
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
 use tokio::time::Instant;
 
-use crate::{runtime::Condition, util::sync::Mutex};
+use crate::{envelope::Envelope, handler::HandlerContext, runtime::Condition, util::sync::Mutex};
 
 /// Fewer different messages may be at fault themselves. More would take too long if each one hangs.
 const MIN_MESSAGES: usize = 3;
@@ -22,9 +22,16 @@ const EXPIRY: Duration = Duration::from_secs(185);
 /// The transient failures since the last success. Shared by the members of a group.
 #[derive(Default)]
 pub(super) struct FailureStreak {
-    current: Mutex<Option<Streak>>,
-    /// Whether `current` is set. Lets the fast path skip the lock.
+    current: Mutex<Streaks>,
+    /// Whether `current` has a streak. Lets the fast path skip the lock.
     is_tracking: AtomicBool,
+}
+
+#[derive(Default)]
+struct Streaks {
+    of_consumer: Option<Streak>,
+    /// By the types of the consumer's router, so that publishers cannot add entries.
+    of_handlers: BTreeMap<String, Streak>,
 }
 
 struct Streak {
@@ -33,19 +40,46 @@ struct Streak {
     /// At most [`MIN_MESSAGES`].
     message_ids: HashSet<String>,
     last_reason: String,
+    /// Whether the last failure was a `retry_after`.
+    asked_to_wait: bool,
+}
+
+struct Finding {
+    summary: String,
+    reason: String,
+    advice: &'static str,
 }
 
 impl Streak {
     fn new() -> Self {
         let now = Instant::now();
-        Self { first: now, last: now, message_ids: HashSet::new(), last_reason: String::new() }
+        Self {
+            first: now,
+            last: now,
+            message_ids: HashSet::new(),
+            last_reason: String::new(),
+            asked_to_wait: false,
+        }
     }
 
-    fn extend(&mut self, message_id: &str, reason: &str) {
+    fn extend(&mut self, message_id: &str, reason: &str, delay: Option<Duration>) {
         self.last = Instant::now();
         reason.clone_into(&mut self.last_reason);
+        self.asked_to_wait = delay.is_some();
         if self.message_ids.len() < MIN_MESSAGES {
             self.message_ids.insert(message_id.to_owned());
+        }
+    }
+
+    fn finding(&self, messages: &str) -> Finding {
+        let (state, advice) = match self.asked_to_wait {
+            true => ("delayed, because the handler asked to wait", "each wait uses an attempt"),
+            false => ("failing", "check the latest deploy and what the handler calls"),
+        };
+        Finding {
+            summary: format!("{messages} is {state}"),
+            reason: self.last_reason.clone(),
+            advice,
         }
     }
 
@@ -60,40 +94,88 @@ impl Streak {
     }
 }
 
+impl Streaks {
+    fn remove_expired(&mut self) {
+        self.of_consumer.take_if(|streak| streak.is_expired());
+        self.of_handlers.retain(|_, streak| !streak.is_expired());
+    }
+
+    fn is_reported(&self) -> bool {
+        self.of_consumer.iter().chain(self.of_handlers.values()).any(Streak::is_reported)
+    }
+
+    /// One for each handler that only fails, or else one for the consumer as a whole.
+    fn findings(&self) -> Vec<Finding> {
+        let broken = self.of_handlers.iter().filter(|(_, streak)| streak.is_reported());
+        let mut findings: Vec<_> = broken
+            .map(|(name, streak)| streak.finding(&format!("every message of type {name}")))
+            .collect();
+        if findings.is_empty() {
+            let whole = self.of_consumer.as_ref().filter(|streak| streak.is_reported());
+            findings.extend(whole.map(|streak| streak.finding("every message")));
+        }
+        findings
+    }
+}
+
 impl FailureStreak {
-    pub(super) fn record_failure(&self, queue: &str, message_id: &str, reason: &str) {
+    /// `delay` is the handler's `retry_after`.
+    pub(super) fn record_failure(
+        &self,
+        cx: &HandlerContext,
+        envelope: &Envelope,
+        reason: &str,
+        delay: Option<Duration>,
+    ) {
         let mut current = self.current.lock();
         self.is_tracking.store(true, Ordering::Relaxed);
-        current.take_if(|streak| streak.is_expired());
-        let streak = current.get_or_insert_with(Streak::new);
-        let was_reported = streak.is_reported();
-        streak.extend(message_id, reason);
-        let is_reported = streak.is_reported();
+        current.remove_expired();
+        let was_reported = current.is_reported();
+        current.of_consumer.get_or_insert_with(Streak::new).extend(envelope.id(), reason, delay);
+        if let Some(name) = handler_type(cx, envelope) {
+            let streak = current.of_handlers.entry(name.to_owned()).or_insert_with(Streak::new);
+            streak.extend(envelope.id(), reason, delay);
+        }
+        if was_reported {
+            return;
+        }
+        let findings = current.findings();
         drop(current);
-        if is_reported && !was_reported {
-            tracing::warn!(
-                %queue, reason,
-                "every message is failing; check the latest deploy and what the handler calls"
-            );
+        for Finding { summary, reason, advice } in findings {
+            tracing::warn!(queue = %cx.queue, reason, "{summary}; {advice}");
         }
     }
 
-    pub(super) fn record_success(&self, queue: &str) {
+    pub(super) fn record_success(&self, cx: &HandlerContext, envelope: &Envelope) {
         if !self.is_tracking.load(Ordering::Relaxed) {
             return;
         }
         let mut current = self.current.lock();
-        self.is_tracking.store(false, Ordering::Relaxed);
-        let was_reported = current.take().is_some_and(|streak| streak.is_reported());
+        current.remove_expired();
+        let was_reported = current.is_reported();
+        current.of_consumer = None;
+        if let Some(name) = handler_type(cx, envelope) {
+            current.of_handlers.remove(name);
+        }
+        self.is_tracking.store(!current.of_handlers.is_empty(), Ordering::Relaxed);
+        let has_recovered = was_reported && !current.is_reported();
         drop(current);
-        if was_reported {
-            tracing::info!(%queue, "messages are succeeding again");
+        if has_recovered {
+            tracing::info!(queue = %cx.queue, "messages are succeeding again");
         }
     }
 
     pub(super) fn condition(&self) -> Option<Condition> {
-        let current = self.current.lock();
-        let streak = current.as_ref().filter(|streak| streak.is_reported())?;
-        Some(Condition::Degraded(format!("every message is failing: {}", streak.last_reason)))
+        let findings = self.current.lock().findings();
+        let describe = |Finding { summary, reason, .. }| format!("{summary}: {reason}");
+        let details: Vec<_> = findings.into_iter().map(describe).collect();
+        (!details.is_empty()).then(|| Condition::Degraded(details.join("; ")))
     }
+}
+
+/// The type by which the router has chosen the message's handler, if it has several.
+fn handler_type<'e>(cx: &HandlerContext, envelope: &'e Envelope) -> Option<&'e str> {
+    let types = &cx.identity.events;
+    let is_routed = |candidate: &&str| types.iter().any(|name| name == candidate);
+    envelope.type_candidates().into_iter().find(is_routed).filter(|_| types.len() > 1)
 }

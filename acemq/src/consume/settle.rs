@@ -73,7 +73,7 @@ impl<'t> AckToken<'t> {
         let (dlq, parked) = (|| dead_letter_queue(&cx.queue), || parking_queue(&cx.queue));
         let pending: BoxFuture<'a, Settlement> = match verdict {
             Verdict::Accepted => {
-                self.consumer.failures.record_success(&cx.queue);
+                self.consumer.failures.record_success(cx, &received.envelope);
                 if let Some(breaker) = &self.settings.breaker {
                     breaker.record_success(&cx.queue);
                 }
@@ -109,7 +109,7 @@ impl<'t> AckToken<'t> {
                 return Settle::Done(Settlement::Returned);
             }
             Verdict::Failed(why, delay) => {
-                self.consumer.failures.record_failure(&cx.queue, received.envelope.id(), why);
+                self.consumer.failures.record_failure(cx, &received.envelope, why, *delay);
                 self.fail(received, why, *delay, Settlement::DeadLettered)
             }
             Verdict::Mismatch(why) => self.fail(received, why, None, Settlement::Parked),

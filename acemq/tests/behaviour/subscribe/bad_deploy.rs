@@ -106,3 +106,63 @@ async fn failing_group_warns_once() {
     assert!(degradation(&mq).await.unwrap().starts_with("3 of 3 members: every message"));
     assert_eq!(log.lines_with(&WARNING).len(), 1);
 }
+
+// promise: HE-15
+#[tokio::test(start_paused = true)]
+async fn broken_handler_among_several_is_degraded_by_its_type() {
+    for other in ["order.paid", "order.viewed"] {
+        let (log, _guard) = logs::of_this_thread();
+        let (_broker, mq) = client().await;
+        let router = Router::new().on_event(charge).on("order.paid", accept).ignore("order.viewed");
+        let _consumer = mq.subscribe("billing", router).await.unwrap();
+        let send_other = async || {
+            mq.send_to_queue("billing", &Changed('a', 1)).message_type(other).await.unwrap();
+            sleep(SECOND).await;
+        };
+        for _ in 0..10 {
+            send(&mq, "x").await;
+            send_other().await;
+        }
+        for _ in 0..20 {
+            let expected = "every message of type order.changed is failing: no such column";
+            assert_eq!(degradation(&mq).await.as_deref(), Some(expected));
+            sleep(20 * SECOND).await;
+            send_other().await;
+        }
+        let warnings = log.lines_with(&["WARN"]);
+        assert!(matches!(&*warnings, [only] if only.contains("order.changed")), "{warnings:?}");
+
+        send(&mq, "a").await;
+        sleep(SECOND).await;
+        assert_eq!(degradation(&mq).await, None);
+    }
+}
+
+// promise: HE-15
+#[tokio::test(start_paused = true)]
+async fn one_failing_message_for_each_handler_is_degraded() {
+    let (_broker, mq) = client().await;
+    let router = Router::new().on("a", charge).on("b", charge).on("c", charge);
+    let _consumer = mq.subscribe("billing", router).await.unwrap();
+    for message_type in ["a", "b", "c"] {
+        mq.send_to_queue("billing", &Changed('x', 1)).message_type(message_type).await.unwrap();
+    }
+    sleep(40 * SECOND).await;
+    assert_stays(&mq, Some("no such column")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn requested_wait_is_not_blamed_on_deploy() {
+    async fn throttled(_: Message<Changed>) -> anyhow::Result<()> {
+        Err(acemq::retry_after(60 * SECOND, "429").into())
+    }
+    let (log, _guard) = logs::of_this_thread();
+    let (_broker, mq) = client().await;
+    let _consumer = mq.subscribe("billing", Router::new().on_event(throttled)).await.unwrap();
+    send(&mq, "abc").await;
+    sleep(200 * SECOND).await;
+    let expected = "every message is delayed, because the handler asked to wait";
+    assert_eq!(degradation(&mq).await, Some(format!("{expected}: 429")));
+    assert_eq!(log.lines_with(&["WARN", expected]).len(), 1);
+    assert_eq!(log.lines_with(&["latest deploy"]), [""; 0]);
+}
