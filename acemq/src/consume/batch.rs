@@ -1,6 +1,13 @@
 //! Collecting deliveries into batches and running them. See [`crate::handler::TypedBatchProcessor`].
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{
+    panic::AssertUnwindSafe,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures_util::FutureExt as _;
 use tokio::{
@@ -89,6 +96,7 @@ impl Shared {
             .map(|(received, settler, _)| BatchSource {
                 shared: self,
                 token: AckToken::new(self, &**settler, received.tag),
+                has_failed: AtomicBool::new(false),
             })
             .collect();
         let mut members = Vec::with_capacity(sources.len());
@@ -116,7 +124,9 @@ impl Shared {
         let mut unsettled = Vec::new();
         for ((received, settler, key), source) in deliveries.iter().zip(&sources) {
             if source.token.is_unsettled() {
-                unsettled.push(Task::new(received.delivery(), Arc::clone(settler), key.clone()));
+                let mut task = Task::new(received.delivery(), Arc::clone(settler), key.clone());
+                task.follows_failed_batch = source.has_failed.load(Ordering::Relaxed);
+                unsettled.push(task);
             } else {
                 self.dispatcher.done(key);
             }
@@ -129,11 +139,16 @@ impl Shared {
 struct BatchSource<'a> {
     shared: &'a Shared,
     token: AckToken<'a>,
+    has_failed: AtomicBool,
 }
 
 impl DeliverySource for BatchSource<'_> {
     fn is_open(&self) -> bool {
         self.token.is_unsettled()
+    }
+
+    fn record_failed_batch(&self) {
+        self.has_failed.store(true, Ordering::Relaxed);
     }
 
     fn timed_out(&self, _: &Received, _: u32) {

@@ -32,13 +32,23 @@ pub(super) struct Task {
     pub(super) suspect: Option<TryLockGuard>,
     /// Whether a batch has left this delivery unsettled.
     left_batch: bool,
+    /// Whether that batch had claimed this delivery, and then failed.
+    pub(super) follows_failed_batch: bool,
     /// The attempts that this delivery has failed under `retry_forever`.
     pub(super) failures: u32,
 }
 
 impl Task {
     pub(super) fn new(delivery: Delivery, settler: Arc<dyn Settler>, key: OrderKey) -> Self {
-        Self { delivery, settler, key, suspect: None, left_batch: false, failures: 0 }
+        Self {
+            delivery,
+            settler,
+            key,
+            suspect: None,
+            left_batch: false,
+            follows_failed_batch: false,
+            failures: 0,
+        }
     }
 
     /// A batch ends before such a task.

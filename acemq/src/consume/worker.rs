@@ -90,8 +90,10 @@ impl Shared {
         self.dispatcher.worker_started();
         // On tokio's clock, so that a test with a paused clock schedules its workers repeatably.
         let mut slice = Instant::now();
-        while let Some((Task { delivery, settler, key, suspect, failures, .. }, spawn)) =
-            self.next_task().await
+        while let Some((
+            Task { delivery, settler, key, suspect, failures, follows_failed_batch, .. },
+            spawn,
+        )) = self.next_task().await
         {
             if spawn == SpawnWorker::Yes {
                 self.spawn(spawn);
@@ -114,6 +116,7 @@ impl Shared {
                 key: &key,
                 received: &received,
                 token,
+                follows_failed_batch,
                 suspect: Mutex::new(suspect),
                 released: AtomicBool::new(false),
                 halt: OnceLock::new(),
@@ -145,6 +148,7 @@ struct WorkerSlot<'a> {
     key: &'a OrderKey,
     received: &'a Arc<Received>,
     token: AckToken<'a>,
+    follows_failed_batch: bool,
     /// Held until a suspect is settled.
     suspect: Mutex<Option<TryLockGuard>>,
     /// Whether another worker has the slot now, so that this one has to end.
@@ -290,6 +294,10 @@ impl DeliverySource for WorkerSlot<'_> {
 
     fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.shared.hand_over(self.received, &**self.settler))
+    }
+
+    fn follows_failed_batch(&self) -> bool {
+        self.follows_failed_batch
     }
 
     fn timed_out(&self, received: &Received, attempts: u32) {

@@ -55,6 +55,7 @@ impl<'a> Attempt<'a> {
 
     /// Ends the attempt of a failed batch's member without settling it.
     pub(super) fn abandon(mut self, reason: &str) {
+        self.job.source.record_failed_batch();
         self.span.end(ConsumeOutcome::Failed, Some(Cause::Reason(reason)));
         if let Some(context) = &self.intercepted {
             let interceptors = self.job.cx.client.consume_interceptors();

@@ -14,6 +14,14 @@ pub(crate) trait DeliverySource: Sync {
     /// Records that the broker's consumer timeout ended this attempt.
     fn timed_out(&self, _received: &Received, _attempts: u32) {}
 
+    /// Records that the batch which had claimed this delivery has failed.
+    fn record_failed_batch(&self) {}
+
+    /// Whether this delivery runs alone after such a batch, which has used no attempt.
+    fn follows_failed_batch(&self) -> bool {
+        false
+    }
+
     /// Leaves the queue to another replica if that is safe, because this one cannot reach a store.
     fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})

@@ -105,7 +105,7 @@ impl<T: Send + 'static, S: TransactionalStore> Stages<T> for TransactionalStages
             }
             TransactionClaim::AlreadyConfirmed => {
                 // Not every store can tell these two causes apart.
-                if received.envelope.attempt() > 1 {
+                if received.envelope.attempt() > 1 || job.source.follows_failed_batch() {
                     tracing::warn!(
                         queue = %job.cx.queue, id = received.envelope.id(),
                         "skipped the retry of a failed message as a duplicate; either another copy \

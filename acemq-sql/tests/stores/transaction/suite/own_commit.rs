@@ -1,11 +1,12 @@
 //! The keys that a handler's own commit leaves behind.
 
 use acemq::{
-    TransactionClaim, TransactionalStore as _, consume::BatchTransactionalStore as _,
-    idempotency::TypedKey,
+    HandlerError, Message, TransactionClaim, TransactionalStore as _,
+    consume::BatchTransactionalStore as _, idempotency::TypedKey,
 };
+use testkit::eventually;
 
-use super::{COMMITS, Idempotency, SOON, Shop, database};
+use super::{COMMITS, Handled, Idempotency, SOON, Shop, Transaction, database};
 
 async fn is_parked(store: &Idempotency, key: &str) -> bool {
     match store.begin_typed(&TypedKey::untyped(key), SOON).await.unwrap() {
@@ -67,4 +68,28 @@ async fn copy_that_overtakes_failed_handler_leaves_plain_duplicate() {
     };
     tokio::join!(copy, shop.store.recover(failing.hold));
     assert!(!is_parked(&shop.store, "a").await);
+}
+
+// promise: BX-19
+#[database::test]
+async fn commit_and_begin_in_failed_batch_parks_or_warns_of_each_message() {
+    async fn commit_then_fail(_: Vec<Message<String>>, mut open: Transaction) -> Handled {
+        sqlx::Executor::execute(&mut *open, "COMMIT; BEGIN").await?;
+        Err(HandlerError::transient("on purpose"))
+    }
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let shop = Shop::open().await;
+    shop.write_row("done", "CONFIRMED", database::FUTURE).await;
+    for id in ["a", "done", "b"] {
+        shop.send(id).await;
+    }
+    let batch = shop.consumer().batch(3, SOON);
+    let consumer = batch.start_in_transaction(shop.store.clone(), commit_then_fail).await.unwrap();
+    eventually("all are settled", SOON, async || {
+        let counters = consumer.counters();
+        counters.duplicates + counters.parked == 3
+    })
+    .await;
+    let warnings = log.lines_with(&["WARN", "skipped the retry of a failed message"]);
+    assert_eq!(warnings.len() as u64 + consumer.counters().parked, 2, "{warnings:?}");
 }
