@@ -2,12 +2,17 @@
 
 use std::time::Duration;
 
-use acemq::{HandlerError, NewSaga, Saga, SagaNext, SagaStatus, SagaStore, SagaWrite};
+use acemq::{
+    HandlerError, NewSaga, Saga, SagaNext, SagaStatus, SagaStore, SagaWrite,
+    saga::{SagaFilter, StepContext},
+};
+use acemq_sql::HandlerTransaction;
+use sqlx::pool::PoolOptions;
 use testkit::{Proxy, eventually};
 use tokio::sync::watch;
 
 use super::{
-    database::{self, Database, Pool, Sagas},
+    database::{self, Database, Db, Pool, Sagas},
     suite::SOON,
 };
 
@@ -71,7 +76,7 @@ async fn outage_longer_than_lease_repeats_no_step() {
     proxy.cut().await;
     is_cut.send_replace(true);
     let instances = acemq::SagaInstances::of("order", &direct);
-    let all = async || instances.list(&acemq::SagaFilter::new()).await.unwrap();
+    let all = async || instances.list(&SagaFilter::new()).await.unwrap();
     eventually("the leases expire", SOON, async || all().await.iter().all(|it| !it.is_held)).await;
     proxy.restore().await;
     eventually("all end", SOON, async || all().await.iter().all(|it| it.status.is_over())).await;
@@ -82,4 +87,45 @@ async fn outage_longer_than_lease_repeats_no_step() {
         .collect();
     assert_eq!(ends, [(SagaStatus::Compensated, 1, 1); SAGAS]);
     worker.close().await.unwrap();
+}
+
+// promise: SG-25
+#[database::test]
+async fn dropped_runs_wait_in_table_instead_of_pool() {
+    const REQUESTS: usize = 8;
+    type Step = StepContext<watch::Sender<bool>>;
+    async fn reserve((): (), step: Step, _: &mut HandlerTransaction<Db>) -> anyhow::Result<()> {
+        Ok(step.state().subscribe().wait_for(|is_open| *is_open).await.map(drop)?)
+    }
+    let database = Database::create().await;
+    database.sagas().await;
+    // Steps leave one connection free, so two run at a time.
+    let pool = PoolOptions::<Db>::new().max_connections(3).connect(&database.url()).await.unwrap();
+    let gate = watch::Sender::new(false);
+    let steps = Saga::durable("order", Sagas::new(pool)).with_state(gate.clone());
+    let saga = steps.transactional_step("reserve", reserve).build().unwrap();
+    let all = async || saga.instances().list(&SagaFilter::new()).await.unwrap();
+    for request in 1..=REQUESTS {
+        let id = request.to_string();
+        let has_begun =
+            async || all().await.len() == request && gate.receiver_count() == request.min(2);
+        tokio::select! {
+            result = saga.run(&id, &()) => panic!("{result:?}"),
+            () = eventually("it has begun", SOON, has_begun) => {}
+        }
+    }
+    // The limit is below the step's timeout, which would free the connections.
+    eventually("only the running steps are held", SOON / 2, async || {
+        all().await.iter().filter(|instance| instance.is_held).count() == 2
+    })
+    .await;
+
+    gate.send_replace(true);
+    let _worker = saga.worker().start();
+    for request in 1..=REQUESTS {
+        let id = request.to_string();
+        assert!(saga.run(&id, &()).await.unwrap().is_complete());
+        let instance = saga.instances().find(&id).await.unwrap().unwrap();
+        assert_eq!(instance.steps[0].attempts.begun, 1, "{instance:?}");
+    }
 }

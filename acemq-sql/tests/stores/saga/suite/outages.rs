@@ -1,6 +1,6 @@
 //! Outages of other systems, with default settings.
 
-use acemq::saga::{FailureCause, SagaFailure};
+use acemq::saga::{FailureCause, SagaFailure, SagaFilter, SagaResolution};
 
 use super::{
     database,
@@ -55,9 +55,8 @@ async fn pass_time_covers_wait_that_begins_after_retry() {
     );
 }
 
-// promise: SG-26
-#[database::test]
-async fn step_hook_and_undo_wait_for_retry_after() {
+/// The first step, the hook and the undo each ask to wait an hour once. The pivot is refused.
+async fn rate_limited_hotel() -> Hotel {
     async fn limited(name: &'static str, step: Step) -> anyhow::Result<()> {
         Ok(step.state().pass(name).await.map_err(|error| acemq::retry_after(HOUR, error))?)
     }
@@ -78,6 +77,13 @@ async fn step_hook_and_undo_wait_for_retry_after() {
         hotel.world.fail_at(point);
     }
     hotel.world.refuse_at("ship");
+    hotel
+}
+
+// promise: SG-26
+#[database::test]
+async fn step_hook_and_undo_wait_for_retry_after() {
+    let hotel = rate_limited_hotel().await;
     let _worker = hotel.book().await;
     after(&hotel, HOUR / 2).await;
     for calls in ["step", "step step ship hook", "step step ship hook hook undo"] {
@@ -85,6 +91,22 @@ async fn step_hook_and_undo_wait_for_retry_after() {
         after(&hotel, HOUR).await;
     }
     hotel.until(SagaStatus::Compensated).await;
+}
+
+// promise: SG-23
+#[database::test]
+async fn long_retry_after_is_listed_and_resume_ends_it() {
+    let hotel = rate_limited_hotel().await;
+    let _worker = hotel.book().await;
+    let operator = hotel.saga.instances();
+    for step in ["charge", "on_failure", "charge"] {
+        let instance = after(&hotel, MINUTE).await;
+        assert_eq!(instance.retrying().map(|(step, _)| &*step.name), Some(step));
+        assert_eq!(operator.list(&SagaFilter::new().retrying()).await.unwrap(), [instance]);
+        assert_eq!(operator.resume("b-1").await.unwrap(), SagaResolution::Done);
+    }
+    hotel.until(SagaStatus::Compensated).await;
+    assert_eq!(hotel.world.calls(), "step step ship hook hook undo undo");
 }
 
 // promise: SG-25

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span};
 
 use crate::saga::durable::{
@@ -13,6 +13,7 @@ use crate::saga::durable::{
         lease::LeasedInstance,
         retry_budget::RetryBudget,
         runner::{RunResult, Runner},
+        stopping::unless_stopped,
     },
     journal::Journal,
     store::{NewSaga, SagaStore, key},
@@ -34,26 +35,21 @@ pub(super) async fn to_end<S: SagaStore>(
 ) -> Result<Box<Journal>> {
     let stop = CancellationToken::new();
     let run = Run { engine: Arc::clone(engine), new, stop: stop.clone() };
-    let mut guard = HandOverOnDrop {
-        running: Detachable::new(run.run()),
-        stop,
-        span: Span::current(),
-        tasks: &engine.dropped_runs,
-    };
+    let mut guard =
+        HandOverOnDrop { running: Detachable::new(run.run()), stop, span: Span::current() };
     let journal = (&mut guard.running).await?;
     journal.ok_or_else(|| Error::new(ErrorKind::Closed, "cannot run the saga: the run was stopped"))
 }
 
 /// Lets a dropped run stop as a closing worker does. Dropping its insert, claim or attempt would leave
 /// the lease to expire, which counts as a crash.
-struct HandOverOnDrop<'e> {
+struct HandOverOnDrop {
     running: Detachable<Result<Option<Box<Journal>>>>,
     stop: CancellationToken,
     span: Span,
-    tasks: &'e TaskTracker,
 }
 
-impl Drop for HandOverOnDrop<'_> {
+impl Drop for HandOverOnDrop {
     fn drop(&mut self) {
         let Some((running, runtime)) = self.running.detach() else { return };
         self.stop.cancel();
@@ -62,7 +58,7 @@ impl Drop for HandOverOnDrop<'_> {
                 tracing::warn!(%error, "a saga run failed after its caller had dropped it");
             }
         };
-        self.tasks.spawn_on(finish.instrument(self.span.clone()), &runtime);
+        runtime.spawn(finish.instrument(self.span.clone()));
     }
 }
 
@@ -75,9 +71,15 @@ struct Run<S> {
 impl<S: SagaStore> Run<S> {
     /// Runs the instance whenever it can be claimed. Returns `None` if it is stopped before the end.
     async fn run(self) -> Result<Option<Box<Journal>>> {
-        let mut claimed = self.insert().await?;
         let engine = &*self.engine;
         let key = &*self.new.key;
+        let mut active = engine.active_runs.enter();
+        // An insert that waited out an outage would start work that its caller has given up.
+        let Some(inserted) = unless_stopped(&self.stop, self.insert()).await else {
+            tracing::info!(key, "saga run dropped; the instance may or may not have been created");
+            return Ok(None);
+        };
+        let mut claimed = inserted?;
         let budget = RetryBudget::For(engine.newest.settings.lease);
         let mut changes = engine.signal.watch(key);
         let mut interval = MIN_POLL_INTERVAL;
@@ -94,6 +96,7 @@ impl<S: SagaStore> Run<S> {
                     RunResult::LeaseLost | RunResult::Suspended => interval = MIN_POLL_INTERVAL,
                 }
             }
+            drop(active);
             let poll = async {
                 changes.wait(interval).await;
                 budget.retry("load a saga", || engine.store.find(key)).await
@@ -102,6 +105,7 @@ impl<S: SagaStore> Run<S> {
                 tracing::info!(key, "saga run dropped; leaving the instance to the workers");
                 return Ok(None);
             };
+            active = engine.active_runs.enter();
             interval = (interval * 2).min(MAX_POLL_INTERVAL);
             let Some(stored) = found.map_err(|error| with_recovery_hint(key, error))? else {
                 let text =

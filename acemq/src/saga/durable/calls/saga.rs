@@ -135,9 +135,13 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// - [`ErrorKind::Config`] or [`ErrorKind::TooLarge`] for an invalid id.
     ///
     /// # Cancellation
-    /// If the future is dropped, as when an HTTP client hangs up, the instance continues. Its current
-    /// attempt finishes in a background task and is saved, and a [`worker`](Self::worker) runs the
-    /// rest. That is not a crash. Closing this saga's worker also waits for the attempt.
+    /// If the future is dropped, as when an HTTP client hangs up, the instance continues. A step that
+    /// is running finishes in a background task and is saved, and a [`worker`](Self::worker) runs the
+    /// rest. That is not a crash. Closing this saga's worker also waits for the step.
+    ///
+    /// If it is dropped before the store has answered, the instance may or may not be created, even
+    /// after a [`cancel`](Self::cancel) has found nothing. So if a timeout can lead to a cancel, call
+    /// [`start`](Self::start) or [`begin`](Self::begin) first, outside the timeout.
     pub async fn run(&self, id: &str, input: &In) -> Result<SagaResult<Out>>
     where
         In: Serialize,

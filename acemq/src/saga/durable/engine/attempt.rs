@@ -41,7 +41,7 @@ const STEP_HEADER: &str = "acemq-saga-step";
 pub(crate) struct Attempt<'a, S> {
     pub(crate) instance: &'a LeasedInstance<'a, S>,
     pub(crate) action: NextAction,
-    stop: &'a CancellationToken,
+    pub(crate) stop: &'a CancellationToken,
 }
 
 pub(crate) enum AttemptOutcome {
@@ -326,6 +326,14 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         let mut journal = self.instance.journal.clone();
         journal.record_unsaved(self.action, definition.leaves_doubt(self.action));
         let write = definition.next_write(&mut journal, self.instance.now(), self.is_stopping());
+        AttemptOutcome::Unsaved(Transition { journal, write })
+    }
+
+    /// Leaves the instance to the workers without using an attempt. It is due after `delay`.
+    pub(crate) fn release(&self, delay: Duration) -> AttemptOutcome {
+        let mut journal = self.instance.journal.clone();
+        journal.cancel_attempt(self.action);
+        let write = journal.to_write(Some(self.action), SagaNext::After(delay));
         AttemptOutcome::Unsaved(Transition { journal, write })
     }
 

@@ -8,15 +8,14 @@ pub(super) mod result;
 pub(super) mod retry_budget;
 pub(super) mod runner;
 pub(super) mod signal;
+pub(super) mod stopping;
 pub(super) mod stranded;
 mod transactional_attempt;
 mod transition;
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
-use tokio_util::task::TaskTracker;
-
-use self::{claims::Claims, signal::Signal, stranded::Unreadable};
+use self::{claims::Claims, signal::Signal, stopping::ActiveRuns, stranded::Unreadable};
 use super::{
     journal::{Journal, journal_json::unreadable_state},
     steps::definition::Definition,
@@ -40,8 +39,7 @@ pub(crate) struct Engine<S> {
     /// The number of instances that are retrying a save while the store is unavailable.
     pub(crate) unsaved: AtomicUsize,
     pub(crate) unreadable: Arc<Unreadable>,
-    /// The attempts of `run` calls whose callers have gone away.
-    pub(crate) dropped_runs: TaskTracker,
+    pub(crate) active_runs: ActiveRuns,
     /// The broker that may inject reruns in a test.
     pub(crate) faults: Mutex<Option<MemoryBroker>>,
 }
@@ -62,7 +60,7 @@ impl<S> Engine<S> {
             claims: Arc::default(),
             unsaved: AtomicUsize::new(0),
             unreadable: Arc::default(),
-            dropped_runs: TaskTracker::new(),
+            active_runs: ActiveRuns::default(),
             faults: Mutex::default(),
         }
     }

@@ -4,6 +4,8 @@
 //! store counts the claims since that write. After a crash, the next holder can therefore count
 //! every attempt that was interrupted.
 
+use std::time::Duration;
+
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -24,7 +26,7 @@ use crate::saga::durable::{
 pub(crate) struct Runner<'a, S> {
     pub(crate) instance: LeasedInstance<'a, S>,
     pub(crate) budget: RetryBudget,
-    /// Once cancelled, the instance is released after the current attempt.
+    /// Once cancelled, no attempt starts, and the instance is released after the current one.
     pub(crate) stop: &'a CancellationToken,
 }
 
@@ -87,6 +89,9 @@ impl<S: SagaStore> Runner<'_, S> {
         let attempt = Attempt::new(&self.instance, action, self.stop);
         if let Some(failure) = attempt.precondition_failure() {
             return attempt.fail(failure);
+        }
+        if attempt.is_stopping() {
+            return attempt.release(Duration::ZERO);
         }
         if let Err(outcome) = self.start_attempt(action).await {
             return outcome;

@@ -9,12 +9,13 @@ use super::{
     attempt::{Attempt, AttemptOutcome},
     lease::{Fencing, WriteStatus},
     retry_budget::RetryBudget,
+    stopping::unless_stopped,
     transition::Transition,
 };
 use crate::saga::durable::{
     journal::{cause::FailureCause, progress::Failure},
     steps::step_fn::{CallOutcome, StepTransaction, TransactionalFn},
-    store::{SagaNext, SagaStore},
+    store::SagaStore,
 };
 use crate::{
     error::{Error, ErrorKind, HandlerError, chain},
@@ -96,9 +97,12 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         let store = &self.attempt.instance.engine.store;
         let began_at = self.attempt.instance.now();
         let begin = || self.function.begin(store, self.timeout);
-        let mut transaction = match self.budget.retry("begin a transaction", begin).await {
-            Ok(transaction) => transaction,
-            Err(error) => return RunOutcome::Ended(AttemptOutcome::StoreFailed(error)),
+        let begun = self.budget.retry("begin a transaction", begin);
+        let mut transaction = match unless_stopped(self.attempt.stop, begun).await {
+            Some(Ok(transaction)) => transaction,
+            Some(Err(error)) => return RunOutcome::Ended(AttemptOutcome::StoreFailed(error)),
+            // Nothing bounds the number of dropped runs, so they must not queue for the pool.
+            None => return RunOutcome::Ended(self.attempt.release(Duration::ZERO)),
         };
         let call = async { transaction.call(self.input, self.attempt.context()).await };
         let result = guarded(self.timeout, call).await;
@@ -207,10 +211,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             saga = %instance.engine.saga, id = %instance.id,
             "{} keeps conflicting with other transactions; deferring it", action.noun()
         );
-        let mut journal = instance.journal.clone();
-        journal.cancel_attempt(action);
-        let write = journal.to_write(Some(action), SagaNext::After(DEFERRAL));
-        AttemptOutcome::Unsaved(Transition { journal, write })
+        self.attempt.release(DEFERRAL)
     }
 }
 

@@ -224,7 +224,8 @@ impl SagaInstance {
     }
 
     /// The step that keeps failing and will be tried again, with the attempts at it or at its
-    /// compensation. It has failed at least twice, over at least 30 seconds.
+    /// compensation. It has failed at least twice, over at least 30 seconds, or has asked to
+    /// [wait](crate::retry_after) for five minutes or more.
     #[must_use]
     pub fn retrying(&self) -> Option<(&SagaStep, &StepAttempts)> {
         let step = self.step(self.retrying.as_ref()?)?;

@@ -57,8 +57,8 @@ pub enum SagaResolution {
     NotFound,
     /// The step is not unresolved, or it has no failed compensation to retry because it is in doubt
     /// without an in-doubt handler. Also returned for abandoning a finished instance, for
-    /// cancelling one that has completed, failed or passed its pivot, and for resuming one that neither
-    /// has halted nor waits for a condition.
+    /// cancelling one that has completed, failed or passed its pivot, and for resuming one that is not
+    /// halted, retrying or waiting for a condition.
     NotUnresolved,
 }
 
@@ -142,13 +142,14 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
         self.update_unresolved(id, step, reschedule).await
     }
 
-    /// Resumes a [halted](SagaInstance::is_halted) instance, or makes a
+    /// Resumes a [halted](SagaInstance::is_halted) instance, ends the delay of a
+    /// [retrying](SagaInstance::retrying) one, or makes a
     /// [waiting step](super::DurableStepBuilder::wait_until) check its condition again, as after a
     /// forgotten [`notify`](super::DurableSaga::notify).
     ///
-    /// A halted step runs again, with a fresh retry budget. A message step sends its command again,
-    /// under a new id, so first make sure that the earlier one cannot take effect. A wait that has
-    /// timed out checks once, and halts again if it finds nothing.
+    /// The step or compensation runs again now, with a fresh retry budget. A message step sends its
+    /// command again, under a new id, so first make sure that the earlier one cannot take effect.
+    /// A wait that has timed out checks once, and halts again if it finds nothing.
     ///
     /// Returns [`GoesOn`](SagaResolution::GoesOn) while a process holds the instance, and
     /// [`NotUnresolved`](SagaResolution::NotUnresolved) if there is nothing to resume.
@@ -157,6 +158,14 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     /// The errors of [`find`](Self::find), or unreadable state.
     pub async fn resume(&self, id: &str) -> Result<SagaResolution> {
         self.update(id, None, |stored, mut journal| {
+            if let Some(action) = journal.retrying().filter(|_| !stored.status.is_over()) {
+                // Only a worker can tell whether an interrupted attempt leaves its step in doubt.
+                if stored.is_held || stored.claims > 0 || journal.attempts(action).under_way {
+                    return Err(SagaResolution::GoesOn);
+                }
+                journal.reset_retries(action, stored.read_at);
+                return Ok(journal.hand_over(Duration::ZERO));
+            }
             let step = journal.current_step().ok_or(SagaResolution::NotUnresolved)?;
             if stored.is_held {
                 return Err(SagaResolution::GoesOn);

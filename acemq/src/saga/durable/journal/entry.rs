@@ -10,6 +10,8 @@ pub(crate) const HOOK: &str = "on_failure";
 /// An action counts as retrying once it has failed twice over this time, so that one passing failure
 /// raises no alert.
 const RETRYING_AFTER: Duration = Duration::from_secs(30);
+/// One failure is enough if it asks for this long a delay. Ordinary rate limits ask for less.
+pub(super) const LONG_DELAY: Duration = Duration::from_mins(5);
 
 /// The progress of one step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -90,6 +92,9 @@ pub(crate) struct AttemptLog {
     /// Whether the last failure rules out a retry.
     #[serde(skip_serializing_if = "is_false")]
     pub(crate) fatal: bool,
+    /// Whether the last failure asked for at least [`LONG_DELAY`].
+    #[serde(skip_serializing_if = "is_false")]
+    pub(crate) long_delay: bool,
     /// The reason for the last failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
@@ -174,9 +179,11 @@ impl AttemptLog {
         self.reason.as_deref().unwrap_or("no reason given")
     }
 
-    pub(crate) fn keeps_failing(&self) -> bool {
+    pub(crate) fn is_retrying(&self) -> bool {
         let last_end = self.ended_at.and_then(from_micros);
-        self.failed >= 2 && last_end.is_some_and(|end| self.age(end) >= RETRYING_AFTER)
+        let keeps_failing =
+            self.failed >= 2 && last_end.is_some_and(|end| self.age(end) >= RETRYING_AFTER);
+        keeps_failing || self.long_delay
     }
 
     /// The time since the first attempt started.

@@ -200,7 +200,7 @@ impl Journal {
         })
     }
 
-    /// The action that keeps failing and will be tried again, if there is one.
+    /// The action that will be tried again, if it keeps failing or has asked for a long delay.
     pub(crate) fn retrying(&self) -> Option<NextAction> {
         let action = match self.failed {
             // Only a compensation that exists has attempts.
@@ -208,6 +208,6 @@ impl Journal {
             None => self.next_action(|_, _| false)?,
         };
         let is_call_due = !matches!(action, NextAction::AwaitReply(_));
-        (is_call_due && self.attempts(action).keeps_failing()).then_some(action)
+        (is_call_due && self.attempts(action).is_retrying()).then_some(action)
     }
 }

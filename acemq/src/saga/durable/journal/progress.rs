@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use super::{
     Journal, NextAction,
     cause::{ABANDONED, FailureCause},
-    entry::{AttemptLog, Stage, micros},
+    entry::{AttemptLog, LONG_DELAY, Stage, micros},
 };
 use crate::error::HandlerError;
 
@@ -157,6 +157,7 @@ impl Journal {
         log.failed = log.failed.saturating_add(1);
         log.in_doubt = failure.in_doubt || (log.in_doubt && !ends_doubt);
         log.fatal = failure.fatal;
+        log.long_delay = failure.retry_after >= LONG_DELAY;
         log.reason = Some(failure.reason.chars().take(MAX_REASON_CHARS).collect());
         log.end(now);
     }
@@ -208,7 +209,12 @@ impl Journal {
     /// Ends the halt at `step`, and gives it a fresh retry budget. Its doubt remains.
     pub(crate) fn resume(&mut self, step: usize, now: SystemTime) {
         self.end_halt();
-        let log = &mut self.steps[step].action;
+        self.reset_retries(NextAction::Run(step), now);
+    }
+
+    /// Gives `action` a fresh retry budget.
+    pub(crate) fn reset_retries(&mut self, action: NextAction, now: SystemTime) {
+        let log = self.attempts_mut(action);
         let AttemptLog { begun, in_doubt, reason, .. } = std::mem::take(log);
         let first_at = Some(micros(now));
         *log = AttemptLog { begun, in_doubt, reason, first_at, ..AttemptLog::default() };

@@ -1,5 +1,6 @@
 //! A caller drops `run`, as an HTTP server does when its client hangs up.
 
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::Instrument as _;
 
@@ -91,4 +92,65 @@ async fn error_of_dropped_run_is_logged_in_callers_span() {
         log.lines_with(&["WARN", "checkout_request", "had dropped it", "order/o-1"]).len(),
         1
     );
+}
+
+// promise: SG-25
+#[tokio::test(start_paused = true)]
+async fn run_dropped_in_outage_creates_nothing_after_cancel() {
+    let network = Network { waits: true, ..Network::default() };
+    let trace = Trace::default();
+    let saga = order(network.clone(), &trace);
+    let _worker = saga.worker().start();
+    network.fail_for(5 * SECOND);
+    timeout(2 * SECOND, saga.run("o-1", &1)).await.unwrap_err();
+    assert_eq!(saga.cancel(&mut (), "o-1", "too slow").await.unwrap(), CancelOutcome::NotFound);
+    sleep(2 * LEASE).await;
+    assert_eq!(trace.all(), [""; 0]);
+    assert_eq!(saga.instances().find("o-1").await.unwrap(), None);
+}
+
+// promise: SG-25
+#[tokio::test(start_paused = true)]
+async fn run_dropped_during_insert_leaves_first_step_to_workers() {
+    let trace = Trace::default();
+    let saga = order(Network::default(), &trace);
+    assert!(saga.run("o-1", &1).now_or_never().is_none());
+    sleep(10 * SECOND).await;
+    assert_eq!(trace.all(), [""; 0]);
+    let _worker = saga.worker().start();
+    assert_healthy(&until(&saga, "o-1", SagaStatus::Completed).await, &trace);
+}
+
+// promise: SG-25
+#[tokio::test(start_paused = true)]
+async fn closing_client_waits_for_step_of_awaited_run() {
+    let mq = crate::connect(crate::testing::MemoryBroker::new().url()).await.unwrap();
+    let trace = Trace::default();
+    let saga = order(MemorySagaStore::new(), &trace);
+    let _worker = saga.worker().owned_by(&mq).start();
+    // An HTTP server's connection tasks outlive the server.
+    let handle = saga.clone();
+    let request = tokio::spawn(async move { handle.run("o-1", &1).await });
+    sleep(SECOND).await;
+    mq.close().await.unwrap();
+    let instance = saga.instances().find("o-1").await.unwrap().unwrap();
+    assert_eq!(instance.step("charge").unwrap().status, SagaStepStatus::Done);
+    assert!(!instance.is_held);
+    assert!(!request.is_finished(), "the retry delay of `ship` does not delay the shutdown");
+    assert!(request.await.unwrap().unwrap().is_complete());
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_runs_do_not_keep_worker_from_closing() {
+    let saga = order(MemorySagaStore::new(), &Trace::default());
+    let worker = saga.worker().start();
+    tokio::spawn(async move {
+        for id in 0..100 {
+            let saga = saga.clone();
+            tokio::spawn(async move { saga.run(&id.to_string(), &1).await });
+            sleep(SECOND).await;
+        }
+    });
+    sleep(2 * SECOND).await;
+    timeout(7 * SECOND, worker.close()).await.unwrap().unwrap();
 }

@@ -138,3 +138,35 @@ async fn in_process_step_waits_for_retry_after() {
     assert!(!saga.build().unwrap().run(1).await.is_complete());
     assert_eq!(began.elapsed(), 2 * LEASE);
 }
+
+// promise: SG-26
+#[tokio::test(start_paused = true)]
+async fn retry_after_ends_at_age_limit() {
+    let policy = || RetryPolicy::fixed(10, SECOND).give_up_after(3 * LEASE);
+    let durable: Numbers = Saga::durable("order", MemorySagaStore::new())
+        .external_step("charge", rate_limited, async |_, _| anyhow::Ok(()))
+        .retry(policy())
+        .build()
+        .unwrap();
+    let began = Instant::now();
+    assert!(!durable.run("o-1", &1).await.unwrap().is_complete());
+    assert_eq!(began.elapsed().as_secs() / LEASE.as_secs(), 3);
+
+    let limited =
+        async |_: u32| Err::<u32, HandlerError>(crate::retry_after(10 * LEASE, "429").into());
+    let in_process = Saga::named("order").step("charge", limited).retry(policy()).build().unwrap();
+    let began = Instant::now();
+    assert!(!in_process.run(1).await.is_complete());
+    assert_eq!(began.elapsed(), 3 * LEASE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_short_retry_after_is_not_listed_as_retrying() {
+    let limited = async |_: u32, _: StepContext| anyhow::bail!(crate::retry_after(LEASE, "429"));
+    let steps = Saga::durable("order", MemorySagaStore::new()).external_action("ship", limited);
+    let saga: Numbers = steps.pivot().build().unwrap();
+    tokio::time::timeout(LEASE - SECOND, saga.run("o-1", &1)).await.unwrap_err();
+    let instance = saga.instances().find("o-1").await.unwrap().unwrap();
+    assert_eq!(instance.steps[0].attempts.failed, 1);
+    assert!(instance.retrying().is_none());
+}

@@ -121,6 +121,9 @@ impl SagaWorker {
     /// workers. Steps that exceed the [`drain_timeout`](SagaWorkerBuilder::drain_timeout) are
     /// cancelled and rerun when their leases expire. Calling it again is harmless.
     ///
+    /// Within the same timeout, it waits for this saga's [`run`](super::DurableSaga::run) calls that
+    /// are running a step, until their instances end or have to wait. It does not cancel those.
+    ///
     /// # Errors
     /// [`ErrorKind::Timeout`](crate::ErrorKind::Timeout) if the drain timeout expired. The worker
     /// is closed even on error.

@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt as _;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::JoinSet,
@@ -25,6 +24,7 @@ use crate::saga::durable::{
         lease::{Fencing, LeasedInstance},
         retry_budget::RetryBudget,
         runner::{RunResult, Runner},
+        stopping::unless_stopped,
         stranded::MAX_STRANDED,
     },
     journal::NextAction,
@@ -33,7 +33,7 @@ use crate::saga::durable::{
 };
 use crate::{
     error::{Error, Result},
-    runtime::{Backoff, GRACE, store_call::bounded_as},
+    runtime::{Backoff, store_call::bounded_as},
     telemetry::saga_trace,
 };
 
@@ -99,12 +99,8 @@ impl<S: SagaStore> Poller<S> {
         let mut wakeups = self.engine.signal.subscribe();
         while !shared.lifecycle.is_closing() {
             wakeups.mark_unchanged();
-            // A healthy store gets time to answer: a dropped claim would hold its instances for a
-            // whole lease.
-            let polled = tokio::select! {
-                biased;
-                polled = self.poll() => polled,
-                () = shared.lifecycle.closing.cancelled().then(|()| sleep(GRACE)) => break,
+            let Some(polled) = unless_stopped(&shared.lifecycle.closing, self.poll()).await else {
+                break;
             };
             match polled {
                 Ok(is_full) => {
@@ -126,9 +122,7 @@ impl<S: SagaStore> Poller<S> {
             }
         }
         while self.running.join_next().await.is_some() {}
-        // A closed tracker still accepts tasks.
-        self.engine.dropped_runs.close();
-        self.engine.dropped_runs.wait().await;
+        self.engine.active_runs.drain().await;
     }
 
     /// Claims and spawns as many due instances as there are free slots. Returns whether every slot
@@ -301,10 +295,6 @@ impl<S: SagaStore> InstanceTask<S> {
             }
         }
         let _slot = slot;
-        if lifecycle.is_closing() && instance.next_action().is_some() {
-            let is_saved = instance.checkpoint(SagaNext::After(Duration::ZERO)).await?;
-            return Ok(if is_saved { RunResult::Suspended } else { RunResult::LeaseLost });
-        }
         Runner { instance, budget: RetryBudget::Unbounded, stop: &lifecycle.closing }.run().await
     }
 }
