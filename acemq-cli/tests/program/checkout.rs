@@ -2,6 +2,7 @@
 //!
 //! - `waits`: it is not approved.
 //! - `lost`: it halts at the pivot.
+//! - `quota`: the pivot asks to wait for a day.
 //! - `down`, `refused`: the step after the pivot keeps failing, or halts.
 //! - `hook`: its failure hook fails.
 
@@ -48,6 +49,9 @@ async fn refund(_: u32, _: Step) -> Outcome<()> {
 }
 
 async fn ship(cents: u32, step: Step) -> Outcome<u32> {
+    if has_trouble(&step, "quota") {
+        return Err(acemq::retry_after(Duration::from_hours(24), "the quota is used up").into());
+    }
     match step.attempt() {
         _ if !has_trouble(&step, "lost") => Ok(cents),
         1 => Err(HandlerError::transient("the courier did not answer")),

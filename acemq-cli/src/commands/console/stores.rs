@@ -14,7 +14,7 @@ use crate::{
         doctor,
         saga::{
             effects::STILL_RUNNING,
-            resume::halted_at,
+            resume::at_step,
             trouble::{self, Trouble},
         },
     },
@@ -151,7 +151,8 @@ impl Stores {
         let place = named(&self.sagas, table)?;
         on_database!(&self.database, pool => {
             let store = at_table!(SqlSagaStore::new(pool.clone()), place);
-            bounded_call(halted_at(&SagaInstances::of(saga, &store), step)).await
+            let halted = SagaFilter::new().halted();
+            bounded_call(at_step(&SagaInstances::of(saga, &store), halted, step)).await
         })
     }
 

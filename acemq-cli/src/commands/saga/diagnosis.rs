@@ -71,6 +71,7 @@ pub(crate) fn diagnose(instance: &SagaInstance) -> Diagnosis<'_> {
     let is_stuck = instance.is_halted || is_stranded || overdue.is_some();
     let is_retrying = instance.retrying().is_some();
     let can_check = phase == Phase::AwaitsCondition && !instance.is_held;
+    let can_retry = is_retrying && !instance.is_held;
     let can_abandon = is_unfinished && !instance.is_held && instance.fault.is_none();
 
     let mut ways_out = match phase {
@@ -85,6 +86,7 @@ pub(crate) fn diagnose(instance: &SagaInstance) -> Diagnosis<'_> {
         (WayOut::DeployReader, is_stranded),
         (WayOut::StartWorker, overdue.is_some()),
         (WayOut::AwaitRetry, is_retrying),
+        (WayOut::RetryNow, can_retry),
         (WayOut::LetHalt, is_retrying && pivot != Pivot::NotReached),
         (WayOut::CheckAgain, can_check),
         (WayOut::Cancel, instance.is_cancellable && (is_stuck || instance.waits_until.is_some())),
@@ -99,7 +101,7 @@ pub(crate) fn diagnose(instance: &SagaInstance) -> Diagnosis<'_> {
         overdue,
         needs_operator: is_stuck || phase == Phase::Unresolved,
         ways_out,
-        can_resume: instance.is_halted || can_check,
+        can_resume: instance.is_halted || can_check || can_retry,
         can_abandon,
     }
 }

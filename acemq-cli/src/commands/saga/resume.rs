@@ -1,13 +1,13 @@
-//! `acemq saga resume`: continuing halted instances, and making a wait check again.
+//! `acemq saga resume`: continuing halted and retrying instances, and making a wait check again.
 
-use acemq::{SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStore};
+use acemq::{SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStep, SagaStore};
 use clap::Args;
 
 use super::{
     InstanceArguments,
     diagnosis::diagnose,
     effects::RESEND_WARNING,
-    view::{instance_status, name},
+    view::{instance_status, name, retried},
 };
 use crate::{
     exit::Exit,
@@ -16,16 +16,16 @@ use crate::{
     store::{Change, Store, unconfirmed},
 };
 
-/// Resume a halted instance, or make a waiting one check its condition again
+/// Resume a halted or retrying instance, or make a waiting one check its condition again
 ///
-/// A worker runs the halted step with fresh attempts. If that is a message step that got no reply,
+/// A worker runs the step now, with fresh attempts. If it has halted at a message step that got no reply,
 /// its command is sent again under a new id, which needs --yes.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Resume {
     #[command(flatten)]
     instance: InstanceArguments,
-    /// Resume every instance that has halted at this step; give only the saga's name
+    /// Resume every instance that is halted or retrying at this step; give only the saga's name
     #[arg(long, value_name = "NAME", conflicts_with = "id", allow_hyphen_values = true)]
     step: Option<String>,
     /// Confirm that commands without a reply are sent again
@@ -59,9 +59,13 @@ impl Resume {
         if store.bounded_call(instances.resume(&instance.id)).await? != SagaResolution::Done {
             return Err(refusal(&self.instance.find(sagas, store).await?, store));
         }
-        let verb = if instance.is_halted { "run" } else { "check" };
         let step = instance.current_step().map_or("", |step| &step.name);
-        self.instance.report(&format!("a worker will {verb} step {step} again"), sagas, store).await
+        let work = match retried(&instance) {
+            Some((what, _)) => format!("retry {what} now"),
+            None if instance.is_halted => format!("run step {step} again"),
+            None => format!("check step {step} again"),
+        };
+        self.instance.report(&format!("a worker will {work}"), sagas, store).await
     }
 
     async fn all_at(&self, step: &str, sagas: &impl SagaStore, store: &Store<'_>) -> Result {
@@ -71,38 +75,45 @@ impl Resume {
                 .help("leave out --step to resume one instance"));
         }
         let instances = SagaInstances::of(saga, sagas);
-        let halted = store.bounded_call(halted_at(&instances, step)).await?;
-        if halted.is_empty() {
-            let text = format!("no instance of {saga} has halted at step {step}");
-            let help = format!("{} lists the halted instances", store.command("list --halted"));
+        let filter = SagaFilter::new().halted().retrying();
+        let stuck = store.bounded_call(at_step(&instances, filter, step)).await?;
+        if stuck.is_empty() {
+            let text = format!("no instance of {saga} is halted or retrying at step {step}");
+            let help = format!("{} lists those instances first", store.command("list"));
             return Err(Failure::new(Exit::NotFound, text).help(help));
         }
-        let resent = halted.iter().filter(|it| diagnose(it).would_resend()).count() as u64;
+        let resent = stuck.iter().filter(|it| diagnose(it).would_resend()).count() as u64;
         if resent > 0 && !self.yes {
             return Err(unconfirmed_resend(&counted(resent, "instance"), store));
         }
         let resume = async |report: &(dyn Fn(u64) + Sync)| {
             let mut resumed = 0;
-            for instance in &halted {
-                // Any other outcome means that its halt has ended meanwhile.
+            for instance in &stuck {
+                // Any other outcome means that it has continued meanwhile.
                 resumed += u64::from(instances.resume(&instance.id).await? == SagaResolution::Done);
                 report(resumed);
             }
             Ok(resumed)
         };
         let change = Change { done: "resumed", noun: "instance" };
-        store.in_batches(change, halted.len() as u64, resume).await.map(drop)
+        store.in_batches(change, stuck.len() as u64, resume).await.map(drop)
     }
 }
 
-/// Every instance that has halted at the step.
-pub(crate) async fn halted_at(
+/// Every instance that matches the filter, and would resume at the step.
+pub(crate) async fn at_step(
     instances: &SagaInstances<'_, impl SagaStore>,
+    filter: SagaFilter,
     step: &str,
 ) -> acemq::Result<Vec<SagaInstance>> {
-    let mut halted = instances.list(&SagaFilter::new().halted().limit(usize::MAX)).await?;
-    halted.retain(|instance| instance.current_step().is_some_and(|current| current.name == step));
-    Ok(halted)
+    let mut found = instances.list(&filter.limit(usize::MAX)).await?;
+    found.retain(|instance| resumed_step(instance).is_some_and(|resumed| resumed.name == step));
+    Ok(found)
+}
+
+/// The step that resuming would run, check or compensate.
+pub(crate) fn resumed_step(instance: &SagaInstance) -> Option<&SagaStep> {
+    instance.retrying().map(|(step, _)| step).or_else(|| instance.current_step())
 }
 
 fn unconfirmed_resend(senders: &str, store: &Store<'_>) -> Failure {
@@ -114,8 +125,9 @@ fn refusal(instance: &SagaInstance, store: &Store<'_>) -> Failure {
     let text = match &instance.fault {
         Some(fault) => fault.clone(),
         None if instance.is_held => "a worker is running it".to_owned(),
+        None if instance.retrying().is_some() => "it is already due for a worker".to_owned(),
         None if instance.waits_until.is_some() => "it still waits for a reply".to_owned(),
-        None => format!("it is {}, not halted or waiting", instance_status(instance)),
+        None => format!("it is {}, not halted, retrying or waiting", instance_status(instance)),
     };
     let show = store.command(&format!("show {}", quoted(&name(instance))));
     Failure::new(Exit::Failed, text)

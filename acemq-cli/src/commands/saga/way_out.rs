@@ -19,6 +19,7 @@ pub(crate) enum WayOut<'a> {
     DeployReader,
     StartWorker,
     AwaitRetry,
+    RetryNow,
     LetHalt,
     CheckAgain,
     Cancel,
@@ -61,6 +62,7 @@ impl<'a> WayOut<'a> {
                 "work is overdue; check that a worker with these steps is running, and keeps up"
             }
             Self::AwaitRetry => "fix the cause; workers retry for as long as attempts are left",
+            Self::RetryNow => "once the cause is fixed, you can skip the rest of the delay",
             Self::LetHalt => {
                 "if the step can never succeed, deploy a release in which it returns a fatal error \
                  or has a `retry` limit, so that the instance halts"
@@ -92,7 +94,7 @@ impl<'a> WayOut<'a> {
                 return None;
             }
             Self::FindReply | Self::CheckCommands => Command::Trace,
-            Self::Resume | Self::CauseEvent | Self::Resend | Self::CheckAgain => {
+            Self::Resume | Self::CauseEvent | Self::Resend | Self::RetryNow | Self::CheckAgain => {
                 Command::Saga("resume", Vec::new())
             }
             Self::Cancel => Command::Saga("cancel", vec!["--reason", "TEXT"]),

@@ -48,6 +48,10 @@ async fn halts_and_retries_are_shown_and_resumed() {
     console.carry_out(&lost.form("/sagas/resolve"), "evidence=no+parcel", &undone).await;
     assert_eq!(console.events().last().unwrap(), "rule-out-pivot done");
 
+    let down = console.get(&page("down")).await;
+    console.carry_out(&down.form("/sagas/resume?"), "", &["Resume 1 instance"]).await;
+    assert!(checkout.find("down").await.retrying().is_none());
+
     checkout.fix();
     for id in ["refused-a", "refused-b", "refused-c", "waits"] {
         checkout.work_until(id, |instance| instance.status == SagaStatus::Completed).await;

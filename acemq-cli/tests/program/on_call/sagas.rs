@@ -152,6 +152,31 @@ async fn find(operator: &Operator<'_>, checkout: Checkout<impl SqlDatabase>) {
     checkout.pool.close().await;
 }
 
+// promise: SG-23
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn long_retry_after_is_reported_and_resumed() {
+    let broker = testkit::amqp4_url();
+    let (checkout, database) = Checkout::on_sqlite().await;
+    let operator = Operator { broker: &broker, database: &database };
+    let ids = ["quota-a", "quota-b", "quota-c"];
+    for id in ids {
+        checkout.start(id, has_failed(1)).await;
+    }
+    assert_eq!(operator.listed("--retrying"), ids);
+    let findings = operator.findings();
+    let message = text(&findings[0]["message"]);
+    assert!(message.starts_with("3 instances of checkout have been retrying `ship`"), "{message}");
+
+    checkout.fix();
+    operator.run("saga resume checkout/quota-a").done();
+    assert_eq!(operator.listed("--retrying"), ids[1..]);
+    operator.run("saga resume checkout --step ship").done();
+    for id in ids {
+        checkout.work_until(id, |instance| instance.status == SagaStatus::Completed).await;
+    }
+}
+
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
 async fn trace_headlines_the_instance_with_the_id() {

@@ -162,7 +162,7 @@ fn confirmation(app: &App, action: &Action) -> Markup {
         Task::Resolve(Resolution { change: SagaChange::Resume, .. }) | Task::ResumeAll { .. } => {
             // Only a command that is sent again has a warning.
             (
-                "A worker runs the step again. Nothing is undone.",
+                "A worker tries again where the instance has stopped.",
                 !action.preview.warnings.is_empty(),
             )
         }

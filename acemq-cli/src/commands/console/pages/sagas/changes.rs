@@ -17,8 +17,9 @@ use crate::{
             stores::{Resolution, SagaChange},
         },
         saga::{
-            diagnosis::diagnose,
+            diagnosis::{Phase, diagnose},
             effects::{self, RESEND_WARNING, pivot_obstacle},
+            resume::resumed_step,
             view::{is_hook, name},
             way_out::WayOut,
         },
@@ -104,9 +105,11 @@ pub(in super::super) async fn resume(app: State, uri: Uri) -> Page<Redirect> {
     let Which { table, saga, id, .. } = query(&uri)?;
     let instance = app.stores()?.instance(&table, &saga, &id).await?;
     let diagnosis = diagnose(&instance);
-    let step = instance.current_step().filter(|_| diagnosis.can_resume);
-    let step = step.ok_or_else(|| conflict("this instance is no longer halted or waiting"))?;
-    let title = if instance.is_halted { "Resume 1 instance" } else { "Check 1 wait again" };
+    let step = resumed_step(&instance).filter(|_| diagnosis.can_resume);
+    let step =
+        step.ok_or_else(|| conflict("this instance is running, or has nothing to resume"))?;
+    let is_check = diagnosis.phase == Phase::AwaitsCondition;
+    let title = if is_check { "Check 1 wait again" } else { "Resume 1 instance" };
     let preview = Preview {
         title: title.into(),
         details: vec![("step", step.name.clone())],

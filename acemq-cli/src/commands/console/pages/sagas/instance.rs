@@ -101,6 +101,13 @@ fn ways_out(all: &[WayOut<'_>]) -> Markup {
 
 fn resume(app: &App, table: &str, instance: &SagaInstance) -> Markup {
     let one = about("/sagas/resume", table, instance);
+    if instance.retrying().is_some() {
+        return html! { section.card {
+            h2 { "Resume" }
+            p.muted { "A worker tries again now, with fresh attempts." }
+            div.toolbar.resolve { (act(app, &one, "", "Resume…")) }
+        } };
+    }
     let Some(step) = instance.current_step().filter(|_| instance.is_halted) else {
         return html! { section.card {
             h2 { "Check again" }
