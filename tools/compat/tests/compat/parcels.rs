@@ -74,8 +74,10 @@ pub(crate) async fn leave<DB: SqlDatabase>(pool: &Pool<DB>, prefix: &str) -> Res
         "doubtful ship #2" | "halted reward #1" | "refused ship #1" => {
             Err(HandlerError::fatal("no such customer"))
         }
-        "doubtful ship #1" | "refused refund #1" | "refused refund #2" | "retrying reward #1"
-        | "retrying reward #2" => Err(HandlerError::transient("504")),
+        "doubtful ship #1" | "refused refund #1" | "refused refund #2" | "retrying reward #1" => {
+            Err(HandlerError::transient("504"))
+        }
+        "retrying reward #2" => Err(acemq::retry_after(BACKOFF, "429").into()),
         _ => Ok(()),
     })?;
     let id = |name: &str| format!("{prefix}{name}");
