@@ -22,6 +22,8 @@ pub(crate) enum ProbeResult {
     Blocked(String),
     /// Connected, but no channel was free for the probe.
     NoFreeChannel(String),
+    /// Connected, but a part of the topology has not been restored.
+    Incomplete(String),
     Failed(String),
 }
 
@@ -71,6 +73,7 @@ async fn report(supervisor: &ConnectionSupervisor) -> Option<Report> {
     }
     let condition = match probe_within(supervisor, PROBE_TIMEOUT).await {
         ProbeResult::Failed(reason) => Condition::Down(reason),
+        ProbeResult::Incomplete(reason) => Condition::Degraded(reason),
         _ => Condition::Up(None),
     };
     Some(Report::new(ComponentKind::Connection, supervisor.name(), condition))
@@ -101,7 +104,10 @@ async fn probe(supervisor: &ConnectionSupervisor) -> ProbeResult {
             from_state(states.current())
         }
         answer = link.ping() => match answer {
-            Ok(()) => ProbeResult::Answered(started.elapsed()),
+            Ok(()) => match supervisor.topology().missing_reason() {
+                None => ProbeResult::Answered(started.elapsed()),
+                Some(reason) => ProbeResult::Incomplete(format!("restoring the topology: {reason}")),
+            },
             Err(error) if error.kind() == ErrorKind::LimitReached => {
                 ProbeResult::NoFreeChannel(error.to_string())
             }

@@ -1,7 +1,10 @@
 //! Topology recovery: records the objects that the broker deletes by itself, and redeclares them.
 
-use std::collections::HashMap;
+mod shared;
 
+use std::collections::{HashMap, HashSet};
+
+use self::shared::Missing;
 use crate::{
     error::{ErrorKind, Result},
     transport::{BindTarget, BindingSpec, ExchangeSpec, Link, QueueSpec},
@@ -13,6 +16,9 @@ pub(crate) struct RecordedTopology {
     objects: Mutex<Objects>,
     /// How this client declared its other queues, because AMQP cannot read their arguments.
     lasting: Mutex<HashMap<String, QueueSpec>>,
+    /// The exchanges that this client has declared as durable and not auto-delete.
+    lasting_exchanges: Mutex<HashSet<String>>,
+    missing: Missing,
 }
 
 #[derive(Debug, Default)]
@@ -22,13 +28,65 @@ struct Objects {
     bindings: Vec<BindingSpec>,
 }
 
+#[derive(Clone, Debug)]
+enum Object {
+    Exchange(ExchangeSpec),
+    Queue(QueueSpec),
+    Binding(BindingSpec),
+}
+
+impl Objects {
+    /// In the order in which they are declared.
+    fn in_order(self) -> Vec<Object> {
+        let exchanges = self.exchanges.into_iter().map(Object::Exchange);
+        let queues = self.queues.into_iter().map(Object::Queue);
+        exchanges.chain(queues).chain(self.bindings.into_iter().map(Object::Binding)).collect()
+    }
+
+    fn contains(&self, object: &Object) -> bool {
+        match object {
+            Object::Exchange(exchange) => self.exchanges.contains(exchange),
+            Object::Queue(queue) => self.queues.contains(queue),
+            Object::Binding(binding) => self.bindings.contains(binding),
+        }
+    }
+
+    fn exchange(&self, name: &str) -> Option<&ExchangeSpec> {
+        self.exchanges.iter().find(|exchange| exchange.name == name)
+    }
+
+    fn queue(&self, name: &str) -> Option<&QueueSpec> {
+        self.queues.iter().find(|queue| queue.name == name)
+    }
+
+    /// The selected bindings, and those that feed them through a recorded exchange.
+    fn bindings_with_upstream(&self, select: impl Fn(&BindTarget) -> bool) -> Vec<BindingSpec> {
+        let (mut bindings, mut others): (Vec<_>, Vec<_>) =
+            self.bindings.iter().partition(|binding| select(&binding.target));
+        others.retain(|binding| {
+            self.exchange(binding.target.name()).is_some()
+                || self.exchange(&binding.exchange).is_some()
+        });
+        while let Some(upstream) = others
+            .iter()
+            .position(|other| bindings.iter().any(|fed| other.target.is_exchange(&fed.exchange)))
+        {
+            bindings.push(others.remove(upstream));
+        }
+        bindings.into_iter().cloned().collect()
+    }
+}
+
 impl RecordedTopology {
-    /// Records an auto-delete or transient exchange.
+    /// Records an exchange. Only an auto-delete or transient one is restored.
     pub(crate) fn add_exchange(&self, exchange: &ExchangeSpec) {
         let mut recorded = self.objects.lock();
         recorded.exchanges.retain(|known| known.name != exchange.name);
         if exchange.auto_delete || !exchange.durable {
             recorded.exchanges.push(exchange.clone());
+            self.lasting_exchanges.lock().remove(&exchange.name);
+        } else {
+            self.lasting_exchanges.lock().insert(exchange.name.clone());
         }
     }
 
@@ -45,25 +103,29 @@ impl RecordedTopology {
 
     /// How this client declared the queue. Queues that expire are not remembered.
     pub(crate) fn declared(&self, name: &str) -> Option<QueueSpec> {
-        let temporary = self.objects.lock().queues.iter().find(|it| it.name == name).cloned();
+        let temporary = self.objects.lock().queue(name).cloned();
         temporary.or_else(|| self.lasting.lock().get(name).cloned())
     }
 
-    /// Records a binding to a recorded queue, or an exchange binding with a recorded end.
+    /// Records a binding that the broker may delete with one of its ends. AMQP does not reveal
+    /// whether another client's exchange is durable, so its bindings are recorded too.
     pub(crate) fn add_binding(&self, binding: &BindingSpec) {
         let mut recorded = self.objects.lock();
-        let is_recorded = match &binding.target {
-            BindTarget::Queue(name) => recorded.queues.iter().any(|queue| queue.name == *name),
-            BindTarget::Exchange(name) => {
-                recorded.exchanges.iter().any(|it| it.name == *name || it.name == binding.exchange)
-            }
+        let lasts = |exchange: &str| {
+            exchange.starts_with("amq.") || self.lasting_exchanges.lock().contains(exchange)
         };
-        if is_recorded && !recorded.bindings.contains(binding) {
+        let target_lasts = match &binding.target {
+            BindTarget::Queue(name) => recorded.queue(name).is_none(),
+            BindTarget::Exchange(name) => lasts(name),
+        };
+        let may_vanish = !target_lasts || !lasts(&binding.exchange);
+        if may_vanish && !recorded.bindings.contains(binding) {
             recorded.bindings.push(binding.clone());
         }
     }
 
     pub(crate) fn remove_exchange(&self, name: &str) {
+        self.lasting_exchanges.lock().remove(name);
         let mut recorded = self.objects.lock();
         recorded.exchanges.retain(|exchange| exchange.name != name);
         recorded.bindings.retain(|it| it.exchange != name && !it.target.is_exchange(name));
@@ -84,7 +146,8 @@ impl RecordedTopology {
     /// without one it would never be deleted.
     pub(super) fn exclusive_queues(&self) -> Vec<String> {
         let recorded = self.objects.lock();
-        recorded.queues.iter().filter(|it| !it.auto_delete).map(|it| it.name.clone()).collect()
+        let queues = recorded.queues.iter().filter(|queue| queue.exclusive && !queue.auto_delete);
+        queues.map(|queue| queue.name.clone()).collect()
     }
 
     /// Redeclares a queue with its bindings and their exchanges, if it is recorded.
@@ -92,39 +155,33 @@ impl RecordedTopology {
     /// A missing exchange that this client has not recorded is an error, after the other bindings
     /// are restored. The queue's consumer would otherwise look healthy and miss messages.
     pub(crate) async fn restore(&self, link: &dyn Link, name: &str) -> Result<()> {
-        let Objects { exchanges, queues, bindings } = self.objects_of_queue(name);
-        for exchange in &exchanges {
-            link.declare_exchange(exchange).await?;
-        }
-        for queue in &queues {
-            link.declare_queue(queue).await?;
-        }
         let mut restored = Ok(());
-        for binding in &bindings {
-            match link.bind(binding).await {
+        for object in self.objects_of_queue(name).in_order() {
+            match self.redeclare(link, &object).await {
                 Err(error) if error.kind() == ErrorKind::NotFound => restored = Err(error),
-                bound => bound?,
+                declared => declared?,
             }
         }
         restored
     }
 
-    fn objects_of_queue(&self, name: &str) -> Objects {
-        let recorded = self.objects.lock();
-        let mut bindings: Vec<_> =
-            recorded.bindings.iter().filter(|it| it.target.is_queue(name)).cloned().collect();
-        // An auto-delete exchange also loses the bindings that feed it.
-        while let Some(upstream) = recorded.bindings.iter().find(|it| {
-            !bindings.contains(it)
-                && bindings.iter().any(|fed| it.target.is_exchange(&fed.exchange))
-        }) {
-            bindings.push(upstream.clone());
-        }
-        let is_bound = |it: &&ExchangeSpec| bindings.iter().any(|bound| bound.exchange == it.name);
-        Objects {
-            exchanges: recorded.exchanges.iter().filter(is_bound).cloned().collect(),
-            queues: recorded.queues.iter().filter(|queue| queue.name == name).cloned().collect(),
-            bindings,
+    async fn redeclare(&self, link: &dyn Link, object: &Object) -> Result<()> {
+        match object {
+            Object::Exchange(exchange) => link.declare_exchange(exchange).await,
+            Object::Queue(queue) => link.declare_queue(queue).await.map(drop),
+            Object::Binding(binding) => link.bind(binding).await,
         }
     }
+
+    fn objects_of_queue(&self, name: &str) -> Objects {
+        let recorded = self.objects.lock();
+        let Some(queue) = recorded.queue(name) else { return Objects::default() };
+        let bindings = recorded.bindings_with_upstream(|target| target.is_queue(name));
+        let exchanges = recorded.exchanges.iter().filter(|exchange| is_source(exchange, &bindings));
+        Objects { exchanges: exchanges.cloned().collect(), queues: vec![queue.clone()], bindings }
+    }
+}
+
+fn is_source(exchange: &ExchangeSpec, bindings: &[BindingSpec]) -> bool {
+    bindings.iter().any(|binding| binding.exchange == exchange.name)
 }

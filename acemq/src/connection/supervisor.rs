@@ -1,7 +1,7 @@
 //! Keeps one broker connection alive.
 //!
 //! A [`ConnectionSupervisor`] owns the task that watches a link and reconnects with backoff. It
-//! redeclares exclusive queues before it exposes a new link.
+//! restores the recorded topology before it exposes a new link.
 
 use std::{sync::Arc, time::Duration};
 
@@ -252,6 +252,7 @@ impl Shared {
                     link.close().await;
                     return;
                 }
+                never = self.topology.keep_restoring(&*link) => match never {},
                 reason = self.wait_for_end(&*link) => {
                     link.try_next_node();
                     self.set_link(None);
@@ -359,9 +360,10 @@ impl Shared {
         }
     }
 
-    /// Connects and redeclares the exclusive queues.
+    /// Connects and restores the topology, before a consumer can reject a message into it.
     async fn dial(&self) -> Result<Arc<dyn Link>> {
         let link = self.transport.dial(self.options.clone()).await?;
+        self.topology.restore_shared(&*link).await;
         let restored = self.restore_exclusive_queues(&*link).await;
         if restored.is_err() {
             // The node accepts connections but cannot serve them.

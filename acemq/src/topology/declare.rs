@@ -20,6 +20,10 @@ impl Client {
     /// Declares exchanges, then queues, then bindings. Matching objects are left unchanged. Each
     /// declaration uses its own channel, so a refusal does not affect other operations.
     ///
+    /// After a reconnect, the client redeclares the objects that a broker restart deletes, with their
+    /// bindings. It also repeats its bindings to exchanges that it has not declared. It remembers
+    /// them until it [unbinds](Self::unbind) or deletes them.
+    ///
     /// # Errors
     /// * [`ErrorKind::Conflict`] if an object has different settings. [`Error::conflict`] has the
     ///   argument and both values.
@@ -98,6 +102,7 @@ impl Client {
 
     pub(super) async fn remove_binding(&self, binding: &BindingSpec) -> Result<()> {
         self.recorded_topology().remove_binding(binding);
+        self.recorded_topology().finish_declaring().await;
         self.consuming_link().await?.unbind(binding).await
     }
 
@@ -107,6 +112,7 @@ impl Client {
     /// A connection error.
     pub async fn delete_queue(&self, queue: &str) -> Result<()> {
         self.recorded_topology().remove_queue(queue);
+        self.recorded_topology().finish_declaring().await;
         self.consuming_link().await?.delete_queue(queue).await
     }
 
@@ -116,6 +122,7 @@ impl Client {
     /// A connection error.
     pub async fn delete_exchange(&self, exchange: &str) -> Result<()> {
         self.recorded_topology().remove_exchange(exchange);
+        self.recorded_topology().finish_declaring().await;
         self.consuming_link().await?.delete_exchange(exchange).await
     }
 
@@ -150,6 +157,9 @@ async fn declare_queue(client: &Client, link: &dyn Link, queue: &Queue) -> Resul
         recorded.add_queue(auxiliary);
     }
     recorded.add_queue(spec);
+    // Waiting retries return through these.
+    after.exchanges.iter().for_each(|exchange| recorded.add_exchange(exchange));
+    after.bindings.iter().for_each(|binding| recorded.add_binding(binding));
     Ok(info)
 }
 

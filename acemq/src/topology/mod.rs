@@ -142,7 +142,8 @@ impl Exchange {
         self
     }
 
-    /// Makes the exchange non-durable, so a broker restart deletes it.
+    /// Makes the exchange non-durable, so a broker restart deletes it. The client redeclares it on
+    /// reconnect, with the bindings that it has declared.
     pub fn transient(mut self) -> Self {
         self.0.durable = false;
         self

@@ -3,5 +3,6 @@
 mod existing;
 mod limits;
 mod planning;
+mod recovery;
 mod retries;
 mod routing;
