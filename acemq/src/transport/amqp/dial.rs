@@ -1,6 +1,7 @@
 //! Chooses a node and connects to it.
 
 use std::{
+    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -132,14 +133,12 @@ pub(super) async fn dial(target: &Target, options: DialOptions) -> Result<Arc<dy
             Some(login) => address.with_login(login),
             None => address.clone(),
         };
-        let attempt = connect(target, index, &address, &options);
-        let failure = match timeout(bound, attempt).await {
-            Ok(Ok(link)) => {
+        let failure = match dial_node(target, index, &address, &options).await {
+            Ok(link) => {
                 target.first.store(index, Ordering::Relaxed);
                 return Ok(Arc::new(link));
             }
-            Ok(Err(error)) => error,
-            Err(_) => error::timed_out(&format!("connect to {address}"), bound),
+            Err(error) => error,
         };
         if failures.len() + 1 < count {
             tracing::warn!(
@@ -150,6 +149,36 @@ pub(super) async fn dial(target: &Target, options: DialOptions) -> Result<Arc<dy
         failures.push(failure);
     }
     Err(combine_failures(failures))
+}
+
+/// Tries the IP addresses of a node's host name. Each one that accepts the TCP connection gets a
+/// full timeout, so that a name with many addresses does not shorten the handshake's.
+async fn dial_node(
+    target: &Target,
+    node: usize,
+    address: &Address,
+    options: &DialOptions,
+) -> Result<AmqpLink> {
+    let bound = options.step_timeout;
+    let mut untried = Vec::new();
+    let mut failures = Vec::new();
+    loop {
+        let attempt = connect(target, node, address, options, &mut untried);
+        let failure = match timeout(bound, attempt).await {
+            Ok(Ok(link)) => return Ok(link),
+            Ok(Err(error)) => error,
+            Err(_) => error::timed_out(&format!("connect to {address}"), bound),
+        };
+        if untried.is_empty() || !failure.is_transient() {
+            failures.push(failure);
+            return Err(combine_failures(failures));
+        }
+        tracing::warn!(
+            connection = %options.connection_name, %address, error = %failure,
+            "one of the host's IP addresses failed; trying the next"
+        );
+        failures.push(failure);
+    }
 }
 
 /// The error of an attempt in which every address failed.
@@ -173,6 +202,7 @@ async fn connect(
     node: usize,
     address: &Address,
     options: &DialOptions,
+    untried: &mut Vec<SocketAddr>,
 ) -> Result<AmqpLink> {
     let tls = target.nodes[node].tls.as_ref();
     if tls.is_some_and(Tls::verifies_nothing) {
@@ -181,7 +211,7 @@ async fn connect(
             "the broker's certificate is not verified: traffic can be intercepted and modified"
         );
     }
-    let mut socket = socket::open(address, tls, options.step_timeout).await?;
+    let mut socket = socket::open(address, tls, options.step_timeout, untried).await?;
     let Negotiated { tuning, version } =
         handshake::run(&mut socket, address, &options.connection_name)
             .await

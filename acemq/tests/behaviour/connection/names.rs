@@ -4,7 +4,11 @@ use std::{env, fs, time::Duration};
 
 use acemq::{ConnectionState, Queue};
 use testkit::{Proxy, amqp_url, eventually};
-use tokio::{io::AsyncReadExt as _, net::TcpListener, process::Command};
+use tokio::{
+    io::{AsyncReadExt as _, copy_bidirectional},
+    net::{TcpListener, TcpStream, lookup_host},
+    process::Command,
+};
 
 use crate::consumer::fixture::{next, recorder};
 
@@ -18,11 +22,14 @@ async fn rerun_with_hosts_file() {
     fs::write(folder.path().join("hosts"), "127.0.0.1 localhost\n").unwrap();
     fs::write(folder.path().join("nsswitch.conf"), "hosts: files\n").unwrap();
     let script = r#"for file in hosts nsswitch.conf; do mount --bind $file /etc/$file; done; exec "$0" "$@""#;
+    let test = testkit::rerun_this_test();
     let output = Command::new("unshare")
         .kill_on_drop(true)
         .args(["--map-root-user", "--mount", "sh", "-ec", script])
-        .arg(env::current_exe().unwrap())
-        .args(["--ignored", "reconnect_retries_dns_until_name_resolves"])
+        .arg(test.get_program())
+        .args(test.get_args())
+        // Otherwise glibc may return only a name's first address.
+        .env("RESOLV_MULTI", "on")
         .current_dir(folder.path())
         .env(HOSTS, folder.path().join("hosts"))
         .output()
@@ -57,6 +64,31 @@ async fn reconnect_retries_dns_until_name_resolves() {
     resolve("broker.test");
     eventually("it is routed", SOON, async || mq.send_to_queue(&queue, "o-1").await.is_ok()).await;
     assert_eq!(next(&mut seen).await.payload(), "o-1");
+    mq.close().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ and user namespaces"]
+async fn connect_retries_dns_addresses_after_silent_one() {
+    let url = amqp_url();
+    let Some(hosts) = env::var_os(HOSTS) else { return rerun_with_hosts_file().await };
+    fs::write(hosts, "127.0.0.2 broker.test\n127.0.0.3 broker.test\n").unwrap();
+    let proxy = Proxy::in_front_of(&url).await;
+    let broker = proxy.address();
+    let mut addresses = lookup_host(("broker.test", broker.port())).await.unwrap();
+    let _silent = TcpListener::bind(addresses.next().unwrap()).await.unwrap();
+    let healthy = TcpListener::bind(addresses.next().unwrap()).await.unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = healthy.accept().await {
+            let mut server = TcpStream::connect(broker).await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut client, &mut server).await });
+        }
+    });
+
+    let mq = acemq::connect(proxy.url_for(&url).replace("127.0.0.1", "broker.test")).await.unwrap();
+
+    let queue = mq.declare_queue(&Queue::new("").exclusive()).await.unwrap().name;
+    assert!(mq.send_to_queue(&queue, "o-1").await.unwrap().confirmed());
     mq.close().await.unwrap();
 }
 

@@ -31,21 +31,27 @@ pub(crate) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {
 
 /// Connects, and negotiates TLS if it is configured.
 ///
+/// It tries the `untried` IP addresses, or resolves the host if there are none. It leaves those after
+/// the one that accepted, for another call in case that peer is not a working broker.
+///
 /// # Errors
 /// `Connect`, `Timeout`, `Tls`, or `Config` for unusable TLS files.
 pub(crate) async fn open(
     address: &Address,
     tls: Option<&Tls>,
     bound: Duration,
+    untried: &mut Vec<SocketAddr>,
 ) -> Result<Box<dyn Socket>> {
+    let found = std::mem::take(untried);
     let setup = match tls {
         Some(tls) => Some(TlsSetup::prepare(tls, address).await?),
         None => None,
     };
     let bound = address.connection_timeout.map_or(bound, |own| own.min(bound));
-    let socket = timeout(bound, connect_tcp(address, Instant::now() + bound))
+    let (socket, rest) = timeout(bound, connect_tcp(address, found, Instant::now() + bound))
         .await
         .map_err(|_| error::timed_out(&format!("connect to {address}"), bound))??;
+    *untried = rest;
     let Some(TlsSetup { connector, name, server }) = setup else { return Ok(Box::new(socket)) };
     match connector.connect(server, socket).await {
         Ok(stream) => Ok(Box::new(stream)),
@@ -81,16 +87,23 @@ impl TlsSetup {
     }
 }
 
-/// Tries each resolved address in turn, dividing the remaining time among them.
-async fn connect_tcp(address: &Address, deadline: Instant) -> Result<Tcp> {
+/// Tries each resolved address in turn, dividing the remaining time among them. Also returns the
+/// addresses that it has not tried.
+async fn connect_tcp(
+    address: &Address,
+    mut found: Vec<SocketAddr>,
+    deadline: Instant,
+) -> Result<(Tcp, Vec<SocketAddr>)> {
     let failed = |error: io::Error, remedy: &str| {
         Error::new(ErrorKind::Connect, format!("cannot connect to {address}: {error}; {remedy}"))
             .with_quoted_source(error)
     };
-    let found: Vec<SocketAddr> = lookup_host((&*address.host, address.port))
-        .await
-        .map_err(|error| failed(error, "does the host name resolve on this machine?"))?
-        .collect();
+    if found.is_empty() {
+        found = lookup_host((&*address.host, address.port))
+            .await
+            .map_err(|error| failed(error, "does the host name resolve on this machine?"))?
+            .collect();
+    }
     let mut last =
         io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no addresses");
     for (index, one) in found.iter().enumerate() {
@@ -98,7 +111,10 @@ async fn connect_tcp(address: &Address, deadline: Instant) -> Result<Tcp> {
         let left = u32::try_from(found.len() - index).unwrap_or(u32::MAX);
         let share = deadline.saturating_duration_since(now) / left;
         match timeout_at(now + share, TcpStream::connect(one)).await {
-            Ok(Ok(socket)) => return Tcp::new(socket).map_err(|error| failed(error, "try again")),
+            Ok(Ok(socket)) => {
+                let socket = Tcp::new(socket).map_err(|error| failed(error, "try again"))?;
+                return Ok((socket, found[index + 1..].to_vec()));
+            }
             Ok(Err(error)) => last = error,
             Err(_) if index + 1 == found.len() => {
                 return Err(error::timed_out(&format!("connect to {address}"), share));
