@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use super::{Decode, Format, json::is_loose_label, no_codec_reads};
+use super::{Decode, Format, framed, json::is_loose_label, no_codec_reads};
 use crate::error::{Error, Result};
 
 /// Decodes a message in the format named by its content type. This is the default consumer codec.
@@ -48,6 +48,15 @@ fn advise(error: Error, body: &[u8], content_type: Option<&str>) -> Error {
         return Error::new(
             error.kind(),
             format!("{error}; if it is JSON, use the codec `LenientJson`"),
+        );
+    }
+    if content_type.is_none()
+        && !body.trim_ascii_start().starts_with(b"{")
+        && framed::hint(body).is_none()
+    {
+        return error.with_advice(
+            "it has no content type, so it was read as JSON; for text or bytes, use the codec \
+             `RawBytes::any()`, or publish with a content type",
         );
     }
     error

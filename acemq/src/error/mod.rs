@@ -230,6 +230,12 @@ impl Error {
         self
     }
 
+    /// Appends a fix to the message.
+    pub(crate) fn with_advice(mut self, advice: &str) -> Self {
+        self.0.message = format!("{}; {advice}", self.0.message);
+        self
+    }
+
     pub(crate) fn with_message_id(mut self, id: impl Into<String>) -> Self {
         self.0.message_id = Some(id.into());
         self

@@ -78,3 +78,17 @@ fn invalid_record_headers_error_states_cause_once() {
     let error = OutboxRecord::from_stored(stored).unwrap_err();
     assert_eq!(said_once(&error).matches("EOF").count(), 1, "{error}");
 }
+
+#[tokio::test]
+async fn text_without_content_type_names_codec() {
+    use acemq::codec::{AnyFormat, Decode};
+
+    let reason = async |body: &'static str| {
+        Decode::<String>::decode(&AnyFormat, body.into(), None).await.unwrap_err().to_string()
+    };
+    for text in ["hello", "42", "[info] started"] {
+        let reason = reason(text).await;
+        assert!(reason.contains("`RawBytes::any()`"), "{reason}");
+    }
+    assert!(!reason(r#"{"order": 1}"#).await.contains("RawBytes"));
+}
