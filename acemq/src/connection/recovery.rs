@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use self::shared::Missing;
 use crate::{
-    error::{ErrorKind, Result},
+    error::{Error, ErrorKind, Result},
     transport::{BindTarget, BindingSpec, ExchangeSpec, Link, QueueSpec},
     util::sync::Mutex,
 };
@@ -19,6 +19,9 @@ pub(crate) struct RecordedTopology {
     /// The exchanges that this client has declared as durable and not auto-delete.
     lasting_exchanges: Mutex<HashSet<String>>,
     missing: Missing,
+    /// The objects that the broker has ceased to support, for example after an upgrade. RabbitMQ
+    /// refuses them by closing the connection, so asking again would keep every consumer down.
+    unsupported: Mutex<Vec<(Object, Error)>>,
 }
 
 #[derive(Debug, Default)]
@@ -28,11 +31,22 @@ struct Objects {
     bindings: Vec<BindingSpec>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 enum Object {
     Exchange(ExchangeSpec),
     Queue(QueueSpec),
     Binding(BindingSpec),
+}
+
+impl Object {
+    /// AMQP cannot ask for a binding, so that counts as missing.
+    async fn exists(&self, link: &dyn Link) -> Result<bool> {
+        match self {
+            Self::Exchange(exchange) => link.exchange_exists(&exchange.name).await,
+            Self::Queue(queue) => Ok(link.inspect_queue(&queue.name).await?.is_some()),
+            Self::Binding(_) => Ok(false),
+        }
+    }
 }
 
 impl Objects {
@@ -90,11 +104,11 @@ impl RecordedTopology {
         }
     }
 
-    /// Records a queue. Only an exclusive or auto-delete one is restored.
+    /// Records a queue. Only an exclusive, auto-delete or transient one is restored.
     pub(crate) fn add_queue(&self, queue: QueueSpec) {
         let mut recorded = self.objects.lock();
         recorded.queues.retain(|known| known.name != queue.name);
-        if queue.exclusive || queue.auto_delete {
+        if queue.exclusive || queue.auto_delete || !queue.durable {
             recorded.queues.push(queue);
         } else if !queue.arguments.contains_key("x-expires") {
             self.lasting.lock().insert(queue.name.clone(), queue);
@@ -166,11 +180,26 @@ impl RecordedTopology {
     }
 
     async fn redeclare(&self, link: &dyn Link, object: &Object) -> Result<()> {
-        match object {
+        let refusal = self
+            .unsupported
+            .lock()
+            .iter()
+            .find_map(|(known, error)| (known == object).then(|| error.duplicate()));
+        if let Some(error) = refusal {
+            return if object.exists(link).await? { Ok(()) } else { Err(error) };
+        }
+        let declared = match object {
             Object::Exchange(exchange) => link.declare_exchange(exchange).await,
             Object::Queue(queue) => link.declare_queue(queue).await.map(drop),
             Object::Binding(binding) => link.bind(binding).await,
+        };
+        if let Err(error) = &declared
+            && error.kind() == ErrorKind::Unsupported
+        {
+            let refusal = error.duplicate().with_advice("then restart this service");
+            self.unsupported.lock().push((object.clone(), refusal));
         }
+        declared
     }
 
     fn objects_of_queue(&self, name: &str) -> Objects {

@@ -203,6 +203,7 @@ fn is_queue_error(kind: ErrorKind) -> bool {
             | ErrorKind::NotFound
             | ErrorKind::Refused
             | ErrorKind::TooLarge
+            | ErrorKind::Unsupported
     )
 }
 

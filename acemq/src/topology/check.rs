@@ -110,7 +110,9 @@ impl Topology {
             return refuse(&format!("the binding of {target} to exchange \"{exchange}\" {fault}"));
         }
         if binding.arguments.contains_key("x-match")
-            && kind.is_some_and(|kind| kind != ExchangeKind::Headers)
+            && kind.is_some_and(|kind| {
+                !matches!(kind, ExchangeKind::Headers | ExchangeKind::Custom(_))
+            })
         {
             return refuse(&format!(
                 "{target} is bound by headers to exchange \"{exchange}\", which is not a headers \

@@ -32,6 +32,7 @@ impl Client {
     /// * [`ErrorKind::TooLarge`] if a name, including a derived one, exceeds 255 bytes. Nothing is
     ///   declared.
     /// * [`ErrorKind::LimitReached`] at the virtual host's queue limit.
+    /// * [`ErrorKind::Unsupported`] if the broker lacks an exchange's type or forbids transient queues.
     ///
     /// # Cancellation
     /// Objects already declared remain.
@@ -141,7 +142,7 @@ async fn declare_queue(client: &Client, link: &dyn Link, queue: &Queue) -> Resul
     after.check_lengths()?;
     before.declare(link).await?;
     let mut spec = with_dead_letters(queue);
-    if (spec.exclusive || spec.auto_delete) && spec.name.is_empty() {
+    if (!spec.durable || spec.auto_delete) && spec.name.is_empty() {
         // A server-generated name cannot be redeclared after a reconnect.
         spec.name = format!("{}.{}", client.options().client_name, uuid::Uuid::new_v4());
     }

@@ -249,6 +249,19 @@ impl Queue {
         self.classic()
     }
 
+    /// Makes it a non-durable queue, to match one that another client declares. A broker restart
+    /// deletes it **with its messages**. The client redeclares it with its bindings, and remembers it
+    /// until [`delete_queue`](crate::Client::delete_queue). It is declared
+    /// [without a type](Self::untyped), because only classic queues can be non-durable.
+    ///
+    /// From 4.3, RabbitMQ refuses such queues by default and closes the connection. The declaration
+    /// fails with [`Unsupported`](crate::ErrorKind::Unsupported), and the client reconnects.
+    #[doc(alias = "durable")]
+    pub fn transient(mut self) -> Self {
+        self.spec.durable = false;
+        self.untyped()
+    }
+
     /// How long a message stays before it expires, in whole milliseconds. A non-zero TTL is at
     /// least 1 ms, because zero means "expire unless a consumer is ready".
     pub fn message_ttl(self, ttl: Duration) -> Self {

@@ -16,6 +16,10 @@ pub enum ExchangeKind {
     Headers,
     /// Routes by pattern: `*` matches one word and `#` any number of words.
     Topic,
+    /// The type of a broker plugin, such as `x-consistent-hash`. Without the plugin, and on the
+    /// in-memory broker, declaring it fails with [`Unsupported`](crate::ErrorKind::Unsupported).
+    /// RabbitMQ 3 then also closes the connection, and the client reconnects.
+    Custom(&'static str),
 }
 
 impl ExchangeKind {
@@ -25,6 +29,7 @@ impl ExchangeKind {
             Self::Fanout => "fanout",
             Self::Headers => "headers",
             Self::Topic => "topic",
+            Self::Custom(kind) => kind,
         }
     }
 }

@@ -9,6 +9,7 @@ use super::address::Address;
 use crate::{
     error::{Conflict, Error, ErrorKind, Result},
     security::Tls,
+    transport::{ExchangeSpec, QueueSpec},
 };
 
 /// With the client properties, a longer password may not fit the first frame of 4,096 bytes.
@@ -84,6 +85,36 @@ fn of_precondition(action: &str, text: &str) -> Error {
         None if text.contains("user_id property") => Error::new(ErrorKind::Refused, message),
         None => Error::new(ErrorKind::Config, message),
     }
+}
+
+/// Explains a missing plugin. RabbitMQ 3 closes the connection, so the declarations of other
+/// types can fail with the same text.
+pub(super) fn of_exchange_declare(spec: &ExchangeSpec, error: Error) -> Error {
+    let kind = spec.kind.as_str();
+    if !error.to_string().contains(&format!(" exchange type '{kind}'")) {
+        return error;
+    }
+    let text = format!(
+        "cannot declare exchange {:?}: the broker has no exchange type {kind:?}; check the \
+         spelling, and enable its plugin with `rabbitmq-plugins enable`",
+        spec.name
+    );
+    Error::new(ErrorKind::Unsupported, text)
+}
+
+/// Explains the refusal of a transient queue. RabbitMQ closes the connection, so the declarations of
+/// other queues can fail with the same text.
+pub(super) fn of_queue_declare(spec: &QueueSpec, error: Error) -> Error {
+    if spec.durable || spec.exclusive || !error.to_string().contains("`transient_nonexcl_queues`") {
+        return error;
+    }
+    let text = format!(
+        "cannot declare queue {:?}: the broker permits no transient queues, which is the default \
+         from RabbitMQ 4.3; remove `transient()`, or set \
+         `deprecated_features.permit.transient_nonexcl_queues = true` on every node",
+        spec.name
+    );
+    Error::new(ErrorKind::Unsupported, text)
 }
 
 /// Reads `inequivalent arg 'x-message-ttl' for queue 'q' in vhost '/': received '20000' but

@@ -16,8 +16,9 @@ const METHOD_OVERHEAD: usize = 128;
 const MAX_NAME_IN_ERROR: usize = 300;
 
 pub(in super::super) fn check_exchange(spec: &ExchangeSpec, limits: Limits) -> Result<()> {
-    let ExchangeSpec { name, arguments, .. } = spec;
-    check(|| format!("declare exchange {:?}", truncate(name)), &[("name", name)], arguments, limits)
+    let ExchangeSpec { name, kind, arguments, .. } = spec;
+    let names = [("name", &**name), ("type", kind.as_str())];
+    check(|| format!("declare exchange {:?}", truncate(name)), &names, arguments, limits)
         .map_err(|error| error.with_exchange(name))
 }
 

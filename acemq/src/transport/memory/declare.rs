@@ -10,7 +10,9 @@ use super::{
 };
 use crate::{
     error::{Conflict, Error, ErrorKind, Result},
-    transport::{BindTarget, BindingSpec, ConsumeEnd, ExchangeSpec, QueueInfo, QueueSpec},
+    transport::{
+        BindTarget, BindingSpec, ConsumeEnd, ExchangeKind, ExchangeSpec, QueueInfo, QueueSpec,
+    },
 };
 
 impl State {
@@ -18,6 +20,10 @@ impl State {
         let fail = |kind, why: &str| Err(exchange_error(kind, "declare", &spec.name, why));
         if spec.name.is_empty() {
             return fail(ErrorKind::Refused, "the default exchange cannot be declared");
+        }
+        if let ExchangeKind::Custom(kind) = spec.kind {
+            let why = format!("the in-memory broker has no plugin for {kind:?}; use RabbitMQ");
+            return fail(ErrorKind::Unsupported, &why);
         }
         let alternate = match arguments::of_exchange(&spec.arguments) {
             Ok(alternate) => alternate,

@@ -142,6 +142,8 @@ impl MemoryBinding {
             ExchangeKind::Topic => topic_matches(&self.key, key),
             // Matched by headers instead.
             ExchangeKind::Headers => false,
+            // Refused at the declaration.
+            ExchangeKind::Custom(_) => false,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Planning and declaring topologies.
 
 mod existing;
+mod foreign;
 mod limits;
 mod planning;
 mod recovery;

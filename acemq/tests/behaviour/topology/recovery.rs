@@ -48,13 +48,15 @@ async fn assert_own_exchanges_recover(url: String, restart: impl Future<Output =
         .bind("billing", "transient", "order.*")
         .bind("billing", "transient", "refund.*")
         .bind("billing", "auto-delete", "order.*")
-        .bind_exchange("auto-delete", "upstream", "#");
+        .bind_exchange("auto-delete", "upstream", "#")
+        .queue(Queue::new("audit").transient())
+        .bind("audit", "amq.topic", "order.*");
     mq.declare(&topology).await.unwrap();
     mq.unbind("billing", "transient", "refund.*").await.unwrap();
 
     across(&mq, restart).await;
 
-    for exchange in ["transient", "auto-delete", "upstream"] {
+    for exchange in ["transient", "auto-delete", "upstream", "amq.topic"] {
         assert_eq!(send(&mq, exchange, "order.placed").await, Ok(()), "{exchange}");
     }
     assert_eq!(send(&mq, "transient", "refund.paid").await, Err(ErrorKind::Unroutable));

@@ -14,7 +14,7 @@ use crate::{
         Streams, Subscription,
         amqp::{
             connection::handle::Connection,
-            error::require_queue_name,
+            error::{of_exchange_declare, of_queue_declare, require_queue_name},
             frame::{NOT_AMQP, request::Request},
             limits::{
                 check_binding, check_exchange, check_exchange_name, check_queue, check_queue_name,
@@ -27,14 +27,14 @@ pub(crate) async fn exchange(connection: &Arc<Connection>, spec: &ExchangeSpec) 
     check_exchange(spec, connection.limits)?;
     let action = format!("declare exchange {:?}", spec.name);
     let reply = call(connection, action, Request::declare_exchange(spec)).await;
-    reply.map(drop).map_err(|error| error.with_exchange(&spec.name))
+    reply.map(drop).map_err(|error| of_exchange_declare(spec, error).with_exchange(&spec.name))
 }
 
 pub(crate) async fn queue(connection: &Arc<Connection>, spec: &QueueSpec) -> Result<QueueInfo> {
     check_queue(spec, connection.limits)?;
     let action = format!("declare queue {:?}", spec.name);
     let reply = call(connection, action, Request::declare_queue(spec)).await;
-    reply.and_then(info).map_err(|error| error.with_queue(&spec.name))
+    reply.and_then(info).map_err(|error| of_queue_declare(spec, error).with_queue(&spec.name))
 }
 
 pub(crate) async fn bind(connection: &Arc<Connection>, spec: &BindingSpec) -> Result<()> {
