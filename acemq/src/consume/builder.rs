@@ -10,7 +10,7 @@ use crate::{
     connection::Client,
     error::HandlerError,
     handler::{
-        Ack, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, PlainStages,
+        Ack, Invoke, KeyScope, MakeOrderKey, Message, MessageKey, Next, OnFailure, PlainStages,
         TransactionalHandler, TransactionalStages, TransactionalStore, TypedProcessor, UserHandler,
     },
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
@@ -98,7 +98,54 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// failed attempt.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.settings.policy = policy;
+        self.settings.is_policy_set = true;
         self
+    }
+
+    /// Retries a failed message in place, and then rejects it, which leaves it to the queue's own
+    /// dead-letter exchange. Off by default. The consumer publishes nothing and declares no
+    /// dead-letter, parking or delay queue, so it needs only the read permission.
+    ///
+    /// **A queue without a dead-letter exchange discards a rejected message.** Each reject is logged
+    /// with its reason, and counted as a dead letter.
+    ///
+    /// | `on_failure` | after an error, panic or timeout |
+    /// |---|---|
+    /// | [`skip()`](OnFailure::skip) | rejects the message |
+    /// | [`retry_in_place(…).then_skip()`](OnFailure::retry_in_place) | rejects it after the last attempt |
+    /// | [`retry_forever(…)`](OnFailure::retry_forever) | retries it until it succeeds, while others run |
+    ///
+    /// A [`fatal`](crate::fatal) error rejects the message at once, as does whatever would park it.
+    /// During a shutdown it is requeued instead, and during a store outage it waits. Crashes are not
+    /// [counted](Self::crash_limit): rely on a quorum queue's
+    /// [delivery limit](crate::Queue::delivery_limit).
+    ///
+    /// On a subscription, this replaces the preset retries. The [queue](crate::Subscribe::queue) is
+    /// declared as usual, and the preset one dead-letters to `{queue}.dlq`.
+    ///
+    /// ```
+    /// # async fn example(mq: &acemq::Client) -> acemq::Result<()> {
+    /// # async fn charge(_: acemq::Message<String>) -> Result<(), acemq::HandlerError> { Ok(()) }
+    /// use std::time::Duration;
+    /// use acemq::{OnFailure, Queue};
+    ///
+    /// mq.declare_queue(&Queue::new("orders").dead_letter_exchange("failures")).await?;
+    /// let three_attempts = OnFailure::retry_in_place(3, Duration::from_secs(1)).then_skip();
+    /// let consumer = mq.consumer("orders").reject_failures(three_attempts).start(charge).await?;
+    /// # consumer.close().await }
+    /// ```
+    ///
+    /// Starting fails with [`ErrorKind::Config`] together with [`retry`](Self::retry),
+    /// [`circuit_breaker`](Self::circuit_breaker), [`crash_limit`](Self::crash_limit), batches, shared
+    /// transactions, partitions, a pipeline step or a responder. Only an ordered consumer can have a
+    /// policy that [stops](OnFailure::stop).
+    #[doc(alias = "nack", alias = "basic_reject")]
+    pub fn reject_failures(mut self, on_failure: OnFailure) -> Self {
+        self.settings.rejects = true;
+        if !self.settings.is_policy_set {
+            self.settings.policy = RetryPolicy::none();
+        }
+        self.on_failure(on_failure)
     }
 
     /// Deduplicates messages: if the store has confirmed a message's id, it is acknowledged without

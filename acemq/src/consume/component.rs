@@ -10,7 +10,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     handler::{ConsumerState, HandlerContext},
     runtime::{Component, ComponentKind, Condition, Report},
-    util::BoxFuture,
+    util::{BoxFuture, counted},
 };
 
 /// Shuts down consumers of one queue together. `what` names them in an error.
@@ -87,6 +87,9 @@ impl Shared {
         {
             let key = &first.key;
             let keys = match others.len() {
+                _ if !self.settings.is_ordered() => {
+                    format!("holding {}", counted(halted.len(), "failed message"))
+                }
                 0 if key.is_empty() && self.settings.is_partition() => {
                     return Some(halt.condition("halted"));
                 }

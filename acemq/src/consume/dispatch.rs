@@ -4,7 +4,7 @@
 //! starts another if a backlog remains.
 //!
 //! Deliveries with the same ordering key share a lane, which releases one at a time. Empty lanes
-//! are removed.
+//! are removed. An unordered delivery gets a lane of its own while `retry_forever` holds it.
 //!
 //! A batch fills in the ready queue, so a pause or shutdown requeues it like any other backlog.
 
@@ -219,7 +219,7 @@ impl Dispatcher {
         if state.stopped || !task.settler.is_open() {
             return false;
         }
-        let Some(lane) = state.lanes.get_mut(key) else { return false };
+        let lane = state.lanes.entry(Arc::clone(key)).or_default();
         lane.taken = false;
         lane.halted = Some(halt);
         lane.retrying = None;
@@ -237,6 +237,13 @@ impl Dispatcher {
         let mut state = self.0.lock();
         let current = state.lanes.get(key)?.halted.as_ref()?;
         if Arc::as_ptr(current) == halt.as_ptr() { state.resume(key) } else { None }
+    }
+
+    /// Removes the lane of a halted unordered delivery. Returns whether the caller has to settle it.
+    pub(super) fn withdraw(&self, key: &str) -> bool {
+        let mut state = self.0.lock();
+        state.lanes.get(key).is_some_and(|lane| lane.halted.is_some())
+            && state.lanes.remove(key).is_some()
     }
 
     pub(super) fn halt_of(&self, key: &str) -> Option<Arc<Halt>> {
@@ -266,24 +273,22 @@ impl Dispatcher {
         state.reserve_worker()
     }
 
-    /// Drops all waiting and halted deliveries, which the broker requeues. A running delivery keeps
-    /// its lane, so that its redelivery does not run concurrently.
+    /// Drops all waiting and halted deliveries, which the broker requeues.
     pub(super) fn clear(&self) {
-        // Declared first, so that it is dropped after the lock.
-        let mut dropped = VecDeque::new();
+        self.take_waiting();
+    }
+
+    /// Takes all waiting and halted deliveries. A running delivery keeps its lane, so that its
+    /// redelivery does not run concurrently.
+    pub(super) fn take_waiting(&self) -> VecDeque<Task> {
         let mut state = self.0.lock();
-        dropped.append(&mut state.ready);
+        let mut waiting = std::mem::take(&mut state.ready);
         state.lanes.retain(|_, lane| {
-            dropped.append(&mut lane.behind);
+            waiting.append(&mut lane.behind);
             lane.taken
         });
         state.wake_collector();
-    }
-
-    pub(super) fn take_ready(&self) -> VecDeque<Task> {
-        let mut state = self.0.lock();
-        state.wake_collector();
-        std::mem::take(&mut state.ready)
+        waiting
     }
 
     /// Stops dispatching. Waiting deliveries stay, so that they can be requeued.
@@ -408,6 +413,7 @@ mod tests {
 
     fn halt() -> Arc<Halt> {
         Arc::new(Halt {
+            key: "a".into(),
             message_id: "id".to_owned(),
             attempts: 1,
             reason: "no".to_owned(),

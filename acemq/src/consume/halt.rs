@@ -1,11 +1,13 @@
 //! The failure that holds up an ordering key or a partition, and how it is reported.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use crate::{handler::ConsumerState, runtime::Condition, telemetry::Gauged, util::counted};
 
 #[derive(Debug)]
 pub(super) struct Halt {
+    /// The key of its lane.
+    pub(super) key: Arc<str>,
     pub(super) message_id: String,
     pub(super) attempts: u32,
     pub(super) reason: String,
@@ -37,8 +39,10 @@ impl Halt {
         ))
     }
 
-    pub(super) fn log(&self, queue: &str, key: &str) {
+    pub(super) fn log(&self, queue: &str, is_ordered: bool) {
         let Self { message_id, attempts, reason, .. } = self;
+        let key = is_ordered.then_some(&*self.key);
+        let waiting = if is_ordered { "its key or partition" } else { "it" };
         let risk = self.delivery_limit_risk();
         match self.backoff {
             None => tracing::warn!(
@@ -47,7 +51,7 @@ impl Halt {
             ),
             Some(_) if *attempts == 1 => tracing::warn!(
                 %queue, key, message_id, reason,
-                "a message failed; its key or partition waits until a retry succeeds{risk}"
+                "a message failed; {waiting} waits until a retry succeeds{risk}"
             ),
             Some(delay) => tracing::info!(
                 %queue, key, message_id, attempts, reason, ?delay,

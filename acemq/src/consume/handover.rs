@@ -18,11 +18,11 @@ use crate::{
 };
 
 impl Shared {
-    /// Suspends the consumer once it holds no redelivered message, unless the queue was declared
-    /// with a delivery limit.
+    /// Suspends an ordered consumer once it holds no redelivered message, unless the queue was
+    /// declared with a delivery limit.
     pub(super) async fn hand_over(&self, received: &Arc<Received>, settler: &dyn Settler) {
         let Self { cx, settings, control, may_hand_over, redeliveries, .. } = self;
-        let check = async || match settings.declares {
+        let check = async || match settings.declares && settings.is_ordered() {
             true => is_ordered_queue(&cx.client, &cx.queue).await,
             false => Ok(false),
         };

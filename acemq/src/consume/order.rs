@@ -13,7 +13,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HaltedKey {
-    /// The key.
+    /// The key. An unordered consumer generates one for each message that it holds.
     pub key: String,
     /// The id of the failed message.
     pub message_id: String,

@@ -43,7 +43,8 @@ impl Presets {
         let (queue, consumer) = if self.is_ordered {
             (queue.ordered(), consumer.ordered_by_key().on_failure(ORDERED_FAILURES))
         } else {
-            (queue.quorum_dead_letters(), consumer.retry(retry_policy()))
+            consumer.settings.policy = retry_policy();
+            (queue.quorum_dead_letters(), consumer)
         };
         let is_queue_changed = !self.queue.is_empty();
         let queue = self.queue.into_iter().fold(queue, |queue, change| change(queue));

@@ -15,7 +15,7 @@ use crate::{
     retry::RetryPolicy,
     runtime::Phase,
     topology::check_names_of,
-    transport::Order,
+    transport::{Order, check_queue_name},
 };
 
 const DEFAULT_PREFETCH: u16 = 20;
@@ -43,6 +43,10 @@ pub(crate) struct Settings {
     /// Whether the subscription declares its queue with an expiry.
     pub(super) has_expiring_queue: bool,
     pub(crate) policy: RetryPolicy,
+    /// Whether the user set the policy. `reject_failures` replaces only a preset one.
+    pub(super) is_policy_set: bool,
+    /// Whether a failed message is rejected. Such a consumer never publishes a copy.
+    pub(crate) rejects: bool,
     pub(super) in_progress_wait: Duration,
     pub(super) handler_timeout: Option<Duration>,
     pub(super) ordered_by: Option<OrderedBy>,
@@ -96,6 +100,8 @@ impl Settings {
             declares: true,
             has_expiring_queue: false,
             policy: RetryPolicy::none(),
+            is_policy_set: false,
+            rejects: false,
             in_progress_wait: HandlerContext::DEFAULT_IN_PROGRESS_WAIT,
             handler_timeout: None,
             ordered_by: None,
@@ -142,6 +148,11 @@ impl Settings {
 
     pub(crate) fn is_ordered(&self) -> bool {
         self.ordered_by.is_some()
+    }
+
+    /// Whether the consumer declares dead-letter, parking and delay queues.
+    pub(super) fn declares_failure_queues(&self) -> bool {
+        self.declares && !self.rejects
     }
 
     /// Whether a failure halts the consumer instead of one key.
@@ -230,7 +241,7 @@ impl Settings {
             (self.concurrency == 0, "the concurrency is 0; it must be at least 1"),
             (self.fault.is_some(), self.fault.unwrap_or_default()),
             (
-                self.on_failure.is_some() && !self.is_ordered(),
+                self.on_failure.is_some() && !self.is_ordered() && !self.rejects,
                 "`on_failure` requires ordering; add an option such as `ordered_by_key`, or use \
                  a retry policy",
             ),
@@ -275,7 +286,32 @@ impl Settings {
             return Err(missing("handle").with_queue(&*self.queue));
         }
         self.policy.check()?;
-        check_names_of(&self.queue, &self.policy)
+        if self.rejects {
+            self.check_rejecting()
+        } else {
+            check_names_of(&self.queue, &self.policy)
+        }
+    }
+
+    fn check_rejecting(&self) -> Result<()> {
+        let stops = self.on_failure.is_some_and(|policy| !policy.skips() && !policy.is_forever());
+        let conflict = if self.policy.max_attempts() > 1 {
+            "`retry`, which republishes failed messages; use `OnFailure::retry_in_place`"
+        } else if self.breaker.is_some() {
+            "`circuit_breaker`, which republishes waiting messages; use `OnFailure::retry_forever`"
+        } else if self.crash_limit.is_some_and(|limit| limit != u32::MAX) {
+            "`crash_limit`, which republishes redelivered messages; use the queue's delivery limit"
+        } else if self.batching.is_some() {
+            "batches or shared transactions, which republish deferred messages; handle each \
+             message by itself"
+        } else if stops && !self.is_ordered() {
+            "a policy that stops, because there is no ordering key to halt; add `then_skip()` to \
+             reject the message after its last attempt"
+        } else {
+            return check_queue_name("use", &self.queue);
+        };
+        let why = format!("`reject_failures` cannot be combined with {conflict}");
+        Err(self.error(ErrorKind::Config, "start", &why))
     }
 
     pub(super) fn error(&self, kind: ErrorKind, action: &str, why: &str) -> Error {

@@ -2,6 +2,7 @@
 //!
 //! The original is acknowledged after its copy is confirmed. If the copy fails, the original moves
 //! to the tail of its queue with backoff. A nack would use up a quorum queue's delivery limit.
+//! With `reject_failures` there are no copies: the broker dead-letters the original.
 
 use std::{
     sync::{
@@ -50,7 +51,7 @@ pub(super) struct AckToken<'a> {
 impl<'t> AckToken<'t> {
     pub(super) fn new(consumer: &'t Shared, settler: &'t dyn Settler, tag: u64) -> Self {
         let (Shared { cx, settings, .. }, used) = (consumer, AtomicBool::new(false));
-        let keeps_place = settings.is_ordered();
+        let keeps_place = settings.is_ordered() || settings.rejects;
         Self {
             consumer,
             cx,
@@ -230,6 +231,7 @@ impl<'t> AckToken<'t> {
         let bound = if is_aborted { GRACE } else { REQUEUE_COPY_TIMEOUT };
         // During a resource alarm the copy would block, and might duplicate the requeued original.
         let is_copied = self.settler.is_open()
+            && !self.settings.rejects
             && !cx.client.is_blocked()
             && matches!(timeout(bound, cx.client.publish(Arc::new(copy))).await, Ok(Ok(())));
         if is_copied {
@@ -246,6 +248,9 @@ impl<'t> AckToken<'t> {
         reason: &str,
         settlement: Settlement,
     ) -> Settlement {
+        if self.settings.rejects {
+            return self.reject(received, reason, settlement).await;
+        }
         let target = copy.routing_key.to_string();
         let settlement = self.replace(received, copy, reason, settlement).await;
         if settlement != Settlement::Returned {
@@ -263,6 +268,32 @@ impl<'t> AckToken<'t> {
             SpanEvent::SetAsideFailed { target: &target }.add();
         }
         settlement
+    }
+
+    /// Leaves the message to the queue's dead-letter exchange.
+    async fn reject(
+        &self,
+        received: &Received,
+        reason: &str,
+        settlement: Settlement,
+    ) -> Settlement {
+        let cx = self.cx;
+        // The shutdown may have caused the failure, and a reject may discard the message.
+        if cx.client.is_closed() || cx.lifecycle.is_closing() {
+            cx.interrupted().await;
+            return self.requeue();
+        }
+        self.begin_settling();
+        if !self.settler.nack(self.tag, false) {
+            return Settlement::Returned;
+        }
+        SpanEvent::DeadLettered { attempt: received.envelope.attempt(), reason }.add();
+        tracing::warn!(
+            queue = %cx.queue, message_id = received.envelope.id(),
+            routing_key = &*received.routing_key, reason,
+            "a message was rejected; the broker discards it unless its queue has a dead-letter exchange"
+        );
+        if settlement == Settlement::Parked { Settlement::Rejected } else { settlement }
     }
 
     /// Publishes the copy, and acknowledges the original once the copy is confirmed and routed.
@@ -376,11 +407,15 @@ impl<'t> AckToken<'t> {
         !self.used.load(Ordering::Relaxed) && self.settler.is_open()
     }
 
-    fn ack(&self, settlement: Settlement) -> Settlement {
+    fn begin_settling(&self) {
         self.used.store(true, Ordering::Relaxed);
         if let Some(acks) = &self.consumer.unreported_acks {
             self.unreported.get_or_init(|| acks.token());
         }
+    }
+
+    fn ack(&self, settlement: Settlement) -> Settlement {
+        self.begin_settling();
         if self.settler.ack(self.tag) { settlement } else { Settlement::Returned }
     }
 
@@ -395,7 +430,7 @@ impl<'t> AckToken<'t> {
 
     /// A closing or ordered consumer sends no nack. It is about to close its channel, which
     /// requeues all deliveries in order.
-    fn requeue(&self) -> Settlement {
+    pub(super) fn requeue(&self) -> Settlement {
         if !self.settings.is_ordered() && !self.cx.lifecycle.is_closing() {
             self.used.store(true, Ordering::Relaxed);
             self.consumer.crashes.record_requeue();

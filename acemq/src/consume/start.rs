@@ -134,11 +134,11 @@ impl StartConsumer {
     }
 
     fn warn_about_temporary_queue(&self) {
-        let Settings { client, queue, declares, has_expiring_queue, .. } = &self.settings;
+        let Settings { client, queue, has_expiring_queue, .. } = &self.settings;
         let declared = client.recorded_topology().declared(queue);
         let is_temporary =
             *has_expiring_queue || declared.is_some_and(|spec| spec.exclusive || spec.auto_delete);
-        if is_temporary && *declares {
+        if is_temporary && self.settings.declares_failure_queues() {
             tracing::warn!(
                 %queue,
                 "this temporary queue gets permanent dead-letter, parking and delay queues, which \
@@ -202,6 +202,8 @@ impl StartConsumer {
             settings.client.yield_to_recoveries().await?;
             Some(Subscribed::open(settings, &*self.processor, &desired, false).await?)
         };
+        // Counting crashes needs copies.
+        let crash_limit = if settings.rejects { Some(u32::MAX) } else { settings.crash_limit };
         let shared = Arc::new(Shared {
             cx,
             settings: settings.clone(),
@@ -209,7 +211,7 @@ impl StartConsumer {
             dispatcher: Dispatcher::new(settings.concurrency),
             batch_size: Mutex::default(),
             control,
-            crashes: Crashes::new(settings.crash_limit, self.processor.lease()),
+            crashes: Crashes::new(crash_limit, self.processor.lease()),
             retry_waits: RetryWaits::default(),
             timed_out: TimedOut::default(),
             skip_list: SkipList::from_env(&settings.queue),

@@ -38,7 +38,7 @@ impl Subscribed {
         client.recorded_topology().restore(&*link, queue).await?;
         // Whoever restores a lost queue also declares its dead-letter queues, maybe of another type.
         let is_lost = async || is_recovery && matches!(link.inspect_queue(queue).await, Ok(None));
-        if settings.declares && !is_lost().await {
+        if settings.declares_failure_queues() && !is_lost().await {
             match declare(settings, processor, &*link).await {
                 // RabbitMQ does not respond for a classic queue on an unresponsive node. If the
                 // queue is gone, it is declared again when a copy is returned.

@@ -163,7 +163,7 @@ impl Supervisor {
         by_copy: bool,
     ) -> Result<()> {
         let Shared { dispatcher, crashes, .. } = &*self.shared;
-        let (settler, mut tasks) = (subscribed.channel.settler(), dispatcher.take_ready());
+        let (settler, mut tasks) = (subscribed.channel.settler(), dispatcher.take_waiting());
         let arrived = |delivery| {
             tasks.push_back(Task::new(delivery, Arc::clone(&settler), OrderKey::Unordered))
         };

@@ -23,7 +23,10 @@ use super::{
 };
 use crate::{
     envelope::HeaderValue,
-    handler::{self, AfterFailure, DeliverySource, Job, OnFailure, Received, Settle, Verdict},
+    handler::{
+        self, AfterFailure, ConsumerState, DeliverySource, Job, OnFailure, Received, Settle,
+        Verdict,
+    },
     interceptor::Settlement,
     telemetry::SpanEvent,
     transport::{Delivery, Settler},
@@ -187,15 +190,15 @@ impl WorkerSlot<'_> {
     }
 
     fn on_failure(&self) -> Option<OnFailure> {
-        matches!(self.key, OrderKey::Key(_))
-            .then(|| self.shared.settings.on_failure.unwrap_or_default())
+        let settings = &self.shared.settings;
+        let is_in_place = settings.rejects || matches!(self.key, OrderKey::Key(_));
+        is_in_place.then(|| settings.on_failure.unwrap_or_default())
     }
 
     /// Holds the delivery, and all later ones with its key, until the key is resumed or its
     /// `backoff` has passed.
     fn halt(
         &self,
-        key: &str,
         received: &Received,
         attempts: u32,
         reason: &str,
@@ -203,7 +206,12 @@ impl WorkerSlot<'_> {
     ) -> Settlement {
         let cx = &self.shared.cx;
         let requeues = received.properties.headers.get("x-delivery-count");
+        let key = match self.key {
+            OrderKey::Key(key) => Arc::clone(key),
+            _ => uuid::Uuid::new_v4().to_string().into(),
+        };
         let halt = Arc::new(Halt {
+            key: Arc::clone(&key),
             message_id: received.envelope.id().to_owned(),
             attempts,
             reason: reason.to_owned(),
@@ -212,7 +220,7 @@ impl WorkerSlot<'_> {
             _gauged: cx.meter.halted(),
         });
         let (settler, delivery) = (Arc::clone(self.settler), received.delivery());
-        let mut task = Task::new(delivery, settler, self.key.clone());
+        let mut task = Task::new(delivery, settler, OrderKey::Key(key));
         if backoff.is_some() {
             task.failures = attempts;
         }
@@ -220,7 +228,7 @@ impl WorkerSlot<'_> {
             return Settlement::Returned;
         }
         let halt = self.halt.get_or_init(|| halt);
-        halt.log(&cx.queue, key);
+        halt.log(&cx.queue, self.shared.settings.is_ordered());
         let Some(delay) = halt.backoff else { return Settlement::Halted };
         SpanEvent::Retried { attempt: received.envelope.attempt(), delay, reason }.add();
         Settlement::Retried
@@ -229,19 +237,25 @@ impl WorkerSlot<'_> {
     /// Resumes the halted key after its backoff. Without one, a partition halts as a whole.
     async fn hold(&self, halt: Arc<Halt>) {
         let Shared { cx, settings, dispatcher, control, .. } = &**self.shared;
-        let (Some(backoff), OrderKey::Key(key)) = (halt.backoff, self.key) else {
+        let Some(backoff) = halt.backoff else {
             if settings.is_partition() {
                 control.halt(halt);
             }
             return;
         };
+        let key = &Arc::clone(&halt.key);
         // The halt and its gauge end early if the channel is lost or the key is resumed.
         let pending = Arc::downgrade(&halt);
         drop(halt);
         self.release_slot();
-        if cx.sleep(backoff).await
-            && let Some(spawn) = dispatcher.end_backoff(key, &pending)
-        {
+        let is_due = cx.sleep(backoff).await;
+        let is_suspended = !is_due || *cx.state.borrow() == ConsumerState::Paused;
+        if is_suspended && !settings.is_ordered() {
+            // Its attempt may have outlasted the pause's requeue, and the channel stays open.
+            if dispatcher.withdraw(key) {
+                self.token.requeue();
+            }
+        } else if is_due && let Some(spawn) = dispatcher.end_backoff(key, &pending) {
             self.shared.spawn(spawn);
         }
     }
@@ -264,13 +278,13 @@ impl DeliverySource for WorkerSlot<'_> {
         verdict: &'a Verdict,
         attempts: u32,
     ) -> Settle<'a> {
-        match (verdict.failure(), self.key, self.on_failure()) {
-            (Some((reason, requested)), OrderKey::Key(key), Some(policy)) if !policy.skips() => {
+        match (verdict.failure(), self.on_failure()) {
+            (Some((reason, requested)), Some(policy)) if !policy.skips() => {
                 let backoff = match policy.after(attempts, requested) {
                     AfterFailure::Backoff(delay) => Some(delay),
                     _ => None,
                 };
-                return Settle::Done(self.halt(key, received, attempts, reason, backoff));
+                return Settle::Done(self.halt(received, attempts, reason, backoff));
             }
             _ => self.shared.outcomes.record_mismatch(verdict),
         }

@@ -19,6 +19,7 @@ pub struct ConsumerCounters {
     /// Retries, including in-place retries.
     pub retried: u64,
     /// Messages dead-lettered because the handler rejected them or their ordering key was invalid.
+    /// With `reject_failures`, also those that would have been parked.
     pub rejected: u64,
     /// Messages dead-lettered after reaching the attempt or age limit.
     pub dead_lettered: u64,

@@ -1,4 +1,4 @@
-//! Retrying in place, where later messages must not overtake this one.
+//! Retrying in place, where later messages must not overtake this one or no copy may be published.
 
 use std::time::Duration;
 

@@ -47,7 +47,8 @@ pub(crate) struct Job<'a> {
     pub(crate) source: &'a dyn DeliverySource,
     /// The position in the stream.
     pub(crate) offset: Option<u64>,
-    /// Set if no later message may overtake this one, so that it is retried in place.
+    /// Set if no later message may overtake this one, or no copy may be published, so that it is
+    /// retried in place.
     pub(crate) in_place: Option<OnFailure>,
     /// The number of the current attempt in place, starting at 1.
     pub(crate) attempts: u32,

@@ -114,7 +114,13 @@ impl Prepared {
         let members = options.consumers;
         let has_presets = options.has_presets;
         let (queue, consumer) = options.build(&plan.client, &core.queue);
-        let consumer = make(Arc::clone(&core), consumer);
+        let mut consumer = make(Arc::clone(&core), consumer);
+        if consumer.settings.rejects {
+            consumer.settings.fault = Some(
+                "a pipeline step cannot use `reject_failures`, because steps publish their output \
+                 and dead letters; remove the option",
+            );
+        }
         // These settings select the queue's arguments, which cannot be changed once it is declared.
         if has_presets {
             consumer.settings.check()?;

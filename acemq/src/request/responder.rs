@@ -110,6 +110,12 @@ impl<T, C> ConsumerBuilder<T, C> {
                  remove the ordering",
             );
         }
+        if self.settings.rejects {
+            self.settings.fault = Some(
+                "a responder cannot use `reject_failures`, because it would report a failure before \
+                 retrying; remove the option",
+            );
+        }
         let (policy, counters) = (self.settings.policy.clone(), Arc::<Counters>::default());
         let replying = Replying {
             handler: Arc::new(handler),

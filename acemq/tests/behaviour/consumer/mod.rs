@@ -28,6 +28,7 @@ mod pausing;
 mod priorities;
 mod quorum_waits;
 pub(crate) mod recovering;
+mod rejecting;
 mod retrying;
 #[cfg(feature = "avro")]
 mod schemas;

@@ -78,3 +78,31 @@ async fn refused_retries_degrade_health_until_permitted_on_rabbitmq_4() {
     assert_eq!(degradation(&mq).await, None);
     mq.close().await.unwrap();
 }
+
+// promise: RT-10
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn read_permission_suffices_to_reject_on_rabbitmq_4() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let owner = acemq::connect(host.url()).await.unwrap();
+    let queue = Queue::new("billing").dead_letter_exchange("amq.fanout");
+    let topology = Topology::from(queue).queue(Queue::new("failed").classic());
+    owner.declare(&topology.bind("failed", "amq.fanout", "")).await.unwrap();
+    let user = host.node().add_user().await;
+    grant(&host, &user, ["^$", "^$", "^billing$"]).await;
+    let url = host.url().replace("guest:guest", &format!("{user}:secret"));
+    let mq = acemq::connect(url).await.unwrap();
+    let twice = OnFailure::retry_in_place(2, Duration::ZERO).then_skip();
+    let consumer = mq.consumer("billing").prefetch(1).reject_failures(twice);
+    let consumer = consumer.start(acemq::try_fn(charge)).await.unwrap();
+    for letter in ['d', 'r', 'a'] {
+        send_to(&owner, "billing", Changed(letter, 1)).await;
+    }
+    eventually("one has failed and two are handled", SOON, async || {
+        let failed = owner.inspect_queue("failed").await.unwrap().unwrap();
+        failed.messages == 1 && consumer.counters().acknowledged == 2
+    })
+    .await;
+    assert_eq!(degradation(&mq).await, None);
+    mq.close().await.unwrap();
+}

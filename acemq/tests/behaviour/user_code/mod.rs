@@ -21,13 +21,14 @@ struct Row {
     cells: &'static str,
 }
 
-const TABLE: [Row; 8] = [
+const TABLE: [Row; 9] = [
     Row {
         name: "Subscription, pipeline step",
         places: &[
             Place::Handler(Handler::Subscription),
             Place::Handler(Handler::InTransaction),
             Place::Handler(Handler::Ordered),
+            Place::Handler(Handler::RetryingForever),
             Place::Handler(Handler::Partitioned),
             Place::Handler(Handler::PipelineStep),
         ],
@@ -38,6 +39,15 @@ const TABLE: [Row; 8] = [
         name: "`consumer`, batch",
         places: &[Place::Handler(Handler::Consumer), Place::Handler(Handler::Batch)],
         cells: "dead letter | dead letter | dead letter | dead letter | `Degraded` after 60 s | `Degraded` | finishes",
+    },
+    // Its `OnFailure` replaces the preset retries, and three attempts do not outlast an outage.
+    Row {
+        name: "Subscription with `reject_failures`, 3 attempts",
+        places: &[
+            Place::Handler(Handler::Rejecting),
+            Place::Handler(Handler::RejectingInTransaction),
+        ],
+        cells: "retried | dead letter | dead letter | obeyed | retried after 60 s | `Degraded` | finishes",
     },
     // It is a `consumer`, and draining handlers and steps may still need its replies.
     Row {

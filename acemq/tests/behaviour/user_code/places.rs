@@ -3,8 +3,8 @@
 use std::{any::Any, fmt, time::Duration};
 
 use acemq::{
-    HandlerError, Message, OutboxRecord, Queue, Result, Saga, StepContext, Stream, StreamConsumer,
-    StreamOffset,
+    ConsumerBuilder, HandlerError, Message, OnFailure, OutboxRecord, Queue, Result, Saga,
+    StepContext, Stream, StreamConsumer, StreamOffset,
     consume::Router,
     pipeline::Pipeline,
     saga::{DurableSaga, SagaFailure, SagaStatus},
@@ -19,6 +19,8 @@ use crate::support::Broker;
 
 const TYPE: &str = "order.placed";
 const WAIT: Duration = Duration::from_secs(1);
+const THREE_ATTEMPTS: OnFailure = OnFailure::retry_in_place(3, WAIT).then_skip();
+const FOREVER: OnFailure = OnFailure::retry_forever(Duration::from_secs(30));
 const DAY: Duration = Duration::from_secs(86_400);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -32,6 +34,9 @@ pub(super) enum Handler {
     Subscription,
     InTransaction,
     Ordered,
+    Rejecting,
+    RejectingInTransaction,
+    RetryingForever,
     Partitioned,
     PipelineStep,
     Consumer,
@@ -152,6 +157,8 @@ impl Handler {
             let handling = handle(state.clone(), order);
             async { handling.await.map_err(HandlerError::from) }
         };
+        let rejecting =
+            |policy| move |consumer: ConsumerBuilder<()>| consumer.reject_failures(policy);
         let started: Box<dyn Any> = match self {
             Self::Subscription => Box::new(subscribe().await?),
             Self::InTransaction => {
@@ -159,6 +166,13 @@ impl Handler {
                 Box::new(mq.subscribe(queue, router).in_transaction(Store::new()).await?)
             }
             Self::Ordered => Box::new(subscribe().ordered().await?),
+            Self::Rejecting => Box::new(subscribe().consumer(rejecting(THREE_ATTEMPTS)).await?),
+            Self::RejectingInTransaction => {
+                let router = Router::with_state(code.clone()).on(TYPE, handle_in_transaction);
+                let subscribe = mq.subscribe(queue, router).consumer(rejecting(THREE_ATTEMPTS));
+                Box::new(subscribe.in_transaction(Store::new()).await?)
+            }
+            Self::RetryingForever => Box::new(subscribe().consumer(rejecting(FOREVER)).await?),
             Self::Partitioned => Box::new(subscribe().partitions(2).await?),
             Self::PipelineStep => {
                 let steps = Pipeline::builder(mq, queue).with_state(code.clone());
