@@ -294,7 +294,7 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// With `false`, starting checks that the retry policy's delay queues exist. If a quorum delay
     /// queue is missing, its classic counterpart is used with a warning. If both are missing,
     /// starting fails with [`ErrorKind::NotFound`]. Short retries cannot overflow to delay queues
-    /// then, so they can fill the prefetch.
+    /// then, so they can fill the prefetch. A missing dead-letter or parking queue logs a warning.
     pub fn declare(mut self, declare: bool) -> Self {
         self.settings.declares = declare;
         self

@@ -56,6 +56,7 @@ mod consumer;
 mod control;
 mod crashes;
 mod dispatch;
+mod failure_route;
 mod failure_streak;
 mod group;
 mod halt;

@@ -109,6 +109,8 @@ impl<S, K: Kind, C> Router<S, K, C> {
     }
 
     /// Adds the handler of a message type. If a type has two, the consumer fails to start.
+    ///
+    /// The type must match exactly. A pattern such as `order.*` logs a warning at the start.
     pub fn on<T, A>(
         mut self,
         message_type: impl Into<String>,
@@ -210,6 +212,7 @@ impl<S, K: Kind, C> Router<S, K, C> {
             builder.settings.fault =
                 Some("the router has two handlers for one type; remove an `on`");
         }
+        warn_about_patterns(&builder.settings.queue, &types);
         builder.settings.identity.events = types.into();
         builder.settings.handlers = self.handlers.into();
         if builder.settings.waits_for_reader {
@@ -277,6 +280,18 @@ impl ConsumerBuilder<()> {
             let metadata = metadata(&message);
             message.into_payload()(metadata, transaction)
         })
+    }
+}
+
+fn warn_about_patterns(queue: &str, types: &[String]) {
+    let is_pattern = |name: &&String| name.split('.').any(|word| matches!(word, "*" | "#"));
+    let patterns: Vec<_> = types.iter().filter(is_pattern).collect();
+    if !patterns.is_empty() {
+        tracing::warn!(
+            %queue, ?patterns,
+            "a router matches exact types, so messages that fit these patterns will find no handler; \
+             add each type, or bind the pattern with `Topology::bind` and use `mq.consumer`"
+        );
     }
 }
 

@@ -13,6 +13,7 @@ use super::{
     control::Control,
     crashes::Crashes,
     dispatch::Dispatcher,
+    failure_route,
     failure_streak::FailureStreak,
     history::{Outcomes, TimedOut},
     redeliveries::Redeliveries,
@@ -39,6 +40,8 @@ pub struct StartConsumer {
     pub(crate) settings: Settings,
     pub(super) processor: Arc<dyn Processor>,
     failures: Arc<FailureStreak>,
+    /// Set by the first member of a group.
+    route_checked: OnceCell<()>,
 }
 
 impl StartConsumer {
@@ -47,7 +50,7 @@ impl StartConsumer {
     }
 
     pub(super) fn with_shared(settings: Settings, processor: Arc<dyn Processor>) -> Self {
-        Self { settings, processor, failures: Arc::default() }
+        Self { settings, processor, failures: Arc::default(), route_checked: OnceCell::new() }
     }
 
     /// The same consumer for each of these queues.
@@ -56,6 +59,7 @@ impl StartConsumer {
             settings: Settings { queue: queue.into(), ..self.settings.clone() },
             processor: Arc::clone(&self.processor),
             failures: Arc::default(),
+            route_checked: OnceCell::new(),
         };
         queues.into_iter().map(for_queue).collect()
     }
@@ -200,6 +204,7 @@ impl StartConsumer {
             None
         } else {
             settings.client.yield_to_recoveries().await?;
+            self.route_checked.get_or_try_init(|| failure_route::check(settings)).await?;
             Some(Subscribed::open(settings, &*self.processor, &desired, false).await?)
         };
         // Counting crashes needs copies.

@@ -1,6 +1,8 @@
 //! Using existing queues whose settings differ.
 
-use super::{DELIVERY_LIMIT, NO_DELIVERY_LIMIT, QUEUE_TYPE, SINGLE_ACTIVE, classic_fallback};
+use super::{
+    DELIVERY_LIMIT, NO_DELIVERY_LIMIT, QUEUE_TYPE, Queue, SINGLE_ACTIVE, classic_fallback,
+};
 use crate::{
     envelope::HeaderValue,
     error::{Conflict, Error, ErrorKind, Result},
@@ -39,6 +41,22 @@ pub(crate) async fn differences(
         }
     }
     Ok(found)
+}
+
+/// The dead-letter exchange in an existing queue's arguments, as far as [`differences`] can tell.
+pub(crate) async fn dead_letter_exchange_of(
+    link: &dyn Link,
+    queue: &str,
+) -> Result<Option<String>> {
+    // RabbitMQ 4.2 closes the connection if it has to truncate a non-ASCII refusal.
+    if !queue.is_ascii() || link.inspect_queue(queue).await?.is_none() {
+        return Ok(None);
+    }
+    let is_exchange = |argument: &str| argument == "x-dead-letter-exchange";
+    let found = differences(link, Queue::new(queue).untyped().spec, is_exchange).await?;
+    let conflict =
+        found.iter().filter_map(Error::conflict).find(|conflict| is_exchange(&conflict.argument));
+    Ok(conflict.map(|conflict| conflict.existing.clone()))
 }
 
 /// Gives `spec` the existing value, and returns whether that changed it.

@@ -51,7 +51,7 @@ use std::time::Duration;
 pub(crate) use self::declare::{
     declare_auxiliary_topology, declare_for_consumer, declare_untyped_dead_letters,
 };
-pub(crate) use self::existing::{differences, require_delay_queue};
+pub(crate) use self::existing::{dead_letter_exchange_of, differences, require_delay_queue};
 pub(crate) use self::names::{
     DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE, check_names_of, classic_fallback, dead_letter_queue,
     holds_failures, parking_queue,

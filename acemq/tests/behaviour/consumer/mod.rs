@@ -21,6 +21,7 @@ mod idempotency;
 mod interceptors;
 pub(crate) mod losses;
 mod many;
+mod mistakes;
 mod moved;
 mod nesting;
 mod own_store;

@@ -7,7 +7,9 @@ use tokio::{
 };
 
 use super::{
-    peer::{ACK, CANCEL, CLOSE_OK, CONSUME, Frame, Peer, QOS, close, deliver, method},
+    peer::{
+        ACK, CANCEL, CLOSE_OK, CONSUME, DECLARE_QUEUE, Frame, Peer, QOS, close, deliver, method,
+    },
     *,
 };
 use crate::{Consumer, ConsumerBuilder, HandlerError, Message, StartConsumer, util::BoxFuture};
@@ -46,6 +48,9 @@ impl Fixture {
         let start = start(mq.consumer("jobs").declare(false), started).into_future();
         let script = async {
             let mut peer = Peer::accept(&listener, version).await;
+            let inspection = peer.hear(DECLARE_QUEUE).await;
+            peer.say(&close(inspection.channel, 404, "NOT_FOUND - no queue 'jobs.dlq'")).await;
+            peer.hear(CLOSE_OK).await;
             let Frame { channel, payload, .. } = subscribed(&mut peer).await;
             peer.say(&[deliver(channel, 1, false, 0), deliver(channel, 2, false, 0)].concat())
                 .await;

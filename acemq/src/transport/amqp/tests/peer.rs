@@ -19,6 +19,7 @@ pub(super) const CLOSE: Name = (20, 40);
 pub(super) const CLOSE_OK: Name = (20, 41);
 pub(super) const DECLARE: Name = (40, 10);
 pub(super) const DECLARE_OK: Name = (40, 11);
+pub(super) const DECLARE_QUEUE: Name = (50, 10);
 pub(super) const QOS: Name = (60, 10);
 pub(super) const CONSUME: Name = (60, 20);
 pub(super) const CANCEL: Name = (60, 30);
