@@ -3,14 +3,17 @@
 //! Nothing here allocates unless the `tracing-opentelemetry` layer is installed or a trace is
 //! active.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use opentelemetry::{
     Context, KeyValue,
     trace::{SpanRef, Status, TraceContextExt as _},
 };
 use tracing::Span;
-use tracing_opentelemetry::OpenTelemetrySpanExt as _;
+use tracing_opentelemetry::{OpenTelemetrySpanExt as _, SetParentError};
 
 use super::{
     Cause, Operation, Outcome as _, SpanEvent, generated::stem_of, span::Subject, trace_context,
@@ -35,9 +38,10 @@ pub(super) fn begin(span: &Span, operation: Operation<'_>, subject: &Subject<'_>
         return;
     }
     let current = current();
-    // Fails if the layer is not installed.
-    if span.set_parent(current.clone()).is_err() {
-        return;
+    match span.set_parent(current.clone()) {
+        Ok(()) => {}
+        Err(SetParentError::LayerNotFound) => return report_missing_layer(),
+        Err(_) => return,
     }
     if let Some(carried) = trace_context::read(subject.headers) {
         let caller = current.span().span_context().clone();
@@ -56,6 +60,17 @@ pub(super) fn begin(span: &Span, operation: Operation<'_>, subject: &Subject<'_>
         }
     }
     describe(span, operation, subject);
+}
+
+/// Not a warning, because a healthy service may run without an exporter.
+fn report_missing_layer() {
+    static IS_REPORTED: AtomicBool = AtomicBool::new(false);
+    if !IS_REPORTED.load(Ordering::Relaxed) && !IS_REPORTED.swap(true, Ordering::Relaxed) {
+        tracing::info!(
+            "the subscriber has no tracing-opentelemetry 0.34 layer, so traces do not follow \
+             messages; if it has a layer of another version, change to this one"
+        );
+    }
 }
 
 fn describe(span: &Span, operation: Operation<'_>, subject: &Subject<'_>) {

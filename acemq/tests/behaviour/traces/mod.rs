@@ -2,6 +2,7 @@
 
 mod context;
 mod failing;
+mod missing_layer;
 mod patterns;
 mod sending;
 
