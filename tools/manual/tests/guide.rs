@@ -4,6 +4,7 @@
 
 mod broadcast;
 mod clients;
+mod migration;
 mod participant;
 mod permissions;
 mod recipes;
