@@ -35,6 +35,19 @@ impl<'a> Destination<'a> {
             .or_else(|| Self::before_first_death(headers).filter(|_| is_dead_letter))
     }
 
+    /// Like [`of_copy`](Self::of_copy), but also for a copy that was rejected, and that dead-letter
+    /// exchanges have led back to `queue`. Its routing key is still the name of that queue.
+    pub(crate) fn of_consumed(delivery: &'a Delivery, queue: &str) -> Option<Self> {
+        let headers = delivery.properties.headers.others();
+        if headers.is_empty() {
+            return None;
+        }
+        Self::of_copy(delivery).or_else(|| {
+            let has_returned = &*delivery.routing_key == queue && headers.contains_key("x-death");
+            if has_returned { Self::read(headers, OURS) } else { None }
+        })
+    }
+
     /// The original destination of a message in `queue`, which the broker may have dead-lettered.
     /// `None` if nothing but the name of `queue` is known.
     pub(crate) fn of_queued(delivery: &'a Delivery, queue: &str) -> Option<Self> {

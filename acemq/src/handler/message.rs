@@ -70,7 +70,9 @@ impl Received {
 
     /// Parses the envelope and restores the original exchange, routing key and priority.
     pub(crate) fn read(mut delivery: Delivery, queue: Arc<str>, clock: Clock) -> Self {
-        if let Some(Destination { exchange, routing_key }) = Destination::of_copy(&delivery) {
+        if let Some(Destination { exchange, routing_key }) =
+            Destination::of_consumed(&delivery, &queue)
+        {
             (delivery.exchange, delivery.routing_key) = (exchange.into(), routing_key.into());
         }
         priority::restore(&mut delivery.properties);

@@ -294,3 +294,32 @@ async fn option_that_needs_copies_fails_start() {
     }
     assert_eq!(broker.memory.unwrap().queues(), []);
 }
+
+/// In a rolling deploy, a replica that rejects can get the retry of one that copies.
+#[tokio::test(start_paused = true)]
+async fn rejected_retry_keeps_routing_key_through_wait_queue() {
+    let broker = Broker::memory();
+    let mq = broker.client().await;
+    let wait = Queue::new("wait").message_ttl(SECOND).dead_letter_exchange("amq.topic");
+    let topology = Topology::from(wait)
+        .queue(Queue::new("billing").dead_letter_exchange("amq.fanout"))
+        .bind("billing", "amq.topic", "#")
+        .bind("wait", "amq.fanout", "");
+    mq.declare(&topology).await.unwrap();
+    mq.publisher::<u32>("amq.topic", "order.placed").send(&1).await.unwrap();
+    let keys = Calls::default();
+    let fail = async |keys: Calls, message: Message<u32>| -> anyhow::Result<()> {
+        keys.lock().unwrap().push(message.routing_key().to_owned());
+        anyhow::bail!("the bank is unavailable")
+    };
+    let copying = mq.consumer("billing").retry(RetryPolicy::fixed(2, HOUR));
+    let copying = copying.with_state(Arc::clone(&keys)).start(fail).await.unwrap();
+    eventually("it is copied", SOON, async || copying.counters().retried == 1).await;
+    copying.close().await.unwrap();
+
+    let rejecting = mq.consumer("billing").reject_failures(OnFailure::skip());
+    let _rejecting = rejecting.with_state(Arc::clone(&keys)).start(fail).await.unwrap();
+    sleep(HOUR + 5 * SECOND).await;
+
+    assert_eq!(keys.lock().unwrap()[..3], ["order.placed"; 3]);
+}
