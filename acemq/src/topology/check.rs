@@ -9,7 +9,7 @@ use super::{
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind, Result},
-    transport::{BindTarget, BindingSpec, ExchangeKind},
+    transport::{BindTarget, BindingSpec, ExchangeType},
 };
 
 /// The queue arguments that the broker refuses as text.
@@ -85,7 +85,7 @@ impl Topology {
     }
 
     /// `kind` is that of the source exchange, if the topology lists it.
-    fn check_binding(&self, binding: &BindingSpec, kind: Option<ExchangeKind>) -> Result<()> {
+    fn check_binding(&self, binding: &BindingSpec, kind: Option<ExchangeType>) -> Result<()> {
         let BindingSpec { target, exchange, .. } = binding;
         if target.name().is_empty() {
             let kind = target.kind();
@@ -111,7 +111,7 @@ impl Topology {
         }
         if binding.arguments.contains_key("x-match")
             && kind.is_some_and(|kind| {
-                !matches!(kind, ExchangeKind::Headers | ExchangeKind::Custom(_))
+                !matches!(kind, ExchangeType::Headers | ExchangeType::Custom(_))
             })
         {
             return refuse(&format!(

@@ -68,7 +68,7 @@ pub use self::{
 use crate::{
     envelope::{HeaderValue, Headers},
     retry::RetryPolicy,
-    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec, QueueSpec},
+    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec, ExchangeType, QueueSpec},
 };
 
 /// The argument that names an exchange's alternate exchange.
@@ -89,8 +89,21 @@ pub struct Exchange(pub(crate) ExchangeSpec);
 impl Exchange {
     /// Creates an exchange of the given kind.
     pub fn new(name: impl Into<String>, kind: ExchangeKind) -> Self {
+        Self::with_type(name.into(), ExchangeType::of(kind))
+    }
+
+    /// Creates an exchange with the type of a broker plugin, such as `x-consistent-hash`.
+    ///
+    /// Without the plugin, and on the in-memory broker, declaring it fails with
+    /// [`Unsupported`](crate::ErrorKind::Unsupported). RabbitMQ 3 then also closes the connection, and
+    /// the client reconnects.
+    pub fn custom(name: impl Into<String>, kind: &'static str) -> Self {
+        Self::with_type(name.into(), ExchangeType::Custom(kind))
+    }
+
+    fn with_type(name: String, kind: ExchangeType) -> Self {
         Self(ExchangeSpec {
-            name: name.into(),
+            name,
             kind,
             durable: true,
             auto_delete: false,

@@ -41,7 +41,7 @@ pub(crate) use self::{
     limits::{check_exchange_name, check_queue_name, check_texts, properties_frame_len},
     memory::{FaultRates, MemoryTransport, SagaDelays},
     message::{Delivery, Outgoing},
-    topology::{BindTarget, BindingSpec, ExchangeSpec, QueueSpec, QueueType},
+    topology::{BindTarget, BindingSpec, ExchangeSpec, ExchangeType, QueueSpec, QueueType},
 };
 pub use self::{
     memory::{MemoryBroker, MemoryMessage},

@@ -16,13 +16,28 @@ pub enum ExchangeKind {
     Headers,
     /// Routes by pattern: `*` matches one word and `#` any number of words.
     Topic,
-    /// The type of a broker plugin, such as `x-consistent-hash`. Without the plugin, and on the
-    /// in-memory broker, declaring it fails with [`Unsupported`](crate::ErrorKind::Unsupported).
-    /// RabbitMQ 3 then also closes the connection, and the client reconnects.
+}
+
+/// An exchange's type on the broker. A variant with a field in [`ExchangeKind`] would break users' casts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ExchangeType {
+    Direct,
+    Fanout,
+    Headers,
+    Topic,
     Custom(&'static str),
 }
 
-impl ExchangeKind {
+impl ExchangeType {
+    pub(crate) fn of(kind: ExchangeKind) -> Self {
+        match kind {
+            ExchangeKind::Direct => Self::Direct,
+            ExchangeKind::Fanout => Self::Fanout,
+            ExchangeKind::Headers => Self::Headers,
+            ExchangeKind::Topic => Self::Topic,
+        }
+    }
+
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Direct => "direct",
@@ -37,7 +52,7 @@ impl ExchangeKind {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ExchangeSpec {
     pub(crate) name: String,
-    pub(crate) kind: ExchangeKind,
+    pub(crate) kind: ExchangeType,
     pub(crate) durable: bool,
     pub(crate) auto_delete: bool,
     pub(crate) internal: bool,

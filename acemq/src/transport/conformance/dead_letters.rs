@@ -3,7 +3,7 @@ use std::{sync::Arc, time::Duration};
 use super::{conformance, fixture::*};
 use crate::{
     envelope::{HeaderValue, Headers},
-    transport::{Delivery, ExchangeKind},
+    transport::{Delivery, ExchangeType},
 };
 
 conformance!(
@@ -51,7 +51,7 @@ fn text<'a>(table: &'a Headers, name: &str) -> &'a str {
 }
 
 async fn dead_letter_routes_through_its_exchange(fixture: Arc<Fixture>) {
-    let exchange = fixture.exchange(ExchangeKind::Direct).await;
+    let exchange = fixture.exchange(ExchangeType::Direct).await;
     let (by_key, renamed) = (fixture.queue().await, fixture.queue().await);
     let as_it_was =
         fixture.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
@@ -84,7 +84,7 @@ async fn dead_letter_routes_through_its_exchange(fixture: Arc<Fixture>) {
 async fn dead_letter_has_x_death_headers(fixture: Arc<Fixture>) {
     let target = fixture.queue().await;
     let queue = dying(&fixture, &target, []).await;
-    let exchange = fixture.exchange(ExchangeKind::Topic).await;
+    let exchange = fixture.exchange(ExchangeType::Topic).await;
     fixture.bind(&queue, &exchange, "order.*").await;
     let sent = with_header(message(&exchange, "order.placed", "body"), "x-tenant", "acme");
     let id = sent.properties.message_id.clone();
@@ -210,7 +210,7 @@ async fn x_death_lists_each_expiry_queue(fixture: Arc<Fixture>) {
 }
 
 async fn dead_letter_with_original_key_follows_cc(fixture: Arc<Fixture>) {
-    let exchange = fixture.exchange(ExchangeKind::Direct).await;
+    let exchange = fixture.exchange(ExchangeType::Direct).await;
     let queue = fixture.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
     let (by_key, by_copy) = (fixture.queue().await, fixture.queue().await);
     fixture.bind(&by_key, &exchange, &queue).await;

@@ -4,7 +4,7 @@ use super::{conformance, fixture::*};
 use crate::{
     envelope::HeaderValue,
     error::ErrorKind,
-    transport::{ConsumeEnd, ExchangeKind, ExchangeSpec, QueueSpec},
+    transport::{ConsumeEnd, ExchangeSpec, ExchangeType, QueueSpec},
 };
 
 conformance!(
@@ -38,8 +38,8 @@ async fn identical_redeclare_is_idempotent(fixture: Arc<Fixture>) {
     let wider = with_arguments(same, [("x-message-ttl", 600_000_i64.into())]);
     fixture.link.declare_queue(&wider).await.unwrap();
 
-    let exchange = fixture.exchange(ExchangeKind::Topic).await;
-    let again = super::fixture::exchange(&exchange, ExchangeKind::Topic);
+    let exchange = fixture.exchange(ExchangeType::Topic).await;
+    let again = super::fixture::exchange(&exchange, ExchangeType::Topic);
     fixture.link.declare_exchange(&again).await.unwrap();
     assert!(fixture.link.exchange_exists(&exchange).await.unwrap());
     assert!(!fixture.link.exchange_exists(&testkit::unique("missing")).await.unwrap());
@@ -100,10 +100,10 @@ async fn queue_redeclare_conflict_names_argument(fixture: Arc<Fixture>) {
 }
 
 async fn exchange_redeclare_conflict_names_argument(fixture: Arc<Fixture>) {
-    let name = fixture.exchange(ExchangeKind::Topic).await;
-    let declared = exchange(&name, ExchangeKind::Topic);
+    let name = fixture.exchange(ExchangeType::Topic).await;
+    let declared = exchange(&name, ExchangeType::Topic);
     let cases = [
-        (exchange(&name, ExchangeKind::Direct), ("type", "direct", "topic")),
+        (exchange(&name, ExchangeType::Direct), ("type", "direct", "topic")),
         (ExchangeSpec { durable: false, ..declared.clone() }, ("durable", "false", "true")),
         (ExchangeSpec { auto_delete: true, ..declared.clone() }, ("auto_delete", "true", "false")),
         (ExchangeSpec { internal: true, ..declared.clone() }, ("internal", "true", "false")),
@@ -122,7 +122,7 @@ async fn exchange_redeclare_conflict_names_argument(fixture: Arc<Fixture>) {
 }
 
 async fn bind_names_missing_queue_or_exchange(fixture: Arc<Fixture>) {
-    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeKind::Topic).await);
+    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeType::Topic).await);
     let missing = testkit::unique("missing");
 
     let error = fixture.link.bind(&binding(&queue, &missing, "#")).await.unwrap_err();
@@ -137,9 +137,9 @@ async fn bind_names_missing_queue_or_exchange(fixture: Arc<Fixture>) {
 async fn reserved_amq_prefix_cannot_be_declared(fixture: Arc<Fixture>) {
     let name = testkit::unique("amq.conformance");
     assert_eq!(kind(fixture.link.declare_queue(&queue(&name)).await), ErrorKind::Refused);
-    let ours = exchange(&name, ExchangeKind::Topic);
+    let ours = exchange(&name, ExchangeType::Topic);
     assert_eq!(kind(fixture.link.declare_exchange(&ours).await), ErrorKind::Refused);
-    let theirs = exchange("amq.topic", ExchangeKind::Topic);
+    let theirs = exchange("amq.topic", ExchangeType::Topic);
     fixture.link.declare_exchange(&theirs).await.unwrap();
 }
 
@@ -219,7 +219,7 @@ async fn auto_delete_queue_ends_with_last_consumer(fixture: Arc<Fixture>) {
 
 async fn auto_delete_exchange_ends_with_last_binding(fixture: Arc<Fixture>) {
     let name = fixture.exchange_name();
-    let passing = ExchangeSpec { auto_delete: true, ..exchange(&name, ExchangeKind::Topic) };
+    let passing = ExchangeSpec { auto_delete: true, ..exchange(&name, ExchangeType::Topic) };
     fixture.link.declare_exchange(&passing).await.unwrap();
     assert!(fixture.link.exchange_exists(&name).await.unwrap(), "it has had no binding yet");
     let queue = fixture.queue().await;
@@ -259,9 +259,9 @@ async fn invalid_declaration_is_rejected(fixture: Arc<Fixture>) {
     }
     let long = "n".repeat(256);
     assert_eq!(kind(fixture.link.declare_queue(&queue(&long)).await), ErrorKind::TooLarge);
-    let long = exchange(&long, ExchangeKind::Topic);
+    let long = exchange(&long, ExchangeType::Topic);
     assert_eq!(kind(fixture.link.declare_exchange(&long).await), ErrorKind::TooLarge);
-    let default = exchange("", ExchangeKind::Direct);
+    let default = exchange("", ExchangeType::Direct);
     assert_eq!(kind(fixture.link.declare_exchange(&default).await), ErrorKind::Refused);
     fixture.link.declare_queue(&queue(&name)).await.unwrap();
     let default = binding(&name, "", &name);

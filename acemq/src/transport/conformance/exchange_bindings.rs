@@ -4,7 +4,7 @@ use super::{conformance, fixture::*};
 use crate::{
     envelope::Headers,
     error::ErrorKind,
-    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec},
+    transport::{BindTarget, BindingSpec, ExchangeSpec, ExchangeType},
 };
 
 conformance!(
@@ -27,12 +27,12 @@ async fn is_routed(fixture: &Fixture, exchange: &str, key: &str) -> bool {
 
 async fn declare(fixture: &Fixture, spec: impl FnOnce(ExchangeSpec) -> ExchangeSpec) -> String {
     let name = fixture.exchange_name();
-    fixture.link.declare_exchange(&spec(exchange(&name, ExchangeKind::Topic))).await.unwrap();
+    fixture.link.declare_exchange(&spec(exchange(&name, ExchangeType::Topic))).await.unwrap();
     name
 }
 
 async fn destination_exchange_routes_by_original_key(fixture: Arc<Fixture>) {
-    let source = fixture.exchange(ExchangeKind::Topic).await;
+    let source = fixture.exchange(ExchangeType::Topic).await;
     let destination = declare(&fixture, |spec| ExchangeSpec { internal: true, ..spec }).await;
     let queue = fixture.queue().await;
     fixture.bind(&queue, &destination, "*.placed").await;
@@ -55,7 +55,7 @@ async fn exchange_cycles_deliver_one_copy(fixture: Arc<Fixture>) {
     let queue = fixture.queue().await;
     let mut ring = Vec::new();
     for _ in 0..3 {
-        let exchange = fixture.exchange(ExchangeKind::Fanout).await;
+        let exchange = fixture.exchange(ExchangeType::Fanout).await;
         fixture.bind(&queue, &exchange, "").await;
         ring.push(exchange);
     }
@@ -67,8 +67,8 @@ async fn exchange_cycles_deliver_one_copy(fixture: Arc<Fixture>) {
 }
 
 async fn headers_select_the_destination(fixture: Arc<Fixture>) {
-    let source = fixture.exchange(ExchangeKind::Headers).await;
-    let destination = fixture.exchange(ExchangeKind::Fanout).await;
+    let source = fixture.exchange(ExchangeType::Headers).await;
+    let destination = fixture.exchange(ExchangeType::Fanout).await;
     let queue = fixture.queue().await;
     fixture.bind(&queue, &destination, "").await;
     let arguments = Headers::from([("format".to_owned(), "pdf".into())]);
@@ -81,10 +81,10 @@ async fn headers_select_the_destination(fixture: Arc<Fixture>) {
 }
 
 async fn alternate_applies_only_without_matching_binding(fixture: Arc<Fixture>) {
-    let (alternate, rest) = (fixture.exchange(ExchangeKind::Fanout).await, fixture.queue().await);
+    let (alternate, rest) = (fixture.exchange(ExchangeType::Fanout).await, fixture.queue().await);
     fixture.bind(&rest, &alternate, "").await;
     let source = declare(&fixture, |spec| with_alternate(spec, &alternate)).await;
-    let dead_end = fixture.exchange(ExchangeKind::Topic).await;
+    let dead_end = fixture.exchange(ExchangeType::Topic).await;
     let caught = declare(&fixture, |spec| with_alternate(spec, &alternate)).await;
     fixture.link.bind(&between(&dead_end, &source, "lost")).await.unwrap();
     fixture.link.bind(&between(&caught, &source, "caught")).await.unwrap();
@@ -96,11 +96,11 @@ async fn alternate_applies_only_without_matching_binding(fixture: Arc<Fixture>) 
 }
 
 async fn deleting_the_destination_removes_the_binding(fixture: Arc<Fixture>) {
-    let source = fixture.exchange(ExchangeKind::Fanout).await;
-    let destination = fixture.exchange(ExchangeKind::Fanout).await;
+    let source = fixture.exchange(ExchangeType::Fanout).await;
+    let destination = fixture.exchange(ExchangeType::Fanout).await;
     fixture.link.bind(&between(&destination, &source, "")).await.unwrap();
     fixture.link.delete_exchange(&destination).await.unwrap();
-    fixture.link.declare_exchange(&exchange(&destination, ExchangeKind::Fanout)).await.unwrap();
+    fixture.link.declare_exchange(&exchange(&destination, ExchangeType::Fanout)).await.unwrap();
     fixture.bind(&fixture.queue().await, &destination, "").await;
     assert!(!is_routed(&fixture, &source, "key").await);
 }
@@ -119,7 +119,7 @@ async fn auto_delete_cascades_to_the_source(fixture: Arc<Fixture>) {
 }
 
 async fn exchange_binding_needs_existing_named_exchanges(fixture: Arc<Fixture>) {
-    let (exists, missing) = (fixture.exchange(ExchangeKind::Topic).await, fixture.exchange_name());
+    let (exists, missing) = (fixture.exchange(ExchangeType::Topic).await, fixture.exchange_name());
     for binding in [between(&exists, &missing, "#"), between(&missing, &exists, "#")] {
         let error = fixture.link.bind(&binding).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");

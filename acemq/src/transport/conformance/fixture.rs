@@ -14,7 +14,7 @@ use crate::{
     error::{Error, ErrorKind},
     transport::{
         BindTarget, BindingSpec, ConfirmSender, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery,
-        DialOptions, ExchangeKind, ExchangeSpec, Link, Outgoing, Properties, Publish,
+        DialOptions, ExchangeSpec, ExchangeType, Link, Outgoing, Properties, Publish,
         PublishFailure, QueueSpec, Subscription, Transport,
     },
 };
@@ -86,7 +86,7 @@ impl Fixture {
     }
 
     /// Declares a durable exchange.
-    pub(super) async fn exchange(&self, kind: ExchangeKind) -> String {
+    pub(super) async fn exchange(&self, kind: ExchangeType) -> String {
         let name = self.exchange_name();
         self.link.declare_exchange(&exchange(&name, kind)).await.unwrap();
         name
@@ -225,7 +225,7 @@ pub(super) fn with_arguments<const N: usize>(
     queue
 }
 
-pub(super) fn exchange(name: &str, kind: ExchangeKind) -> ExchangeSpec {
+pub(super) fn exchange(name: &str, kind: ExchangeType) -> ExchangeSpec {
     ExchangeSpec {
         name: name.to_owned(),
         kind,

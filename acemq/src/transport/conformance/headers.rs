@@ -6,7 +6,7 @@ use super::{conformance, fixture::*};
 use crate::{
     envelope::{HeaderValue, Headers},
     error::ErrorKind,
-    transport::{BindingSpec, ExchangeKind},
+    transport::{BindingSpec, ExchangeType},
 };
 
 conformance!(
@@ -38,7 +38,7 @@ async fn bound<const N: usize>(
     fixture: &Fixture,
     arguments: [(&str, HeaderValue); N],
 ) -> (String, String) {
-    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeKind::Headers).await);
+    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeType::Headers).await);
     fixture.link.bind(&asking(&queue, &exchange, arguments)).await.unwrap();
     (queue, exchange)
 }
@@ -134,7 +134,7 @@ async fn header_matching_compares_values_across_types(fixture: Arc<Fixture>) {
         vec![table([("a", 1.into())]).into()],
         vec![Headers::new().into()],
     ];
-    let exchange = fixture.exchange(ExchangeKind::Headers).await;
+    let exchange = fixture.exchange(ExchangeType::Headers).await;
     let mut queues = Vec::new();
     let rows =
         alike.iter().enumerate().flat_map(|(row, values)| values.iter().map(move |v| (row, v)));
@@ -172,7 +172,7 @@ async fn timestamp_header_matching_depends_on_version(fixture: Arc<Fixture>) {
 }
 
 async fn invalid_x_match_is_rejected(fixture: Arc<Fixture>) {
-    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeKind::Headers).await);
+    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeType::Headers).await);
     let binary = HeaderValue::Bytes(Bytes::from_static(b"all"));
     for how in ["some".into(), "ALL".into(), "".into(), 1.into(), HeaderValue::Null, binary] {
         let senseless = asking(&queue, &exchange, [("x-match", how), ("a", 1.into())]);
@@ -202,7 +202,7 @@ async fn headers_binding_identity_includes_arguments(fixture: Arc<Fixture>) {
 }
 
 async fn topic_binding_identity_includes_arguments(fixture: Arc<Fixture>) {
-    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeKind::Topic).await);
+    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeType::Topic).await);
     let noted = BindingSpec {
         arguments: table([("note", "by hand".into())]),
         ..binding(&queue, &exchange, "a.*")
@@ -227,7 +227,7 @@ async fn builtin_headers_exchanges_exist(fixture: Arc<Fixture>) {
     let mine = testkit::unique("mine");
     for exchange in ["amq.headers", "amq.match"] {
         let queue = fixture.queue().await;
-        let same = super::fixture::exchange(exchange, ExchangeKind::Headers);
+        let same = super::fixture::exchange(exchange, ExchangeType::Headers);
         fixture.link.declare_exchange(&same).await.unwrap();
         let asked = [("conformance", mine.as_str().into())];
         fixture.link.bind(&asking(&queue, exchange, asked.clone())).await.unwrap();

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use super::{conformance, fixture::*};
 use crate::{
     envelope::HeaderValue,
-    transport::{Delivery, ExchangeKind},
+    transport::{Delivery, ExchangeType},
 };
 
 conformance!(
@@ -251,7 +251,7 @@ async fn requeue_to_full_queue_drops_oldest(fixture: Arc<Fixture>) {
 }
 
 async fn rejection_by_one_queue_does_not_affect_others(fixture: Arc<Fixture>) {
-    let exchange = fixture.exchange(ExchangeKind::Fanout).await;
+    let exchange = fixture.exchange(ExchangeType::Fanout).await;
     let limits = [("x-max-length", 1.into()), ("x-overflow", REJECT.into())];
     let (full, free) = (fixture.queue_with(limits).await, fixture.queue().await);
     fixture.bind(&full, &exchange, "").await;

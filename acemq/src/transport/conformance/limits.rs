@@ -13,7 +13,7 @@ use super::{
 use crate::{
     envelope::HeaderValue,
     error::{ErrorKind, Result},
-    transport::{ExchangeKind, LinkState, Outgoing, Properties, PublishFailure},
+    transport::{ExchangeType, LinkState, Outgoing, Properties, PublishFailure},
 };
 
 conformance! {
@@ -43,14 +43,14 @@ fn refused<T: std::fmt::Debug>(asked: Result<T>, what: &str) {
 
 async fn names_over_255_bytes_are_rejected(fixture: Arc<Fixture>) {
     let (link, own) = (&fixture.link, fixture.queue().await);
-    let events = fixture.exchange(ExchangeKind::Topic).await;
+    let events = fixture.exchange(ExchangeType::Topic).await;
     let long = too_long();
     refused(link.declare_queue(&queue(&long)).await, "declare queue");
     refused(link.inspect_queue(&long).await, "inspect queue");
     refused(link.delete_queue(&long).await, "delete queue");
     refused(link.purge_queue(&long).await, "purge queue");
     refused(link.subscribe(subscription(&long, 1)).await, "subscribe");
-    let topic = |name: &str| exchange(name, ExchangeKind::Topic);
+    let topic = |name: &str| exchange(name, ExchangeType::Topic);
     refused(link.declare_exchange(&topic(&long)).await, "declare exchange");
     refused(link.exchange_exists(&long).await, "look for exchange");
     refused(link.delete_exchange(&long).await, "delete exchange");
@@ -132,12 +132,12 @@ async fn properties_over_255_bytes_are_refused(fixture: Arc<Fixture>) {
 
 async fn arguments_over_frame_max_are_rejected(fixture: Arc<Fixture>) {
     let (link, own) = (&fixture.link, fixture.queue().await);
-    let events = fixture.exchange(ExchangeKind::Topic).await;
+    let events = fixture.exchange(ExchangeType::Topic).await;
     // An argument that brokers ignore.
     let large = || ("note".to_owned(), HeaderValue::from("n".repeat(link.limits().frame_max)));
     let mut large_queue = queue(&fixture.queue_name());
     large_queue.arguments.extend([large()]);
-    let mut large_exchange = exchange(&fixture.exchange_name(), ExchangeKind::Topic);
+    let mut large_exchange = exchange(&fixture.exchange_name(), ExchangeType::Topic);
     large_exchange.arguments.extend([large()]);
     let mut large_binding = binding(&own, &events, "key");
     large_binding.arguments.extend([large()]);

@@ -5,7 +5,7 @@ use tokio::sync::{Semaphore, oneshot};
 use super::{conformance, fixture::*};
 use crate::{
     error::ErrorKind,
-    transport::{ConfirmSender, ExchangeKind, LinkState, Outgoing, Publish, PublishFailure},
+    transport::{ConfirmSender, ExchangeType, LinkState, Outgoing, Publish, PublishFailure},
 };
 
 conformance!(
@@ -98,7 +98,7 @@ async fn refused_publish_does_not_affect_others(fixture: Arc<Fixture>) {
     assert_eq!(error.kind(), ErrorKind::Refused);
 
     let name = fixture.exchange_name();
-    let internal = exchange(&name, ExchangeKind::Fanout);
+    let internal = exchange(&name, ExchangeType::Fanout);
     let internal = crate::transport::ExchangeSpec { internal: true, ..internal };
     fixture.link.declare_exchange(&internal).await.unwrap();
     let error = refuse_among_neighbours(&fixture, message(&name, "", "")).await;
@@ -130,7 +130,7 @@ async fn refuse_among_neighbours(fixture: &Fixture, bad: Outgoing) -> crate::Err
 }
 
 async fn publish_to_deleted_exchange_is_not_found(fixture: Arc<Fixture>) {
-    let exchange = fixture.exchange(ExchangeKind::Fanout).await;
+    let exchange = fixture.exchange(ExchangeType::Fanout).await;
     let queue = fixture.queue().await;
     fixture.bind(&queue, &exchange, "").await;
     fixture.publish(message(&exchange, "", "there")).await.unwrap();

@@ -3,7 +3,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 use super::{conformance, fixture::*};
-use crate::transport::ExchangeKind;
+use crate::transport::ExchangeType;
 
 conformance!(
     declare_and_inspect_reset_classic_queue_expiry,
@@ -63,7 +63,7 @@ async fn unused_queue_expires_with_its_messages(fixture: Arc<Fixture>) {
 
 async fn publish_and_purge_do_not_reset_queue_expiry(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
-        let exchange = fixture.exchange(ExchangeKind::Fanout).await;
+        let exchange = fixture.exchange(ExchangeType::Fanout).await;
         let queue = expiring(&fixture, queue_type).await;
         fixture.bind(&queue, &exchange, "").await;
         testkit::eventually("the queue is gone", DEADLINE, async || {

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use super::{conformance, fixture::*};
-use crate::{envelope::HeaderValue, transport::ExchangeKind};
+use crate::{envelope::HeaderValue, transport::ExchangeType};
 
 conformance!(
     direct_exchange_routes_by_exact_key,
@@ -36,7 +36,7 @@ async fn topic_exchange_matches_by_words(fixture: Arc<Fixture>) {
         ("#.a.#", &["a", "a.", "a..b", "a.b", "a.b.c", "a.x.b"]),
         ("*.#", &[".", "a", "a.", "a..b", "a.b", "a.b.c", "a.x.b", "b", "x.y.b"]),
     ];
-    let exchange = fixture.exchange(ExchangeKind::Topic).await;
+    let exchange = fixture.exchange(ExchangeType::Topic).await;
     let mut queues = Vec::new();
     for (pattern, _) in expected {
         let queue = fixture.queue().await;
@@ -52,7 +52,7 @@ async fn topic_exchange_matches_by_words(fixture: Arc<Fixture>) {
 }
 
 async fn direct_exchange_routes_by_exact_key(fixture: Arc<Fixture>) {
-    let exchange = fixture.exchange(ExchangeKind::Direct).await;
+    let exchange = fixture.exchange(ExchangeType::Direct).await;
     let (one, two) = (fixture.queue().await, fixture.queue().await);
     fixture.bind(&one, &exchange, "a.b").await;
     fixture.bind(&two, &exchange, "#").await;
@@ -66,7 +66,7 @@ async fn direct_exchange_routes_by_exact_key(fixture: Arc<Fixture>) {
 }
 
 async fn fanout_exchange_ignores_routing_key(fixture: Arc<Fixture>) {
-    let exchange = fixture.exchange(ExchangeKind::Fanout).await;
+    let exchange = fixture.exchange(ExchangeType::Fanout).await;
     let (one, two) = (fixture.queue().await, fixture.queue().await);
     fixture.bind(&one, &exchange, "").await;
     fixture.bind(&two, &exchange, "ignored").await;
@@ -86,7 +86,7 @@ async fn default_exchange_routes_by_queue_name(fixture: Arc<Fixture>) {
 }
 
 async fn overlapping_bindings_deliver_one_copy(fixture: Arc<Fixture>) {
-    let exchange = fixture.exchange(ExchangeKind::Topic).await;
+    let exchange = fixture.exchange(ExchangeType::Topic).await;
     let queue = fixture.queue().await;
     for pattern in ["#", "a.*", "*.b", "a.b", "a.b"] {
         fixture.bind(&queue, &exchange, pattern).await;
@@ -96,7 +96,7 @@ async fn overlapping_bindings_deliver_one_copy(fixture: Arc<Fixture>) {
 }
 
 async fn unbind_stops_routing(fixture: Arc<Fixture>) {
-    let exchange = fixture.exchange(ExchangeKind::Direct).await;
+    let exchange = fixture.exchange(ExchangeType::Direct).await;
     let queue = fixture.queue().await;
     fixture.bind(&queue, &exchange, "a").await;
     fixture.bind(&queue, &exchange, "b").await;

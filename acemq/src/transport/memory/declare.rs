@@ -11,7 +11,7 @@ use super::{
 use crate::{
     error::{Conflict, Error, ErrorKind, Result},
     transport::{
-        BindTarget, BindingSpec, ConsumeEnd, ExchangeKind, ExchangeSpec, QueueInfo, QueueSpec,
+        BindTarget, BindingSpec, ConsumeEnd, ExchangeSpec, ExchangeType, QueueInfo, QueueSpec,
     },
 };
 
@@ -21,7 +21,7 @@ impl State {
         if spec.name.is_empty() {
             return fail(ErrorKind::Refused, "the default exchange cannot be declared");
         }
-        if let ExchangeKind::Custom(kind) = spec.kind {
+        if let ExchangeType::Custom(kind) = spec.kind {
             let why = format!("the in-memory broker has no plugin for {kind:?}; use RabbitMQ");
             return fail(ErrorKind::Unsupported, &why);
         }

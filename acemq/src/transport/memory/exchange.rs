@@ -6,14 +6,14 @@ use super::{arguments, headers::HeaderCondition, state::QueueName};
 use crate::{
     envelope::Headers,
     error::ErrorKind,
-    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec},
+    transport::{BindTarget, BindingSpec, ExchangeSpec, ExchangeType},
 };
 
 /// The capacity of the route cache.
 const ROUTES_KEPT: usize = 1_024;
 
 pub(super) struct MemoryExchange {
-    pub(super) kind: ExchangeKind,
+    pub(super) kind: ExchangeType,
     pub(super) durable: bool,
     pub(super) auto_delete: bool,
     pub(super) internal: bool,
@@ -53,7 +53,7 @@ impl MemoryExchange {
         }
     }
 
-    pub(super) fn predeclared(kind: ExchangeKind) -> Self {
+    pub(super) fn predeclared(kind: ExchangeType) -> Self {
         Self {
             kind,
             durable: true,
@@ -67,7 +67,7 @@ impl MemoryExchange {
 
     /// Matches a message's routing key or headers against the bindings.
     pub(super) fn route(&mut self, key: &str, headers: &Headers) -> Routes {
-        if self.kind == ExchangeKind::Headers {
+        if self.kind == ExchangeType::Headers {
             return self.matching(|binding| {
                 binding.by_headers.as_ref().is_some_and(|asked| asked.matches(headers))
             });
@@ -101,7 +101,7 @@ impl MemoryExchange {
 
     pub(super) fn bind(&mut self, binding: &BindingSpec) -> Result<(), (ErrorKind, String)> {
         let by_headers = match self.kind {
-            ExchangeKind::Headers => Some(HeaderCondition::of(&binding.arguments)?),
+            ExchangeType::Headers => Some(HeaderCondition::of(&binding.arguments)?),
             _ => {
                 arguments::reject_known_arguments(&binding.arguments)?;
                 None
@@ -135,15 +135,15 @@ impl MemoryBinding {
         self.key == binding.routing_key && self.arguments == binding.arguments
     }
 
-    fn matches(&self, kind: ExchangeKind, key: &str) -> bool {
+    fn matches(&self, kind: ExchangeType, key: &str) -> bool {
         match kind {
-            ExchangeKind::Direct => self.key == key,
-            ExchangeKind::Fanout => true,
-            ExchangeKind::Topic => topic_matches(&self.key, key),
+            ExchangeType::Direct => self.key == key,
+            ExchangeType::Fanout => true,
+            ExchangeType::Topic => topic_matches(&self.key, key),
             // Matched by headers instead.
-            ExchangeKind::Headers => false,
+            ExchangeType::Headers => false,
             // Refused at the declaration.
-            ExchangeKind::Custom(_) => false,
+            ExchangeType::Custom(_) => false,
         }
     }
 }

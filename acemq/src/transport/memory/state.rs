@@ -13,7 +13,7 @@ use super::{
     queue::MemoryQueue, ready::Stored,
 };
 use crate::{
-    transport::{ExchangeKind, Outgoing},
+    transport::{ExchangeType, Outgoing},
     util::clock::Clock,
 };
 
@@ -49,11 +49,11 @@ pub(super) struct State {
 impl State {
     pub(super) fn new() -> Self {
         let exchanges = [
-            ("amq.direct", ExchangeKind::Direct),
-            ("amq.fanout", ExchangeKind::Fanout),
-            ("amq.headers", ExchangeKind::Headers),
-            ("amq.match", ExchangeKind::Headers),
-            ("amq.topic", ExchangeKind::Topic),
+            ("amq.direct", ExchangeType::Direct),
+            ("amq.fanout", ExchangeType::Fanout),
+            ("amq.headers", ExchangeType::Headers),
+            ("amq.match", ExchangeType::Headers),
+            ("amq.topic", ExchangeType::Topic),
         ];
         Self {
             clock: Clock::start(),

@@ -12,7 +12,7 @@ use crate::{
     error::ErrorKind,
     transport::{
         ConfirmSender, ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, DialOptions,
-        ExchangeKind, ExchangeSpec, Link, LinkState, Outgoing, Properties, Publish, PublishFailure,
+        ExchangeSpec, ExchangeType, Link, LinkState, Outgoing, Properties, Publish, PublishFailure,
         QueueSpec, Subscription, Transport,
     },
 };
@@ -266,7 +266,7 @@ async fn restart_keeps_only_durable_state() {
     link.declare_queue(&QueueSpec { durable: false, ..queue("transient") }).await.unwrap();
     let exchange = ExchangeSpec {
         name: "passing".to_owned(),
-        kind: ExchangeKind::Fanout,
+        kind: ExchangeType::Fanout,
         durable: false,
         auto_delete: false,
         internal: false,

@@ -1,6 +1,6 @@
 //! Declaring what other clients declare: non-durable queues and the exchanges of plugins.
 
-use acemq::{ErrorKind, Exchange, ExchangeKind, HealthStatus, Queue, Topology};
+use acemq::{ErrorKind, Exchange, HealthStatus, Queue, Topology};
 use lapin::{Connection, ConnectionProperties, options::QueueDeclareOptions, types::FieldTable};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, Proxy, eventually};
 
@@ -57,7 +57,7 @@ on_every_broker! {
         let mq = broker.client().await;
         let name = broker.exchange("hashed");
         let declare = async |kind| {
-            mq.declare(&Exchange::new(&name, ExchangeKind::Custom(kind)).into()).await.unwrap_err()
+            mq.declare(&Exchange::custom(&name, kind).into()).await.unwrap_err()
         };
         assert_eq!(declare(&*"x".repeat(256).leak()).await.kind(), ErrorKind::TooLarge);
         let error = declare("x-absent").await;
@@ -77,8 +77,7 @@ async fn consistent_hash_spreads_keys_on_rabbitmq_3_and_4() {
             OwnBroker::start_with(BrokerOptions { version, plugins, ..BrokerOptions::default() })
                 .await;
         let mq = acemq::connect(broker.url()).await.unwrap();
-        let mut topology =
-            Topology::from(Exchange::new("jobs", ExchangeKind::Custom("x-consistent-hash")));
+        let mut topology = Topology::from(Exchange::custom("jobs", "x-consistent-hash"));
         for queue in ["left", "right"] {
             topology = topology.queue(Queue::new(queue).classic()).bind(queue, "jobs", "1");
         }

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     envelope::{HeaderValue, Headers},
     transport::{
-        BindTarget, BindingSpec, DIRECT_REPLY_TO, ExchangeKind, ExchangeSpec, Outgoing, Properties,
+        BindTarget, BindingSpec, DIRECT_REPLY_TO, ExchangeSpec, ExchangeType, Outgoing, Properties,
         QueueSpec, Subscription,
     },
 };
@@ -317,7 +317,7 @@ fn topology_methods(arguments: &Arguments) {
     let [a, b, c] = arguments.texts();
     let exchange = ExchangeSpec {
         name: a.into(),
-        kind: ExchangeKind::Topic,
+        kind: ExchangeType::Topic,
         durable: x,
         auto_delete: y,
         internal: z,

@@ -2,7 +2,7 @@ use super::*;
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind},
-    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec, LinkState},
+    transport::{BindTarget, BindingSpec, ExchangeSpec, ExchangeType, LinkState},
 };
 
 fn spec(name: &str) -> QueueSpec {
@@ -66,14 +66,14 @@ async fn exchange_type_mismatch_is_conflict() {
         let link = dial(&url).await;
         let exchange = ExchangeSpec {
             name: testkit::unique("exchange"),
-            kind: ExchangeKind::Direct,
+            kind: ExchangeType::Direct,
             durable: true,
             auto_delete: false,
             internal: false,
             arguments: Headers::new(),
         };
         link.declare_exchange(&exchange).await.unwrap();
-        let other = ExchangeSpec { kind: ExchangeKind::Topic, ..exchange.clone() };
+        let other = ExchangeSpec { kind: ExchangeType::Topic, ..exchange.clone() };
         let error = link.declare_exchange(&other).await.unwrap_err();
         assert_eq!(conflict(&error), ("type", "topic", "direct"));
         assert!(link.exchange_exists(&exchange.name).await.unwrap());

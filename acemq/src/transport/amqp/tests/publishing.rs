@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind},
-    transport::{BindTarget, BindingSpec, ExchangeKind, ExchangeSpec},
+    transport::{BindTarget, BindingSpec, ExchangeSpec, ExchangeType},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,7 +170,7 @@ async fn fanout(link: &Arc<dyn Link>, queue: &str) -> String {
     let name = testkit::unique("fanout");
     link.declare_exchange(&ExchangeSpec {
         name: name.clone(),
-        kind: ExchangeKind::Fanout,
+        kind: ExchangeType::Fanout,
         durable: true,
         auto_delete: false,
         internal: false,
@@ -337,7 +337,7 @@ async fn broker_refusal_fails_only_offending_publish() {
         let queue = declare(&link, Headers::new()).await;
         let internal = ExchangeSpec {
             name: testkit::unique("internal"),
-            kind: ExchangeKind::Fanout,
+            kind: ExchangeType::Fanout,
             durable: false,
             auto_delete: false,
             internal: true,

@@ -5,7 +5,7 @@ use crate::{
     envelope::Headers,
     error::ErrorKind,
     transport::{
-        BindTarget, BindingSpec, ExchangeKind, ExchangeSpec, PublishFailure, Subscription,
+        BindTarget, BindingSpec, ExchangeSpec, ExchangeType, PublishFailure, Subscription,
         memory::MemoryBroker,
     },
 };
@@ -44,7 +44,7 @@ async fn unimplemented_features_are_unsupported_errors() {
 
     let mut topic = ExchangeSpec {
         name: "orders".to_owned(),
-        kind: ExchangeKind::Topic,
+        kind: ExchangeType::Topic,
         durable: true,
         auto_delete: false,
         internal: false,
