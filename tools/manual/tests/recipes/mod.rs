@@ -1,4 +1,4 @@
-//! Runs the recipes of `docs/how-to/saga-recipes.md`, on PostgreSQL and the in-memory broker.
+//! Runs the recipes for sagas, parallel work and timers, on PostgreSQL and the in-memory broker.
 
 mod sagas;
 
@@ -22,7 +22,11 @@ struct Service {
 async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<()> {
     let database = PostgresDatabase::create().await;
     let pool = PgPool::connect(database.url()).await?;
-    let tables = include_str!(concat!(env!("OUT_DIR"), "/how_to_saga_recipes-1.sql"));
+    let tables = concat!(
+        include_str!(concat!(env!("OUT_DIR"), "/how_to_parallel_work-1.sql")),
+        include_str!(concat!(env!("OUT_DIR"), "/how_to_saga_recipes-1.sql")),
+        include_str!(concat!(env!("OUT_DIR"), "/how_to_timer_recipes-1.sql")),
+    );
     sqlx::raw_sql(tables).execute(&pool).await?;
     let store = PostgresSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;
@@ -41,7 +45,7 @@ async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<
 mod fan_out {
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_saga_recipes", 3);
+    manual::block!("how_to_parallel_work", 1);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -110,7 +114,7 @@ mod fan_out {
 mod debounce {
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_saga_recipes", 6);
+    manual::block!("how_to_timer_recipes", 2);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -141,7 +145,7 @@ mod debounce {
 mod fairness {
     use super::{Service, ensure, with_service};
 
-    manual::block!("how_to_saga_recipes", 7);
+    manual::block!("how_to_timer_recipes", 3);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]

@@ -162,7 +162,7 @@ mod vote {
 mod children {
     use super::{DEADLINE, Service, ensure, timeout, with_service};
 
-    manual::block!("how_to_saga_recipes", 4);
+    manual::block!("how_to_parallel_work", 2);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -195,7 +195,7 @@ mod membership {
 
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_saga_recipes", 5);
+    manual::block!("how_to_timer_recipes", 1);
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
