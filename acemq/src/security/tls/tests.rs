@@ -108,11 +108,14 @@ fn default_crypto_provider_is_not_used_or_set() {
         Tls::required().client_config().unwrap();
         return;
     }
-    let name = "security::tls::tests::default_crypto_provider_is_not_used_or_set";
+    // The harness names a test's thread after the test.
+    let thread = std::thread::current();
+    let name = thread.name().unwrap();
     let child = std::process::Command::new(std::env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture"])
         .env(CHILD, "1")
         .output()
         .unwrap();
     assert!(child.status.success(), "{}", String::from_utf8_lossy(&child.stderr));
+    assert!(String::from_utf8_lossy(&child.stdout).contains(" 1 passed"));
 }

@@ -19,6 +19,8 @@ use super::{Handled, program::SOON, with_diesel};
 
 /// Shorter than the slow statement.
 const LIMIT: Duration = Duration::from_secs(1);
+/// How often a busy machine may fail to cause a trouble.
+const MAX_TRIES: u32 = 20;
 const TROUBLED: &str = "troubled";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -180,8 +182,11 @@ async fn check<S: Store>(url: &str) {
     server.run("CREATE TABLE scratch (id INT)").await;
     for (trouble, expected) in table::<S>(&server) {
         let mut outcome = None;
-        while outcome.is_none() {
+        for _ in 0..MAX_TRIES {
             outcome = Box::pin(meet::<S>(url, &server, trouble)).await;
+            if outcome.is_some() {
+                break;
+            }
         }
         assert_eq!(outcome, Some(expected), "{trouble:?}");
     }
