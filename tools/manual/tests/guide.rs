@@ -200,7 +200,7 @@ example!(saga_replies, "how_to_saga_steps", 1, |mq| {
     ensure!(replies.counters().retried == 0);
 });
 
-example!(changed_saga, "how_to_saga_steps", 3, |mq| {
+example!(changed_saga, "how_to_saga_steps", 4, |mq| {
     let (pool, _) = database().await?;
     let store = SqliteSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;
