@@ -120,16 +120,22 @@ async fn lock_timeout<C: Connection>(inbox: &PortableInbox<C>) -> Checked {
     expect("a held key is in progress", matches!(rival, TransactionClaim::InProgress), true)
 }
 
+/// With many ids in a statement, a database may scan the table, and then wait for the open row.
 async fn open_writer<C: Connection>(database: &Database<C>, outbox: &PortableOutbox<C>) -> Checked {
+    let committed = Vec::from_iter((0..100).map(|number| format!("committed-{number:02}")));
     let mut tx = database.begin().await?;
-    outbox.add(&mut tx, &record("committed", "placed", b"")?).await?;
+    for id in &committed {
+        outbox.add(&mut tx, &record(id, "placed", b"")?).await?;
+    }
     tx.commit().await?;
     let mut tx = database.begin().await?;
     outbox.add(&mut tx, &record("open", "placed", b"")?).await?;
 
-    let claimed = outbox.claim_batch(10, HOUR).await?;
-    let ids = claimed.iter().map(|record| record.claim().id()).collect();
-    expect("the claimed records", ids, vec!["committed"])?;
-    outbox.mark_published(&[claimed[0].claim().clone()]).await?;
+    let claimed = outbox.claim_batch(committed.len() + 1, HOUR).await?;
+    let claims = Vec::from_iter(claimed.iter().map(|record| record.claim().clone()));
+    let mut ids = Vec::from_iter(claims.iter().map(|claim| claim.id().to_owned()));
+    ids.sort();
+    expect("the claimed records", ids, committed)?;
+    outbox.mark_published(&claims).await?;
     Ok(tx.rollback().await?)
 }
