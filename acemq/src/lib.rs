@@ -171,9 +171,9 @@ mod util;
 #[cfg(feature = "object-store")]
 pub use object_store;
 
-// For the CLI. Not part of the stable API.
+// For acemq-sql and the CLI. Not part of the stable API.
 #[doc(hidden)]
-pub use self::{handler::inbox_key, util::text_file};
+pub use self::{handler::inbox_key, runtime::purge_progress::report_purged, util::text_file};
 
 #[doc(inline)]
 pub use self::{

@@ -43,7 +43,9 @@ use crate::{
     error::{Error, Result},
     idempotency::IdempotencyStore,
     outbox::OutboxStore,
-    runtime::{Component, ComponentKind, Condition, Lifecycle, Phase, Report, store_call},
+    runtime::{
+        Component, ComponentKind, Condition, Lifecycle, Phase, Report, purge_progress, store_call,
+    },
     saga::SagaStore,
     util::{BoxFuture, clock::CENTURY, sync::Mutex},
 };
@@ -51,8 +53,8 @@ use crate::{
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Short, so that a process that restarts often still purges.
 const MAX_FIRST_DELAY: Duration = Duration::from_secs(60);
-/// The next purge deletes any rows that remain after a timeout.
-const PURGE_TIMEOUT: Duration = Duration::from_secs(600);
+/// After this long, a purge yields to those of the other stores. It fails if it has reported no rows.
+const TURN: Duration = Duration::from_secs(600);
 
 type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
@@ -64,6 +66,9 @@ type Purge = Box<dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync>;
 /// Several processes can safely purge the same table; jitter spreads their runs. Dropping the
 /// handle, which logs a warning, or closing the client stops the task immediately. The next purge
 /// deletes any rows that an interrupted one left.
+///
+/// A purge of a SQL or portable store continues for as long as it deletes rows. That of another
+/// store fails after ten minutes.
 #[must_use = "dropping it stops the purges"]
 pub struct Maintenance {
     purger: Arc<Purger>,
@@ -89,7 +94,7 @@ struct Purger {
     jobs: Vec<Job>,
     every: Duration,
     on_error: Option<OnError>,
-    purged: AtomicU64,
+    purged: Arc<AtomicU64>,
     lifecycle: Lifecycle,
 }
 
@@ -153,7 +158,7 @@ impl MaintenanceBuilder {
             jobs: self.jobs,
             every: self.every,
             on_error: self.on_error,
-            purged: AtomicU64::new(0),
+            purged: Arc::default(),
             lifecycle: Lifecycle::default(),
         });
         if !self.client.register(Phase::Producers, &purger) {
@@ -177,7 +182,8 @@ impl Maintenance {
         }
     }
 
-    /// Returns the number of rows deleted so far.
+    /// Returns the number of rows deleted so far. The SQL and portable stores add to it after each
+    /// batch, and other stores at the end of a purge.
     #[must_use]
     pub fn purged(&self) -> u64 {
         self.purger.purged.load(Ordering::Relaxed)
@@ -199,22 +205,41 @@ impl Purger {
     async fn run(&self) {
         sleep(self.every.min(MAX_FIRST_DELAY).mul_f64(fastrand::f64())).await;
         loop {
+            let mut has_more = false;
             for job in &self.jobs {
-                self.purge(job).await;
+                has_more |= self.purge(job).await;
+            }
+            if has_more {
+                continue;
             }
             sleep(self.every.mul_f64(0.9 + fastrand::f64() / 5.0)).await;
         }
     }
 
-    async fn purge(&self, job: &Job) {
+    /// Gives the job a turn. Returns whether that ended while the store was still deleting.
+    async fn purge(&self, job: &Job) -> bool {
         let action = format!("purge {}", job.target);
-        let purged = store_call::bounded_by(PURGE_TIMEOUT, &action, &job.purge).await;
+        let started = Instant::now();
+        let before = self.purged.load(Ordering::Relaxed);
+        let purge = store_call::bounded_by(TURN, &action, &job.purge);
+        let purged = purge_progress::count_in(Arc::clone(&self.purged), purge).await;
+        let reported = self.purged.load(Ordering::Relaxed) - before;
+        let has_more = purged.is_err() && started.elapsed() >= TURN && reported > 0;
+        if has_more {
+            tracing::info!(rows = reported, "still purging {}", job.target);
+        }
+        self.record(job, if has_more { Ok(reported) } else { purged }, reported);
+        has_more
+    }
+
+    /// Of the purged rows, those that the store has `reported` are already counted.
+    fn record(&self, job: &Job, purged: Result<u64>, reported: u64) {
         let failure = purged.as_ref().err().map(ToString::to_string);
         *job.failure.lock() = failure;
         match purged {
             Ok(rows) => {
                 tracing::debug!(rows, "purged {}", job.target);
-                self.purged.fetch_add(rows, Ordering::Relaxed);
+                self.purged.fetch_add(rows.saturating_sub(reported), Ordering::Relaxed);
             }
             Err(error) => {
                 tracing::warn!(%error, "purging {} failed", job.target);

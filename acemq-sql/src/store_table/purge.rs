@@ -44,6 +44,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
                 return Ok(purged);
             };
             let removed = session.run(aged(purge.change(target))).await.map_err(failed(context))?;
+            acemq::report_purged(removed);
             purged += removed;
             progress(purged);
             if removed < BATCH_ROWS.into() {

@@ -13,7 +13,10 @@ use super::{
     rehearsal::rehearse,
     schema::{Schema, placeholders},
 };
-use crate::error::{Error, ErrorKind, Result};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    runtime::purge_progress::report_purged,
+};
 
 /// The rows per statement. SQL Server allows 2,100 parameters, and locks the table from 5,000 rows.
 pub(super) const SLICE: usize = 500;
@@ -149,7 +152,9 @@ impl<C: Connection> Table<C> {
         let mut purged = 0;
         loop {
             let ids = self.first::<1>(SLICE, &select, values).await?.into_flattened();
-            purged += self.execute_on(&ids, &delete, values).await?;
+            let removed = self.execute_on(&ids, &delete, values).await?;
+            report_purged(removed);
+            purged += removed;
             if ids.len() < SLICE {
                 return Ok(purged);
             }

@@ -5,6 +5,7 @@ mod blocking;
 mod component;
 mod lease;
 mod lifecycle;
+pub(crate) mod purge_progress;
 mod recent_fault;
 pub(crate) mod store_call;
 
