@@ -6,6 +6,8 @@ mod mariadb {
     use crate::support::mariadb as database;
 
     const SERIALIZABLE: &str = "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE";
+    /// Refuses a write to a row that has changed since the snapshot. MySQL has no such setting.
+    const SNAPSHOT_ISOLATION: &str = "SET autocommit = 1 /*M! , innodb_snapshot_isolation = ON */";
 
     #[path = "mysql_alone.rs"]
     mod alone;
@@ -32,6 +34,7 @@ mod postgres {
 
     const SERIALIZABLE: &str =
         "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL SERIALIZABLE";
+    const SNAPSHOT_ISOLATION: &str = "SET default_transaction_isolation = 'repeatable read'";
 
     mod planted_bugs;
     #[path = "server.rs"]

@@ -12,6 +12,7 @@ use testkit::{Proxy, eventually};
 use tokio::sync::watch;
 
 use super::{
+    SNAPSHOT_ISOLATION,
     database::{self, Database, Db, Pool, Sagas},
     suite::SOON,
 };
@@ -127,5 +128,28 @@ async fn dropped_runs_wait_in_table_instead_of_pool() {
         assert!(saga.run(&id, &()).await.unwrap().is_complete());
         let instance = saga.instances().find(&id).await.unwrap().unwrap();
         assert_eq!(instance.steps[0].attempts.begun, 1, "{instance:?}");
+    }
+}
+
+// promise: SG-16
+#[database::test]
+async fn slow_step_within_default_timeout_commits_under_snapshot_isolation() {
+    let database = Database::create().await;
+    database.sagas().await;
+    database.execute("CREATE TABLE stock (n INT); INSERT INTO stock VALUES (1)").await;
+    let runs = watch::Sender::new(0);
+    let mut counted = runs.subscribe();
+    let step = async move |(): (), _: StepContext, tx: &mut HandlerTransaction<Db>| {
+        runs.send_modify(|runs| *runs += 1);
+        sqlx::raw_sql("SELECT n FROM stock").execute(&mut **tx).await?;
+        // Over a third of the default lease.
+        tokio::time::sleep(Duration::from_secs(22)).await;
+        anyhow::Ok(())
+    };
+    let store = Sagas::new(database.pool_after(SNAPSHOT_ISOLATION).await);
+    let saga = Saga::durable("order", store).transactional_step("reserve", step).build().unwrap();
+    tokio::select! {
+        result = saga.run("o-1", &()) => assert!(result.unwrap().is_complete()),
+        _ = counted.wait_for(|runs| *runs > 1) => panic!("the step was rolled back"),
     }
 }

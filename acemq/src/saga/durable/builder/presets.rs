@@ -131,8 +131,9 @@ impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore, State: Send + 
     /// An error, panic, timeout or lost lease rolls it back. Unless the error is
     /// [`fatal`](crate::fatal), it is retried like an [`external_step`](Self::external_step).
     /// Deadlocks and serialization failures are retried immediately. Under PostgreSQL's
-    /// `REPEATABLE READ` and `SERIALIZABLE`, lease renewal conflicts with the step, so the step must
-    /// finish within a third of the [`lease`](DurableSagaBuilder::lease).
+    /// `REPEATABLE READ` and `SERIALIZABLE`, and MariaDB's `innodb_snapshot_isolation`, a lease renewal
+    /// conflicts with the step. There is none if the step's timeout is at most half of the
+    /// [`lease`](DurableSagaBuilder::lease), as it is by default.
     ///
     /// A step that commits or rolls back by itself fails permanently and is in doubt.
     pub fn transactional_step<M, E>(

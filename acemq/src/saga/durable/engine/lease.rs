@@ -144,19 +144,46 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         fencing: Fencing,
         work: impl Future<Output = T>,
     ) -> Option<T> {
+        self.while_renewing_from(self.definition.settings.renewal_interval(), fencing, work).await
+    }
+
+    /// Like [`while_renewing`](Self::while_renewing), for an open transaction whose step is
+    /// cancelled after `timeout`.
+    ///
+    /// Under snapshot isolation, a renewal makes the transaction's own write of the instance fail.
+    /// So none is sent during a step that the lease covers, with time left to commit.
+    pub(crate) async fn while_in_transaction<T>(
+        &self,
+        timeout: Duration,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let interval = self.definition.settings.renewal_interval();
+        let latest = self.definition.settings.lease - interval / 2;
+        let is_covered = self.claim.leased_at().elapsed().saturating_add(timeout) <= latest;
+        let first = if is_covered { latest } else { interval };
+        self.while_renewing_from(first, Fencing::Fenced, work).await
+    }
+
+    /// `first` is the age of the lease at its first renewal.
+    async fn while_renewing_from<T>(
+        &self,
+        first: Duration,
+        fencing: Fencing,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
         let mut work = pin!(work);
         tokio::select! {
             biased;
             output = &mut work => Some(output),
-            () = self.renew_until_lost(fencing) => None,
+            () = self.renew_until_lost(first, fencing) => None,
         }
     }
 
-    async fn renew_until_lost(&self, fencing: Fencing) {
+    async fn renew_until_lost(&self, first: Duration, fencing: Fencing) {
         let (claim, lease) = (&self.claim, self.definition.settings.lease);
         let is_fenced = fencing == Fencing::Fenced;
         let interval = self.definition.settings.renewal_interval();
-        let mut next_renewal = claim.leased_at() + interval;
+        let mut next_renewal = claim.leased_at() + first;
         loop {
             // Unfenced work must end with the lease, even if the store hangs.
             let expires_at = claim.leased_at() + lease;

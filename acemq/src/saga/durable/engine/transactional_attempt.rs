@@ -1,6 +1,6 @@
 //! An attempt whose effects commit in one transaction with the saga's progress.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt as _;
 use tokio::time::{Instant, timeout};
@@ -67,7 +67,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         let (mut runs, mut backoff) = (1, Backoff::new(MIN_BACKOFF, MAX_BACKOFF));
         let error = loop {
             let started = Instant::now();
-            let error = match instance.while_renewing(Fencing::Fenced, self.run_once()).await {
+            let error = match self.run_once().await {
                 None => return AttemptOutcome::LeaseLost,
                 Some(RunOutcome::Ended(outcome)) => return outcome,
                 Some(RunOutcome::Failed(error)) => break error,
@@ -88,22 +88,38 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             );
             backoff.pause().await;
             runs += 1;
+            // Like the first run, a rerun starts with a lease that covers it.
+            match instance.refresh(self.budget).await {
+                Ok(true) => {}
+                Ok(false) => return AttemptOutcome::LeaseLost,
+                Err(error) => return AttemptOutcome::StoreFailed(error),
+            }
         };
         self.attempt.fail_with(&error, false)
     }
 
-    /// Begins a transaction, calls the function, and commits or rolls back.
-    async fn run_once(&self) -> RunOutcome {
-        let store = &self.attempt.instance.engine.store;
-        let began_at = self.attempt.instance.now();
-        let begin = || self.function.begin(store, self.timeout);
+    /// Runs one transaction. Returns `None` if the lease is lost.
+    async fn run_once(&self) -> Option<RunOutcome> {
+        let instance = self.attempt.instance;
+        let began_at = instance.now();
+        let begin = || self.function.begin(&instance.engine.store, self.timeout);
         let begun = self.budget.retry("begin a transaction", begin);
-        let mut transaction = match unless_stopped(self.attempt.stop, begun).await {
+        let begun = unless_stopped(self.attempt.stop, begun);
+        let transaction = match instance.while_renewing(Fencing::Fenced, begun).await? {
             Some(Ok(transaction)) => transaction,
-            Some(Err(error)) => return RunOutcome::Ended(AttemptOutcome::StoreFailed(error)),
+            Some(Err(error)) => return Some(RunOutcome::Ended(AttemptOutcome::StoreFailed(error))),
             // Nothing bounds the number of dropped runs, so they must not queue for the pool.
-            None => return RunOutcome::Ended(self.attempt.release(Duration::ZERO)),
+            None => return Some(RunOutcome::Ended(self.attempt.release(Duration::ZERO))),
         };
+        instance.while_in_transaction(self.timeout, self.run_in(transaction, began_at)).await
+    }
+
+    /// Calls the function, and commits or rolls back.
+    async fn run_in(
+        &self,
+        mut transaction: Box<dyn StepTransaction<S> + '_>,
+        began_at: SystemTime,
+    ) -> RunOutcome {
         let call = async { transaction.call(self.input, self.attempt.context()).await };
         let result = guarded(self.timeout, call).await;
         match result {

@@ -67,6 +67,23 @@ async fn slow_store_gets_three_renewals_per_lease() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn transaction_is_renewed_only_if_lease_does_not_cover_its_timeout() {
+    let oldest = LEASE / 3 - SECOND;
+    for (age, limit, work, renewals) in [
+        (oldest, LEASE / 2, LEASE / 2, 0),
+        (Duration::ZERO, LEASE, LEASE / 2, 1),
+        // A commit that hangs keeps its lease.
+        (Duration::ZERO, LEASE / 2, LEASE - SECOND, 1),
+    ] {
+        let (store, saga) = fixture();
+        let instance = leased(&saga).await;
+        sleep(age).await;
+        assert!(instance.while_in_transaction(limit, sleep(work)).await.is_some());
+        assert_eq!(store.count_calls("renew"), renewals);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn fenced_work_outlasts_lease_until_takeover() {
     let (store, saga) = fixture();
     let instance = leased(&saga).await;
