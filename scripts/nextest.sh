@@ -135,3 +135,8 @@ run_without_servers() {
 run_suites_on_mysql() {
     ACEMQ_TEST_MYSQL_AS_MARIADB=1 run_profile all -E 'binary(stores) & test(/::mariadb::(server|setup|suite)::/)'
 }
+
+# Repeats them with innodb_snapshot_isolation, which is MariaDB's default from 11.6.2.
+run_suites_with_snapshot_isolation() {
+    ACEMQ_TEST_SNAPSHOT_ISOLATION=1 run_profile all -E 'binary(stores) & test(/::mariadb::/)'
+}

@@ -9,7 +9,7 @@ use sqlx::{
 };
 
 use super::database::{self, Database, OUR_COLLATION, Outbox, PAST, Pool, RAILS};
-use crate::support::{changed, claim, ids, record, record_with_body};
+use crate::support::{changed, claim, ids, needs_rerun, record, record_with_body};
 
 async fn rails(database: &Database) -> Outbox {
     for statement in RAILS {
@@ -81,7 +81,12 @@ async fn id_colliding_by_collation_is_rejected() {
     other.commit().await.unwrap();
 
     for clash in ["a1", "A1 ", "\u{c1}1"] {
-        let error = outbox.add(&mut transaction, &record(clash)).await.unwrap_err();
+        let mut added = outbox.add(&mut transaction, &record(clash)).await;
+        if needs_rerun(&added) {
+            transaction = database.pool.begin().await.unwrap();
+            added = outbox.add(&mut transaction, &record(clash)).await;
+        }
+        let error = added.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
         assert!(error.to_string().contains("utf8mb4_nopad_bin"), "{error}");
     }

@@ -117,6 +117,14 @@ pub(crate) mod mysql {
 pub(crate) mod postgres;
 pub(crate) mod sqlite;
 
+/// Whether MariaDB's `innodb_snapshot_isolation` has refused a write. The manual then says to rerun
+/// the transaction.
+pub(crate) fn needs_rerun<T>(result: &acemq::Result<T>) -> bool {
+    result
+        .as_ref()
+        .is_err_and(|error| error.is_transient() && error.to_string().contains("1020 (HY000)"))
+}
+
 /// The `CREATE TABLE` statement, which comes first, with one change.
 pub(crate) fn changed(mut statements: Vec<String>, ours: &str, other: &str) -> String {
     let create = statements.swap_remove(0);

@@ -115,11 +115,7 @@ impl Database {
     pub(crate) async fn pool_after(&self, statement: &'static str) -> Pool {
         MySqlPoolOptions::new()
             .max_connections(4)
-            .after_connect(move |connection, _| {
-                Box::pin(
-                    async move { sqlx::raw_sql(statement).execute(connection).await.map(drop) },
-                )
-            })
+            .after_connect(move |connection, _| Box::pin(set_up(connection, statement.to_owned())))
             .connect_with(self.options.clone())
             .await
             .unwrap()
@@ -141,10 +137,7 @@ impl Database {
         let set = format!("SET timestamp = UNIX_TIMESTAMP(SYSDATE(6)) + {seconds}");
         let pool = MySqlPoolOptions::new()
             .max_connections(1)
-            .after_connect(move |connection, _| {
-                let set = sqlx::AssertSqlSafe(set.clone());
-                Box::pin(async move { sqlx::raw_sql(set).execute(connection).await.map(drop) })
-            })
+            .after_connect(move |connection, _| Box::pin(set_up(connection, set.clone())))
             .connect_with(self.options.clone())
             .await
             .unwrap();
@@ -186,12 +179,19 @@ async fn pool(size: u32, lock_wait: u8, options: MySqlConnectOptions) -> Pool {
     MySqlPoolOptions::new()
         .max_connections(size)
         .after_connect(move |connection, _| {
-            let set = sqlx::AssertSqlSafe(format!("SET innodb_lock_wait_timeout = {lock_wait}"));
-            Box::pin(async move { sqlx::raw_sql(set).execute(connection).await.map(drop) })
+            Box::pin(set_up(connection, format!("SET innodb_lock_wait_timeout = {lock_wait}")))
         })
         .connect_with(options)
         .await
         .unwrap()
+}
+
+/// Runs a session's first statement, under the default of MariaDB 11.6.2 if the run asks for it.
+async fn set_up(connection: &mut sqlx::MySqlConnection, mut sql: String) -> sqlx::Result<()> {
+    if std::env::var_os("ACEMQ_TEST_SNAPSHOT_ISOLATION").is_some() {
+        sql.insert_str(0, "SET innodb_snapshot_isolation = ON; ");
+    }
+    sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).execute(connection).await.map(drop)
 }
 
 /// Not applicable to this database.

@@ -7,7 +7,7 @@ use super::{
     database::{self, Database},
     event, placed,
 };
-use crate::support::{claim, ids};
+use crate::support::{claim, ids, needs_rerun};
 
 // promise: OB-18
 #[database::test]
@@ -81,7 +81,11 @@ async fn concurrent_adds_conflict_only_on_other_destination() {
                 let read = sqlx::query("SELECT count(*) FROM acemq_outbox");
                 read.execute(&mut *transaction).await.unwrap();
             }
-            let added = outbox.add(&mut transaction, &record).await;
+            let mut added = outbox.add(&mut transaction, &record).await;
+            if needs_rerun(&added) {
+                transaction = database.pool.begin().await.unwrap();
+                added = outbox.add(&mut transaction, &record).await;
+            }
             transaction.commit().await.unwrap();
             (key, added.map_err(|error| error.kind()))
         };

@@ -14,7 +14,7 @@ use super::{
     database::{self, Database, Db, Outbox, Pool, RAILS},
     event, records,
 };
-use crate::support::{claim, record};
+use crate::support::{claim, needs_rerun, record};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -92,7 +92,13 @@ async fn racing_transaction_keeps_its_setting_and_blocks_no_other_name() {
     assert!(!outbox.cancel_timer(&mut slow, "unknown").await.unwrap());
     // On MySQL, this deletes a row that `slow` still sees.
     set(pool, &outbox, "b").await;
-    let newest = outbox.set_timer(&mut slow, "b", &record("a").after(HOUR)).await.unwrap();
+    let timer = record("a").after(HOUR);
+    let mut newest = outbox.set_timer(&mut slow, "b", &timer).await;
+    if needs_rerun(&newest) {
+        slow = pool.begin().await.unwrap();
+        newest = outbox.set_timer(&mut slow, "b", &timer).await;
+    }
+    let newest = newest.unwrap();
     for name in ["a", "c", "z", "a"] {
         timeout(LEASE / 2, set(pool, &outbox, name)).await.expect("blocked by another name");
     }
