@@ -6,8 +6,13 @@ use acemq::RelayLock;
 use sqlx::{MySql, MySqlPool};
 use tokio::sync::Mutex;
 
-use super::{MySqlDialect, syntax::READ_ONLY, text::literal};
+use super::{
+    MySqlDialect,
+    syntax::{READ_ONLY, cast},
+    text::literal,
+};
 use crate::{
+    connection::session::Session,
     database::Relaying,
     dialects::leader_lock::{LockColumns, LockSql, SESSION_TIMEOUT_SECS, acquire},
     sql::{statement::Statement, table::Table},
@@ -20,9 +25,12 @@ impl Relaying<MySql> for MySqlDialect {
         _: &Arc<Mutex<()>>,
         wait: Duration,
     ) -> sqlx::Result<Option<RelayLock>> {
+        let database = match table.schema() {
+            Some(schema) => schema.to_owned(),
+            None => current_database(pool).await?,
+        };
         // Lock names are server-wide, and at most 64 characters long.
-        let schema = table.schema().map_or_else(|| "DATABASE()".to_owned(), literal);
-        let name = format!("CONCAT({schema}, '.', {})", literal(table.name()));
+        let name = format!("CONCAT($1, '.', {})", literal(table.name()));
         // MySQL 9 has no SHA1.
         let get_lock = format!(
             "GET_LOCK(CONCAT('acemq-relay-', \
@@ -33,10 +41,16 @@ impl Relaying<MySql> for MySqlDialect {
         let take =
             format!("SET SESSION wait_timeout = {SESSION_TIMEOUT_SECS}; {}", select(&get_lock));
         let sql = LockSql {
-            take: Statement::new(&take.into()),
+            take: Statement::new(&take.into()).text(database),
             heartbeat: Statement::new(&select("1").into()),
             release: Statement::new(&"DO RELEASE_ALL_LOCKS()".into()),
         };
         acquire::<MySql>(pool, sql, wait).await
     }
+}
+
+/// Asks the pool, because the lock's connection skips a `USE` in the pool's `after_connect`.
+async fn current_database(pool: &MySqlPool) -> sqlx::Result<String> {
+    let find = Statement::new(&format!("SELECT {}", cast("DATABASE()")).into());
+    Session::new(pool).fetch(find).await?.texts().pop().ok_or(sqlx::Error::RowNotFound)
 }
