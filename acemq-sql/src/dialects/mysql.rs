@@ -26,6 +26,7 @@ use std::{borrow::Cow, time::SystemTime};
 
 use sqlx::{
     AssertSqlSafe, Executor, MySql, MySqlConnection,
+    error::DatabaseError,
     mysql::{MySqlDatabaseError, MySqlRow},
 };
 
@@ -156,10 +157,18 @@ async fn run_if_in_transaction(
     let statement = Statement { values, ..Statement::new(&sql.join("; ").into()) };
     match MySqlDialect::run(connection, statement).await {
         Ok(_) => Ok(true),
-        // ER_SP_DOES_NOT_EXIST
-        Err(error) if number(&error) == Some(1305) => Ok(false),
+        // The error can also be that of a rollback that sqlx has queued for a dropped savepoint.
+        Err(sqlx::Error::Database(error)) if lacks_savepoint(&*error, "acemq_in_transaction") => {
+            Ok(false)
+        }
         Err(error) => Err(error),
     }
+}
+
+/// Whether the error is ER_SP_DOES_NOT_EXIST for such a name. Only its message has the name.
+fn lacks_savepoint(error: &dyn DatabaseError, name: &str) -> bool {
+    let error = error.try_downcast_ref::<MySqlDatabaseError>();
+    error.is_some_and(|error| error.number() == 1305 && error.message().contains(name))
 }
 
 fn number(error: &sqlx::Error) -> Option<u16> {

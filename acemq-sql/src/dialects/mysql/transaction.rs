@@ -7,7 +7,7 @@ use std::time::Duration;
 use sqlx::{MySql, error::DatabaseError, mysql::MySqlDatabaseError};
 
 use super::{
-    MySqlDialect,
+    MySqlDialect, lacks_savepoint,
     syntax::{NOW, READ_COMMITTED, cast},
 };
 use crate::{
@@ -105,6 +105,9 @@ impl TransactionDialect<MySql> for MySqlDialect {
             // ER_OPTION_PREVENTS_STATEMENT also stands for other options.
             Some(1290) if error.message().contains("read-only") => Fault::ReadOnly,
             Some(1036 | 1792 | 1836 | 1874 | 3989) => Fault::ReadOnly,
+            // The transaction ended inside a savepoint, usually in a deadlock that the code ignored.
+            // An implicit commit looks the same, so it is no conflict, which is rerun without limit.
+            _ if lacks_savepoint(error, "_sqlx_savepoint_") => Fault::Lost,
             _ => Fault::Other,
         }
     }
