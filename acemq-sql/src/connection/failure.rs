@@ -19,7 +19,7 @@ const SQLITE_NOTADB: &str = "26";
 /// Converts a database error. `context` returns the start of the message, such as "cannot claim
 /// records".
 pub(crate) fn failed(context: impl FnOnce() -> String) -> impl FnOnce(sqlx::Error) -> Error {
-    move |cause| error(&context(), cause, None)
+    move |cause| error(&context(), cause, |_| None)
 }
 
 /// Like [`failed`], and names the table `privileges` that the operation needs if it is refused.
@@ -27,10 +27,35 @@ pub(crate) fn failed_needing(
     privileges: &'static str,
     context: impl FnOnce() -> String,
 ) -> impl FnOnce(sqlx::Error) -> Error {
-    move |cause| error(&context(), cause, Some(privileges))
+    let advice = move |kind| {
+        (kind == ErrorKind::Refused).then(|| format!("the user needs {privileges} on the table"))
+    };
+    move |cause| error(&context(), cause, advice)
 }
 
-fn error(context: &str, cause: sqlx::Error, privileges: Option<&str>) -> Error {
+/// Like [`failed_needing`], in a transaction whose schema or role the application may have changed.
+pub(crate) fn failed_in_transaction(
+    privileges: &'static str,
+    context: impl FnOnce() -> String,
+) -> impl FnOnce(sqlx::Error) -> Error {
+    let advice = move |kind| match kind {
+        ErrorKind::Refused => Some(format!(
+            "the user needs {privileges} on the table, as does a role that the transaction sets"
+        )),
+        ErrorKind::NotFound => Some(
+            "if the transaction changes its search_path or database, set the store's `schema`"
+                .to_owned(),
+        ),
+        _ => None,
+    };
+    move |cause| error(&context(), cause, advice)
+}
+
+fn error(
+    context: &str,
+    cause: sqlx::Error,
+    advice: impl FnOnce(ErrorKind) -> Option<String>,
+) -> Error {
     if let Some((kind, what)) = explained(&cause) {
         return Error::new(kind, format!("{context}: {what}")).with_source(cause);
     }
@@ -44,10 +69,9 @@ fn error(context: &str, cause: sqlx::Error, privileges: Option<&str>) -> Error {
     }
     let kind = kind(refusal);
     // SQLite has no privileges.
-    let lacks_privilege =
-        kind == ErrorKind::Refused && refusal.code().as_deref() != Some(SQLITE_READONLY);
-    if let Some(privileges) = privileges.filter(|_| lacks_privilege) {
-        text = format!("{text}; the user needs {privileges} on the table");
+    let is_read_only_file = refusal.code().as_deref() == Some(SQLITE_READONLY);
+    if let Some(advice) = advice(kind).filter(|_| !is_read_only_file) {
+        text = format!("{text}; {advice}");
     }
     let error = match fault(refusal) {
         Some(fault) => Error::new(kind, text).with_hint(Retryable(fault)),

@@ -29,6 +29,7 @@ mod neighbours;
 mod outbox;
 mod saga;
 mod schemas;
+mod sessions;
 mod support;
 mod tables;
 mod transaction;

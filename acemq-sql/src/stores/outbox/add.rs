@@ -9,7 +9,7 @@ use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::timer::warn_already_
 use super::SqlOutbox;
 use crate::{
     connection::{
-        failure::{failed, failed_needing},
+        failure::{failed, failed_in_transaction},
         link::Link,
         rows::RowRef,
     },
@@ -130,7 +130,9 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let statement = self.adding.plan(statement, Planned::Uncached);
         match connection.run(statement).await {
             Err(error) if insert.is_duplicate(&error) => Ok(None),
-            added => added.map(Some).map_err(failed_needing(PRIVILEGES, || self.adding(records))),
+            added => {
+                added.map(Some).map_err(failed_in_transaction(PRIVILEGES, || self.adding(records)))
+            }
         }
     }
 
@@ -165,7 +167,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let ids = records.iter().map(|record| record.id().to_owned()).collect();
         let statement = Statement::new(sql).inlined().list(ids);
         let rows = connection.fetch(statement).await;
-        let rows = rows.map_err(failed_needing(PRIVILEGES, || self.adding(records)))?;
+        let rows = rows.map_err(failed_in_transaction(PRIVILEGES, || self.adding(records)))?;
         let read = |row: RowRef<'_, DB>| {
             let text = |column| row.text(column).unwrap_or_default();
             let known = Known {

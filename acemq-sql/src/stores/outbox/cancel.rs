@@ -4,7 +4,7 @@ use acemq::Result;
 
 use super::SqlOutbox;
 use crate::{
-    connection::{failure::failed_needing, link::Link},
+    connection::{failure::failed_in_transaction, link::Link},
     database::SqlDatabase,
     sql::statement::{Planned, Statement},
     transaction::OpenTransaction,
@@ -59,6 +59,6 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         // An incompatible table explains a failed statement, so that error takes precedence.
         self.adding.sql_on(connection).await?;
         let context = || self.table.context(&format!("cancel record {id}"));
-        Ok(deleted.map_err(failed_needing("SELECT and DELETE", context))? > 0)
+        Ok(deleted.map_err(failed_in_transaction("SELECT and DELETE", context))? > 0)
     }
 }

@@ -9,7 +9,7 @@ use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::timer::TimerName};
 use super::SqlOutbox;
 use crate::{
     connection::{
-        failure::{failed, failed_needing},
+        failure::{failed, failed_in_transaction, failed_needing},
         link::Link,
     },
     database::{Dialect, DialectOf, SqlDatabase},
@@ -166,7 +166,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let newest = Statement::new(&sql.settings).inlined().text(first).text(last);
         let rows = connection.fetch(newest.integer(NEWEST_SETTINGS)).await;
         let mut settings = Settings::default();
-        for row in rows.map_err(failed_needing("SELECT", context))?.iter() {
+        for row in rows.map_err(failed_in_transaction("SELECT", context))?.iter() {
             let id = row.text(SettingColumns::id).unwrap_or_default();
             let Some(number) = timer.number_of(&id) else { continue };
             settings.last_number = settings.last_number.max(number);

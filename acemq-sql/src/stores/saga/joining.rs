@@ -6,7 +6,7 @@ use acemq::{Error, ErrorKind, JoinsTransaction, NewSaga, Result, SagaWrite, Stor
 
 use super::{Prepared, SqlSagaStore, next, read};
 use crate::{
-    connection::{failure::failed, link::Link},
+    connection::{failure::failed_in_transaction, link::Link},
     database::SqlDatabase,
     sql::{
         saga::InstanceColumns,
@@ -34,7 +34,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>, T: OpenTransaction<DB> + Send> J
         let rows = connection.fetch(lock).await;
         // An incompatible table explains a failed statement, so that error takes precedence.
         self.table.sql_on(connection).await?;
-        let rows = rows.map_err(failed(|| self.table.context(&format!("lock saga {key}"))))?;
+        let context = || self.table.context(&format!("lock saga {key}"));
+        let rows = rows.map_err(failed_in_transaction("SELECT and UPDATE", context))?;
         rows.first().map(read).transpose()
     }
 
@@ -51,7 +52,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>, T: OpenTransaction<DB> + Send> J
         let change = Statement::new(&prepared.sql.change_locked).text(&*locked.key);
         let change = change.integer(locked.version).text(write.status.as_str()).text(&*write.state);
         let change = self.table.plan(next(change, write.next), Planned::Uncached);
-        if connection.run(change).await.map_err(failed(context))? != 1 {
+        let changed = connection.run(change).await;
+        if changed.map_err(failed_in_transaction("SELECT and UPDATE", context))? != 1 {
             let text = format!("{}: its lock was lost, as the transaction has ended", context());
             return Err(Error::new(ErrorKind::Store, text));
         }
@@ -71,10 +73,9 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
         // A lease of zero lets a worker claim the instance once it commits.
         let insert = self.insert_statement(&prepared.sql.insert_in, new, &token, Duration::ZERO);
         let insert = self.table.plan(insert, Planned::Uncached);
-        let rows = connection
-            .fetch(insert)
-            .await
-            .map_err(failed(|| self.table.context(&format!("begin saga {}", new.key))))?;
+        let context = || self.table.context(&format!("begin saga {}", new.key));
+        let rows = connection.fetch(insert).await;
+        let rows = rows.map_err(failed_in_transaction("SELECT, INSERT and UPDATE", context))?;
         Ok(rows.first().and_then(|row| row.text(InstanceColumns::token)) == Some(token))
     }
 }

@@ -6,7 +6,7 @@ use acemq::{CommitError, Result, SagaClaim, SagaWrite, TransactionalSagaStore};
 
 use super::{SqlSagaStore, store::write_statement};
 use crate::{
-    connection::failure::failed,
+    connection::failure::{failed, failed_in_transaction},
     database::SqlDatabase,
     sql::statement::Planned,
     transaction::{life_cycle, owned::OwnedTransaction as _, source::TransactionSource},
@@ -47,7 +47,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSa
         let statement = write_statement(&prepared, claim, write);
         let statement = self.table.plan(statement, Planned::Uncached);
         let written = connection.link().run(statement).await;
-        if written.map_err(|cause| rolled_back(failed(context)(cause)))? != 1 {
+        let written = written.map_err(failed_in_transaction("SELECT and UPDATE", context));
+        if written.map_err(rolled_back)? != 1 {
             connection.roll_back().await;
             return Ok(false);
         }
