@@ -251,6 +251,14 @@ impl SagaStore for MemorySagaStore {
         Ok(found.count() as u64)
     }
 
+    async fn lag(&self, saga: &str, steps: &str) -> Result<Duration> {
+        let now = self.clock.now();
+        let rows = self.rows.lock();
+        let due = rows.values().filter(|row| row.saga.saga == saga && row.is_due(steps, now));
+        let lags = due.filter_map(|row| now.duration_since(row.saga.due_at?).ok());
+        Ok(lags.max().unwrap_or_default())
+    }
+
     async fn purge_finished(&self, older_than: Duration) -> Result<u64> {
         let now = self.clock.now();
         let mut rows = self.rows.lock();

@@ -36,6 +36,9 @@ pub trait SagaStore: Send + Sync + 'static {
 
     /// Claims up to `most` due instances with this saga name and step fingerprint, earliest due
     /// first. An expired lease counts as due. Must not wait for rows that others are claiming.
+    ///
+    /// During a backlog, a store may briefly pass over an instance that appears before those that it
+    /// has just returned. The result is empty only if nothing can be claimed.
     fn claim_due(
         &self,
         saga: &str,
@@ -134,6 +137,16 @@ pub trait SagaStore: Send + Sync + 'static {
         _limit: u64,
     ) -> impl Future<Output = Result<u64>> + Send {
         let text = "cannot count the saga's instances: not supported by this saga store";
+        async move { Err(Error::new(ErrorKind::Unsupported, text)) }
+    }
+
+    /// How long the earliest due instance with this saga name and step fingerprint has been due, or
+    /// zero if none is. Workers call it every ten seconds, for their health.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unsupported`] by default. A worker then does not report that it is behind.
+    fn lag(&self, _saga: &str, _steps: &str) -> impl Future<Output = Result<Duration>> + Send {
+        let text = "cannot find the earliest due instance: not supported by this saga store";
         async move { Err(Error::new(ErrorKind::Unsupported, text)) }
     }
 

@@ -20,6 +20,7 @@ mod doubt;
 mod dropped;
 mod endings;
 mod faults;
+mod lag;
 mod leases;
 mod looking;
 mod model;

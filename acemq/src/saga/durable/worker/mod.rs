@@ -1,6 +1,7 @@
 //! The public handle and builder of a saga worker.
 
 mod gauges;
+mod lag;
 mod poller;
 pub(super) mod worker_state;
 
@@ -78,7 +79,8 @@ impl<S: SagaStore> SagaWorkerBuilder<S> {
     }
 
     /// Attaches the worker to a client. [`Client::close`] drains it, within the client's drain
-    /// timeout, so its steps can still publish. [`Client::health`] reports it.
+    /// timeout, so its steps can still publish. [`Client::health`] reports it, as degraded if
+    /// an instance has been due for a minute longer than the [`poll`](Self::poll) interval.
     pub fn owned_by(mut self, client: &Client) -> Self {
         self.client = Some(client.clone());
         self

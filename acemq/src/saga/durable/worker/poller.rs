@@ -13,7 +13,7 @@ use tokio::{
 use tracing::Instrument as _;
 
 use super::{
-    gauges,
+    gauges, lag,
     worker_state::{MAX_CONCURRENCY, SagaWorkerState, Shared},
 };
 use crate::saga::durable::{
@@ -69,6 +69,7 @@ impl<S: SagaStore> Poller<S> {
                 tokio::select! {
                     () = poller.run() => {}
                     () = gauges::sample(&engine.store, &engine.saga) => {}
+                    () = lag::watch(&engine, &in_task) => {}
                 }
             };
             if in_task.lifecycle.until_deadline(work).await.is_none() {

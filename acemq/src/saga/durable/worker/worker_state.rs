@@ -17,7 +17,7 @@ use crate::saga::durable::engine::{
 use crate::{
     error::{Error, ErrorKind, Result},
     runtime::{Component, ComponentKind, Condition, Lifecycle, Report},
-    util::{BoxFuture, counted},
+    util::{BoxFuture, counted, sync::Mutex},
 };
 
 /// Far above any connection pool's size, and small enough to acquire every slot at once.
@@ -101,6 +101,8 @@ pub(crate) struct Shared {
     pub(crate) state: watch::Sender<SagaWorkerState>,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) counters: Counters,
+    /// How long the earliest due instance had been due at the last check, if that is too long.
+    pub(crate) behind: Mutex<Option<Duration>>,
     unreadable: Arc<Unreadable>,
 }
 
@@ -112,6 +114,7 @@ impl Shared {
             state: watch::Sender::new(SagaWorkerState::Starting),
             lifecycle: Lifecycle::default(),
             counters: Counters::default(),
+            behind: Mutex::default(),
             unreadable: Arc::clone(&engine.unreadable),
         }
     }
@@ -125,13 +128,19 @@ impl Shared {
         });
     }
 
-    /// Reports the unfinished instances that this worker cannot resume.
-    fn stranded(&self) -> Option<Condition> {
+    /// Reports the unfinished instances that are late, or that this worker cannot resume.
+    fn delays(&self) -> Option<Condition> {
         let instances = |count: u64| {
             let at_least = if count == MAX_STRANDED as u64 { "at least " } else { "" };
             format!("{at_least}{}", counted(count, "instance"))
         };
         let mut reasons = Vec::new();
+        if let Some(lag) = *self.behind.lock() {
+            reasons.push(format!(
+                "behind: an instance has been due for {} s; run `acemq doctor`",
+                lag.as_secs()
+            ));
+        }
         if let count @ 1.. = self.counters.snapshot().other_steps {
             reasons.push(format!(
                 "cannot resume {} started with different steps; register the original steps with \
@@ -172,7 +181,7 @@ impl Component for Shared {
         }
         let condition = match &*self.state.borrow() {
             SagaWorkerState::Active | SagaWorkerState::Starting => {
-                self.stranded().unwrap_or(Condition::Up(None))
+                self.delays().unwrap_or(Condition::Up(None))
             }
             SagaWorkerState::Failing { reason } => Condition::Degraded(format!(
                 "the saga store is failing and instances are waiting: {reason}"
