@@ -288,10 +288,10 @@ impl OutboxSql {
             give_back: has_leases.then(|| update(&terms.set_lease("NULL", "NULL"), &held)),
             renew: has_leases.then(|| update(&terms.set_lease("$2", &syntax.after("$3")), &held)),
             pending: format!(
-                "{prelude}SELECT count(*) FROM {t} WHERE {unpublished} AND NOT {scheduled}"
+                "{scan}SELECT count(*) FROM {t} WHERE {unpublished} AND NOT {scheduled}"
             )
             .into(),
-            counts: format!("{prelude}SELECT {counts} FROM {t} WHERE {unpublished}").into(),
+            counts: format!("{scan}SELECT {counts} FROM {t} WHERE {unpublished}").into(),
             sample: sample::statement(syntax, &terms, max_attempts, has_millis).into(),
             stuck: format!(
                 "{scan}SELECT {stuck} FROM {t} WHERE {unpublished} AND {exhausted}{horizon} \
@@ -299,7 +299,7 @@ impl OutboxSql {
             )
             .into(),
             entries: format!("{prelude}SELECT {} FROM {t} WHERE {in_list}", terms.entry).into(),
-            exhausted: format!("{prelude}SELECT {id} FROM {t} WHERE {unpublished} AND {exhausted}")
+            exhausted: format!("{scan}SELECT {id} FROM {t} WHERE {unpublished} AND {exhausted}")
                 .into(),
             retry: update(&format!("attempts = 0{released}"), &format!(" AND {exhausted}")),
             discard_stuck: format!("{discard} AND {exhausted}").into(),

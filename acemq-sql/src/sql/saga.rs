@@ -35,6 +35,10 @@ columns! {
     }
 }
 
+columns!(DueColumns { key, due_at });
+#[cfg(feature = "_postgres")]
+columns!(ClaimedColumns { ..instance: InstanceColumns, was_due_at });
+
 /// The saga statements that have a different structure on each database. `columns` is the list
 /// that returns an instance.
 pub trait SagaSyntax: Syntax {
@@ -52,7 +56,7 @@ pub trait SagaSyntax: Syntax {
         format!("SELECT {columns} FROM {t} WHERE instance = $1 FOR UPDATE")
     }
 
-    /// See [`SagaSql::claim_due`]. `pick` selects the keys of the due instances.
+    /// See [`SagaSql::claim_due`]. `pick` selects the [`DueColumns`] of the due instances.
     fn claim_due(&self, pick: String, columns: &str) -> ClaimQuery;
 
     /// See [`SagaSql::take`].
@@ -77,9 +81,13 @@ pub(crate) struct SagaSql {
     pub(crate) insert_unheld: Arc<str>,
     /// Like `insert`, in the caller's transaction and at its isolation level.
     pub(crate) insert_in: Arc<str>,
-    /// `$1` saga, `$2` steps, `$3` limit. Returns keys for `take`, or in one statement, with `$4`
-    /// token and `$5` lease, the claimed instances.
+    /// `$1` saga, `$2` steps, `$3` limit. Returns [`DueColumns`] for `take`, or in one statement, with
+    /// `$4` token and `$5` lease, the claimed instances and when each was due.
     pub(crate) claim_due: ClaimQuery,
+    /// Like `claim_due`, for instances that became due at `$6` or later.
+    pub(crate) claim_due_from: ClaimQuery,
+    /// `$1` saga, `$2` steps. Returns how long the earliest due instance has been due.
+    pub(crate) lag: Arc<str>,
     /// `$1` keys, `$2` token, `$3` lease, `$4` steps. Leases and returns those that are due.
     pub(crate) take: Arc<str>,
     /// `$1` key, `$2` token, `$3` status, `$4` state, `$5` time until due, `$6` mode: 0 keeps the
@@ -107,6 +115,8 @@ pub(crate) struct SagaSql {
     pub(crate) count_unfinished: Arc<str>,
     /// `$1` status. Returns the names of the sagas that have such instances.
     pub(crate) names: Arc<str>,
+    /// Like `names`, but reads no row with another status.
+    pub(crate) names_by_index: Arc<str>,
     /// `$1` saga, `$2` steps, `$3` limit. Returns unfinished instances with greater fingerprints.
     pub(crate) steps_above: Arc<str>,
     /// Like `steps_above`, for fingerprints less than `$4`.
@@ -118,7 +128,7 @@ pub(crate) struct SagaSql {
 impl SagaSql {
     pub(crate) fn build<S: SagaSyntax>(syntax: &S) -> Self {
         let (t, now, written) = (syntax.table(), syntax.now(), syntax.written());
-        let (isolation, columns) = (S::ISOLATION, columns(syntax));
+        let (isolation, columns) = (S::ISOLATION, instance_columns(syntax));
         let [mode, delay, deadline] = ["$6", "$5", "$7"].map(|it| syntax.integer(it));
         let insert = format!(
             "INSERT INTO {t} (instance, saga, steps, status, state, version, claims, locked_by, \
@@ -130,11 +140,15 @@ impl SagaSql {
             syntax.or_ignore("instance", "instance")
         );
         let insert = |is_claimable| syntax.returning_instance(&insert, &columns, is_claimable);
-        let pick = format!(
-            "SELECT {} FROM {t} WHERE saga = $1 AND steps = $2 AND due_at <= {now} \
-             ORDER BY due_at LIMIT $3",
-            syntax.text("instance")
-        );
+        let due = format!("FROM {t} WHERE saga = $1 AND steps = $2 AND due_at <= {now}");
+        let claim_due = |bound: &str| {
+            let picked =
+                DueColumns { key: &syntax.text("instance"), due_at: &syntax.time("due_at") };
+            syntax.claim_due(
+                format!("SELECT {picked} {due}{bound} ORDER BY due_at LIMIT $3"),
+                &columns,
+            )
+        };
         // By primary key, MySQL locks one row and no gap at any isolation level.
         let update = format!("UPDATE {} SET", syntax.table_by_primary_key());
         let save = format!(
@@ -158,11 +172,19 @@ impl SagaSql {
                 S::SCAN
             )
         };
+        let names = format!("SELECT DISTINCT {} FROM {t} WHERE status = $1", syntax.text("saga"));
         Self {
             insert: format!("{isolation}{}", insert(false)).into(),
             insert_unheld: format!("{isolation}{}", insert(true)).into(),
             insert_in: insert(false).into(),
-            claim_due: syntax.claim_due(pick, &columns),
+            claim_due: claim_due(""),
+            claim_due_from: claim_due(" AND due_at >= $6"),
+            lag: format!(
+                "{}SELECT {} {due} ORDER BY due_at LIMIT 1",
+                S::SCAN,
+                syntax.age("due_at")
+            )
+            .into(),
             take: syntax.take_instances(&columns).into(),
             write: format!("{save} {fenced}").into(),
             renew: format!("{update} due_at = {} {fenced}", syntax.after("$3")).into(),
@@ -175,8 +197,9 @@ impl SagaSql {
             change_locked: format!("{save} WHERE instance = $1 AND version = $2").into(),
             find: format!("{select} instance = $1").into(),
             list: format!(
-                "{select} saga = $1 AND status = $2 AND updated_at <= {} \
+                "{}{select} saga = $1 AND status = $2 AND updated_at <= {} \
                  ORDER BY s.updated_at, s.instance LIMIT $4",
+                S::SCAN,
                 syntax.before("$3")
             )
             .into(),
@@ -205,8 +228,8 @@ impl SagaSql {
                 S::SCAN
             )
             .into(),
-            names: format!("SELECT DISTINCT {} FROM {t} WHERE status = $1", syntax.text("saga"))
-                .into(),
+            names_by_index: format!("{}{names}", S::SCAN).into(),
+            names: names.into(),
             steps_above: steps_in("steps > $2").into(),
             steps_between: steps_in("steps > $2 AND steps < $4").into(),
             purge: syntax.delete_batch("instance", &finished, ""),
@@ -214,7 +237,8 @@ impl SagaSql {
     }
 }
 
-fn columns(syntax: &impl Syntax) -> String {
+/// The [`InstanceColumns`].
+pub(crate) fn instance_columns(syntax: &impl Syntax) -> String {
     let now = syntax.written();
     let columns = InstanceColumns {
         key: &syntax.text("instance"),

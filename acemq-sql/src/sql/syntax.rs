@@ -8,7 +8,7 @@ pub trait Syntax {
     const QUOTE: char = '"';
     /// Sent before a statement outside a transaction, to avoid gap locks and dirty reads.
     const ISOLATION: &'static str = "";
-    /// Sent before an outbox read that must follow an index.
+    /// Sent before a read that must follow an index.
     const SCAN: &'static str = "";
     /// Sent before an outbox write.
     const WRITE: &'static str = "";

@@ -3,6 +3,7 @@
 //! Any worker may claim an instance from `due_at` on. That column is the lease expiry of a claimed
 //! instance, the due time of a waiting one, and null for a finished or halted one.
 
+mod claim;
 mod joining;
 mod store;
 mod transactional;
@@ -12,6 +13,7 @@ use std::fmt;
 use acemq::{ClaimedSaga, Error, ErrorKind, Result, SagaClaim, SagaNext, SagaStatus, StoredSaga};
 use sqlx::Pool;
 
+use self::claim::Cursors;
 use super::{name::HolderName, outbox::SqlOutbox};
 use crate::{
     connection::rows::RowRef,
@@ -83,12 +85,13 @@ pub struct SqlSagaStore<DB: SqlDatabase, D: TransactionSource<DB> = Sqlx> {
     name: HolderName,
 }
 
-/// The statements and their size limits.
+/// The statements, their size limits and where claims continue.
 pub(crate) struct Prepared {
     sql: SagaSql,
     /// The limits of the `state` column and of a statement, in bytes.
     column: Option<u64>,
     sent: Option<u64>,
+    cursors: Cursors,
 }
 
 impl<DB: SqlDatabase> SqlSagaStore<DB> {
@@ -127,7 +130,14 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn sagas_with(&self, status: SagaStatus) -> Result<Vec<String>> {
-        let names = |prepared: &Prepared| Statement::new(&prepared.sql.names).text(status.as_str());
+        let names = |prepared: &Prepared| {
+            let sql = match status {
+                // These can be most of the table, which a scan then reads faster.
+                SagaStatus::Completed | SagaStatus::Compensated => &prepared.sql.names,
+                _ => &prepared.sql.names_by_index,
+            };
+            Statement::new(sql).text(status.as_str())
+        };
         let mut names = self.table.fetch("list the names of sagas", names).await?.texts();
         names.sort_unstable();
         Ok(names)
@@ -172,6 +182,7 @@ impl<DB: SqlDatabase> StoreSql<DB> for Prepared {
             sql: SagaSql::build(&DialectOf::<DB>::syntax(table, layout)),
             column: layout.column("state").and_then(|column| column.bytes),
             sent: layout.max_statement_bytes,
+            cursors: Cursors::default(),
         }
     }
 }
@@ -211,7 +222,7 @@ fn next(statement: Statement, next: SagaNext) -> Statement {
 }
 
 /// Reads the [`InstanceColumns`].
-fn read<DB: SqlDatabase>(row: RowRef<'_, DB>) -> Result<StoredSaga> {
+pub(crate) fn read<DB: SqlDatabase>(row: RowRef<'_, DB>) -> Result<StoredSaga> {
     let key = row.text(InstanceColumns::key).unwrap_or_default();
     let unreadable = |what: &str| {
         Error::new(

@@ -1,6 +1,9 @@
 //! Outbox SQL for PostgreSQL.
 
-use super::{notify::channel, syntax::PostgresSyntax};
+use super::{
+    notify::channel,
+    syntax::{PostgresSyntax, VACUUM_OPTIONS},
+};
 use crate::sql::{
     layout::{ColumnKind, Times},
     outbox::{
@@ -32,7 +35,7 @@ impl OutboxSyntax for PostgresSyntax<'_> {
                  attempts INTEGER NOT NULL DEFAULT 0, \
                  last_error VARCHAR(1000), \
                  locked_by VARCHAR(64), \
-                 locked_until TIMESTAMPTZ) WITH (fillfactor = 50)"
+                 locked_until TIMESTAMPTZ) WITH (fillfactor = 50, {VACUUM_OPTIONS})"
             ),
             format!(
                 "CREATE INDEX IF NOT EXISTS \"{name}_pending\" ON {t} (published_at, created_at)"

@@ -1,7 +1,11 @@
 //! Saga SQL for PostgreSQL.
 
-use super::syntax::PostgresSyntax;
-use crate::sql::{saga::SagaSyntax, statement::ClaimQuery, syntax::Syntax};
+use super::syntax::{PostgresSyntax, VACUUM_OPTIONS};
+use crate::sql::{
+    saga::{ClaimedColumns, SagaSyntax},
+    statement::ClaimQuery,
+    syntax::Syntax,
+};
 
 impl SagaSyntax for PostgresSyntax<'_> {
     fn saga_ddl(&self) -> Vec<String> {
@@ -20,7 +24,7 @@ impl SagaSyntax for PostgresSyntax<'_> {
                  due_at TIMESTAMPTZ, \
                  deadline_at TIMESTAMPTZ, \
                  created_at TIMESTAMPTZ NOT NULL, \
-                 updated_at TIMESTAMPTZ NOT NULL)"
+                 updated_at TIMESTAMPTZ NOT NULL) WITH ({VACUUM_OPTIONS})"
             ),
             format!(
                 "CREATE INDEX IF NOT EXISTS \"{name}_due\" ON {t} (saga, steps, due_at) \
@@ -32,8 +36,9 @@ impl SagaSyntax for PostgresSyntax<'_> {
 
     fn claim_due(&self, pick: String, columns: &str) -> ClaimQuery {
         let (t, claimed) = (self.table(), self.set_claimed("$4", "$5"));
+        let columns = ClaimedColumns { instance: columns, was_due_at: "was_due_at" };
         let claim = format!(
-            "WITH due (picked) AS MATERIALIZED ({pick} FOR UPDATE SKIP LOCKED) \
+            "WITH due (picked, was_due_at) AS MATERIALIZED ({pick} FOR UPDATE SKIP LOCKED) \
              UPDATE {t} AS s SET {claimed} FROM due WHERE s.instance = due.picked \
              RETURNING {columns}"
         );

@@ -19,6 +19,13 @@ pub(super) const BY_INDEX: &str = "SET LOCAL enable_bitmapscan = off; \
 /// that another relay has changed fails, and a relay's reads can make writers fail.
 pub(super) const READ_COMMITTED: &str = "SET LOCAL transaction_isolation = 'read committed'; ";
 
+/// For a table that is mostly history, and whose claims pass the dead entries of an index.
+///
+/// By default, autovacuum waits until a fifth of all rows are dead. It then skips the indexes if those
+/// rows are on few of the table's pages.
+pub(super) const VACUUM_OPTIONS: &str =
+    "autovacuum_vacuum_scale_factor = 0.01, vacuum_index_cleanup = on";
+
 pub(super) struct PostgresSyntax<'t> {
     pub(super) table: &'t Table,
     pub(super) layout: &'t Layout,

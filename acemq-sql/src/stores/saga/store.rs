@@ -10,13 +10,13 @@ use acemq::{
     SagaWrite, StoredSaga,
 };
 
-use super::{Prepared, SqlSagaStore, claimed, next, read};
+use super::{Prepared, SqlSagaStore, claim::DueClaim, claimed, next, read};
 use crate::{
     connection::{failure::failed, rows::Rows},
     database::{Dialect, DialectOf, SqlDatabase},
     sql::{
         saga::InstanceColumns,
-        statement::{ClaimQuery, Planned, Statement},
+        statement::{Planned, Statement},
         time::micros,
     },
     transaction::{guarded::Guarded, owned::OwnedTransaction as _, source::TransactionSource},
@@ -43,26 +43,11 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
         limit: usize,
         lease: Duration,
     ) -> Result<Vec<ClaimedSaga>> {
-        let context = || self.table.context("claim due sagas");
         let (mut session, prepared) = self.table.prepared("claim due sagas").await?;
         let token = self.name.token();
-        let due = |sql| Statement::new(sql).inlined().text(saga).text(steps).limit(limit);
-        let rows = match &prepared.sql.claim_due {
-            #[cfg(feature = "_postgres")]
-            ClaimQuery::AtOnce(claim) => {
-                let claim = due(claim).text(token.as_str()).integer(micros(lease));
-                session.fetch(claim).await.map_err(failed(context))?
-            }
-            ClaimQuery::Picked(pick) => {
-                let keys = session.fetch(due(pick)).await.map_err(failed(context))?.texts();
-                if keys.is_empty() {
-                    return Ok(Vec::new());
-                }
-                let take = Statement::new(&prepared.sql.take).inlined().list(keys);
-                let take = take.text(token.as_str()).integer(micros(lease)).text(steps);
-                session.fetch(take).await.map_err(failed(context))?
-            }
-        };
+        let claim = DueClaim { saga, steps, limit, token: &token, lease };
+        let rows = claim.run(&mut session, &prepared).await;
+        let rows = rows.map_err(failed(|| self.table.context("claim due sagas")))?;
         let mut claims = rows.iter().map(|row| claimed(row, &token)).collect::<Vec<_>>();
         // An unreadable row stays leased, and does not block the others.
         claims.retain(|claim| match claim {
@@ -193,6 +178,12 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
             Statement::new(sql).text(saga).text(status.as_str()).limit(limit)
         };
         Ok(self.table.fetch("count sagas", count).await?.count())
+    }
+
+    async fn lag(&self, saga: &str, steps: &str) -> Result<Duration> {
+        let lag = |prepared: &Prepared| Statement::new(&prepared.sql.lag).text(saga).text(steps);
+        let rows = self.table.fetch("find the earliest due instance", lag).await?;
+        Ok(rows.first().and_then(|row| row.age(0)).unwrap_or_default())
     }
 
     async fn purge_finished(&self, older_than: Duration) -> Result<u64> {

@@ -180,7 +180,9 @@ async fn permanent_connect_errors_are_not_transient() {
 async fn partitioned_table_claim_locks_only_returned_rows() {
     let database = Database::create().await;
     let outbox = Outbox::new(database.pool.clone());
-    let (ours, parts) = (" WITH (fillfactor = 50)", " PARTITION BY HASH (id)");
+    let ours = " WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0.01, \
+                vacuum_index_cleanup = on)";
+    let parts = " PARTITION BY HASH (id)";
     database.execute(&changed(outbox.schema_statements(), ours, parts)).await;
     for part in 0..4 {
         let part = format!(

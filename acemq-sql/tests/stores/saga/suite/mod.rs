@@ -1,5 +1,6 @@
 //! Saga store tests that apply to every database.
 
+mod backlog;
 mod beginning;
 mod cancelling;
 mod claiming;
