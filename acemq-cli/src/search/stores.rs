@@ -1,19 +1,23 @@
 //! Searches in the outbox and saga tables. They use only the tables' indexes, and match here.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
 
 use acemq::{
     OutboxStore as _, Result, SagaFilter, SagaInstance, SagaInstances, SagaStatus, SagaStore as _,
     StuckRecord,
 };
-use acemq_sql::{SqlDatabase, SqlOutbox, SqlSagaStore};
+use acemq_sql::{SqlDatabase, SqlOutbox, SqlSagaStore, search::SagaSearch};
 
 use super::{
     fields::Fields,
     term::{Match, Term},
 };
 
-/// How many of the oldest stuck records, or instances of one saga and status, are searched.
+/// How many stuck records, or instances of one saga and status, are searched. They are the oldest,
+/// except for completed and compensated instances.
 pub(crate) const SCANNED: usize = 10_000;
 /// How many records have their bodies in memory at once.
 const RECORDS_PER_READ: usize = 100;
@@ -52,6 +56,7 @@ pub(crate) async fn stuck_records(
 /// `SAGA/ID`.
 pub(crate) async fn sagas(
     store: &SqlSagaStore<impl SqlDatabase>,
+    queries: &dyn SagaSearch,
     only: Option<&str>,
     statuses: &[SagaStatus],
     term: &Term,
@@ -69,7 +74,12 @@ pub(crate) async fn sagas(
         };
         for saga in names.iter().filter(|_| statuses.contains(&status)) {
             let filter = SagaFilter::new().status(status).limit(SCANNED + 1);
-            let instances = SagaInstances::of(saga, store).list(&filter).await?;
+            let instances = match status {
+                SagaStatus::Completed | SagaStatus::Compensated => {
+                    queries.newest(Some(saga), status, Duration::ZERO, SCANNED + 1).await?
+                }
+                _ => SagaInstances::of(saga, store).list(&filter).await?,
+            };
             findings.is_partial |= instances.len() > SCANNED;
             findings.rows.extend(instances.into_iter().take(SCANNED).filter_map(matching));
         }

@@ -1,5 +1,8 @@
 //! The databases that the CLI connects to.
 
+use std::time::{Duration, SystemTime};
+
+use acemq::{HandlerError, MemorySagaStore, Saga, SagaStore as _};
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection, SqliteConnection};
 use testkit::{MariaDbDatabase, MySqlDatabase, PostgresDatabase};
 
@@ -76,6 +79,28 @@ impl Database {
             Kind::Sqlite(_) => "TIMESTAMP",
         };
         self.run(&POSTGRES.replace("TIMESTAMPTZ", time)).await;
+    }
+
+    /// Adds 300 compensated instances of `order` from 2020, and the later `order/latest`.
+    pub(crate) async fn add_saga_history(&self) {
+        let store = MemorySagaStore::new();
+        let decline = async |(): (), _| Err::<(), _>(HandlerError::fatal("declined"));
+        let saga = Saga::durable("order", store.clone()).step("pay", decline);
+        _ = saga.build().expect("a saga").run("1", &()).await.expect("a result");
+        let state = store.find("order/1").await.expect("a read").expect("an instance").state;
+        let row = |id: &str, at: &str| {
+            format!("('order/{id}', 'order', '', 'COMPENSATED', '{state}', 1, 0, '{at}', '{at}')")
+        };
+        let old =
+            (0..300).map(|n| row(&format!("old-{n}"), &format!("2020-01-01 00:00:00.{n:06}")));
+        let now = humantime::format_rfc3339_micros(SystemTime::now() - Duration::from_secs(60));
+        let latest = row("latest", &now.to_string().replace('T', " ").replace('Z', ""));
+        self.run(&format!(
+            "INSERT INTO acemq_saga (instance, saga, steps, status, state, version, claims, \
+             created_at, updated_at) VALUES {}, {latest}",
+            Vec::from_iter(old).join(", ")
+        ))
+        .await;
     }
 
     /// Adds records for a queue, with bodies numbered from 1.

@@ -11,7 +11,7 @@ use crate::{
     database::{Dialect, DialectOf, SqlDatabase},
     sql::{
         columns::columns, idempotency::IdempotencySql, layout::Layout, shape::Shape,
-        statement::Statement, syntax::Syntax, table::Table,
+        statement::Statement, syntax::Syntax, table::Table, time::micros,
     },
     store_table::StoreSql,
 };
@@ -34,13 +34,16 @@ pub struct Key {
     pub expires_at: Option<SystemTime>,
 }
 
-/// Queries on an idempotency table, by its primary key.
+/// Queries on an idempotency table.
 pub trait InboxSearch: Send + Sync {
     /// Returns those of the keys that exist, expired or not.
     fn keys<'a>(&'a self, keys: &'a [String]) -> Query<'a, Vec<Key>>;
 
     /// Returns up to `limit` keys that start with `prefix`.
     fn sample<'a>(&'a self, prefix: &'a str, limit: usize) -> Query<'a, Vec<Key>>;
+
+    /// Counts up to `limit` keys that expired more than `age` ago.
+    fn purgeable(&self, age: Duration, limit: u64) -> Query<'_, u64>;
 }
 
 /// Searches the idempotency table `TABLE` or `SCHEMA.TABLE`. Does not connect.
@@ -62,6 +65,8 @@ struct Sql {
     /// Ends with `WHERE`.
     keys: String,
     is_listed: String,
+    /// `$1` minimum age, `$2` limit.
+    purgeable: String,
 }
 
 impl<DB: SqlDatabase> StoreSql<DB> for Sql {
@@ -93,6 +98,11 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
             prelude: prelude(&syntax),
             keys: format!("{columns} FROM {} WHERE", syntax.table()),
             is_listed: syntax.in_list("message_id"),
+            purgeable: format!(
+                "count(*) FROM (SELECT 1 AS one FROM {} WHERE expires_at <= {} LIMIT $2) AS head",
+                syntax.table(),
+                syntax.before("$1")
+            ),
         }
     }
 }
@@ -143,6 +153,14 @@ impl<DB: SqlDatabase> InboxSearch for Searched<DB, Sql> {
             }
             keys.retain(|found| found.key.starts_with(&prefix));
             Ok(keys)
+        })
+    }
+
+    fn purgeable(&self, age: Duration, limit: u64) -> Query<'_, u64> {
+        Box::pin(async move {
+            let sql = self.table.inspected("search").await?;
+            let count = query(&sql.purgeable).integer(micros(age)).limit(limit);
+            Ok(self.select(&sql.prelude, count).await?.count())
         })
     }
 }

@@ -1,11 +1,8 @@
-//! Counts saga instances, and finds their keys, which have the form `SAGA/ID`.
+//! Counts and lists saga instances, and finds their keys, which have the form `SAGA/ID`.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
-use acemq::{Result, SagaStatus};
+use acemq::{Result, SagaInstance, SagaStatus};
 use sqlx::Pool;
 
 use super::searched::{Candidates, Query, Searched, Window, may_contain, prelude, query};
@@ -13,22 +10,32 @@ use crate::{
     connection::rows::RowRef,
     database::{Dialect, DialectOf, SqlDatabase},
     sql::{
-        columns::columns, layout::Layout, shape::Shape, syntax::Syntax, table::Table, time::micros,
+        columns::columns, layout::Layout, saga::instance_columns, shape::Shape, syntax::Syntax,
+        table::Table, time::micros,
     },
     store_table::StoreSql,
-    stores::saga::Prepared,
+    stores::saga::{Prepared, read},
 };
-
-/// How many of the newest instances per status supply the names of the sagas. No index has them all.
-const NAMED_BY: usize = 1_000;
 
 /// Queries on a saga table.
 pub trait SagaSearch: Send + Sync {
     /// Returns those of the keys that exist.
     fn existing<'a>(&'a self, keys: &'a [String]) -> Query<'a, Vec<String>>;
 
-    /// Returns the sagas of the 1,000 most recently changed instances of each status.
-    fn names(&self) -> Query<'_, BTreeSet<String>>;
+    /// Returns the sagas of the `rows` most recently changed instances of each status, sorted.
+    fn names(&self, rows: usize) -> Query<'_, Candidates>;
+
+    /// Returns up to `limit` instances of one saga or of all, the most recently changed first.
+    fn newest<'a>(
+        &'a self,
+        saga: Option<&'a str>,
+        status: SagaStatus,
+        unchanged_for: Duration,
+        limit: usize,
+    ) -> Query<'a, Vec<SagaInstance>>;
+
+    /// Counts up to `limit` instances that were completed or compensated more than `age` ago.
+    fn purgeable(&self, age: Duration, limit: u64) -> Query<'_, u64>;
 
     /// Returns up to `limit` instances per status that may contain the text. The window applies only
     /// to completed and compensated ones.
@@ -107,8 +114,12 @@ struct Sql {
     /// Ends with `WHERE`.
     keys: String,
     is_listed: String,
-    /// `$1` status.
+    /// `$1` status, `$2` limit.
     names: String,
+    /// `$1` status, `$2` minimum time since the last update. Ends with that condition.
+    instances: String,
+    /// `$1` minimum age, `$2` limit.
+    purgeable: String,
     /// `$1` status, `$2` limit.
     count: String,
     /// `$1` and `$2` are the spans of [`SagaSearch::tallies`]. Returns [`TallyColumns`].
@@ -138,9 +149,18 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
             keys: format!("{} FROM {t} WHERE", syntax.text("instance")),
             is_listed: syntax.in_list("instance"),
             names: format!(
-                "{} FROM (SELECT saga FROM {t} WHERE status = $1 ORDER BY updated_at DESC \
-                 LIMIT {NAMED_BY}) AS newest GROUP BY saga",
+                "{} FROM {t} WHERE status = $1 ORDER BY updated_at DESC LIMIT $2",
                 syntax.text("saga")
+            ),
+            instances: format!(
+                "{} FROM {t} AS s WHERE status = $1 AND updated_at <= {}",
+                instance_columns(&syntax),
+                syntax.before("$2")
+            ),
+            purgeable: format!(
+                "count(*) FROM (SELECT 1 AS one FROM {t} WHERE status IN ('COMPLETED', \
+                 'COMPENSATED') AND updated_at <= {} LIMIT $2) AS head",
+                syntax.before("$1")
             ),
             count: format!(
                 "count(*) FROM (SELECT 1 AS one FROM {t} WHERE status = $1 LIMIT $2) AS head"
@@ -186,14 +206,45 @@ impl<DB: SqlDatabase> SagaSearch for Searched<DB, Sql> {
         })
     }
 
-    fn names(&self) -> Query<'_, BTreeSet<String>> {
+    fn names(&self, rows: usize) -> Query<'_, Candidates> {
         Box::pin(async move {
-            let (sql, mut names) = (self.table.inspected("search").await?, BTreeSet::new());
+            let sql = self.table.inspected("search").await?;
+            let mut all = Candidates::default();
             for status in SagaStatus::ALL {
-                let newest = query(&sql.names).text(status.as_str());
-                names.extend(self.first_column(&sql.prelude, newest, NAMED_BY).await?.ids);
+                let newest = query(&sql.names).text(status.as_str()).limit(rows + 1);
+                let found = self.first_column(&sql.prelude, newest, rows).await?;
+                all.ids.extend(found.ids);
+                all.is_partial |= found.is_partial;
             }
-            Ok(names)
+            all.ids.sort_unstable();
+            all.ids.dedup();
+            Ok(all)
+        })
+    }
+
+    fn newest<'a>(
+        &'a self,
+        saga: Option<&'a str>,
+        status: SagaStatus,
+        unchanged_for: Duration,
+        limit: usize,
+    ) -> Query<'a, Vec<SagaInstance>> {
+        Box::pin(async move {
+            let sql = self.table.inspected("search").await?;
+            let of_saga = if saga.is_some() { " AND saga = $4" } else { "" };
+            let newest = format!("{}{of_saga} ORDER BY s.updated_at DESC LIMIT $3", sql.instances);
+            let newest = query(newest).text(status.as_str()).integer(micros(unchanged_for));
+            let newest = newest.limit(limit).text(saga.unwrap_or_default());
+            let rows = self.select(&sql.prelude, newest).await?;
+            rows.iter().map(|row| read(row).map(SagaInstance::from_stored)).collect()
+        })
+    }
+
+    fn purgeable(&self, age: Duration, limit: u64) -> Query<'_, u64> {
+        Box::pin(async move {
+            let sql = self.table.inspected("search").await?;
+            let count = query(&sql.purgeable).integer(micros(age)).limit(limit);
+            Ok(self.select(&sql.prelude, count).await?.count())
         })
     }
 

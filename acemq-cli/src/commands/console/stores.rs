@@ -5,7 +5,9 @@ use std::time::{Duration, SystemTime};
 use acemq::{
     SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus, SharedOutboxStore,
 };
-use acemq_sql::{OutboxEntry, RecordState, SqlDatabase, SqlOutbox, SqlSagaStore, TableFault};
+use acemq_sql::{
+    OutboxEntry, RecordState, SqlDatabase, SqlOutbox, SqlSagaStore, TableFault, search::SagaSearch,
+};
 use sqlx::Pool;
 use tokio::time::timeout;
 
@@ -15,7 +17,7 @@ use crate::{
         saga::{
             effects::STILL_RUNNING,
             resume::at_step,
-            trouble::{self, Trouble},
+            trouble::{self, FINISHED, Trouble},
         },
     },
     context::Context,
@@ -92,13 +94,18 @@ impl Stores {
         self.sagas.iter().map(|(name, _)| name.clone()).collect()
     }
 
-    /// Up to `limit` instances of all sagas that have this status, the most urgent first.
+    /// Up to `limit` instances of all sagas that have this status: the most urgent first, or the
+    /// newest if they are finished.
     pub(super) async fn with_status(
         &self,
         table: &str,
         status: SagaStatus,
         limit: usize,
     ) -> Result<Vec<SagaInstance>> {
+        if FINISHED.contains(&status) {
+            let queries = self.saga_queries(table)?;
+            return bounded_call(queries.newest(None, status, Duration::ZERO, limit)).await;
+        }
         self.instances(table, &[status], SagaFilter::new(), limit).await
     }
 
@@ -136,10 +143,12 @@ impl Stores {
 
     /// Counts up to `limit` instances with this status.
     pub(super) async fn count(&self, table: &str, status: SagaStatus, limit: u64) -> Result<u64> {
+        bounded_call(self.saga_queries(table)?.count(status, limit)).await
+    }
+
+    fn saga_queries(&self, table: &str) -> Result<Box<dyn SagaSearch>> {
         let place = named(&self.sagas, table)?;
-        let queries =
-            on_database!(&self.database, pool => trouble::queries(pool, place, CALL_TIMEOUT)?);
-        bounded_call(queries.count(status, limit)).await
+        Ok(on_database!(&self.database, pool => trouble::queries(pool, place, CALL_TIMEOUT)?))
     }
 
     pub(super) async fn halted_at(

@@ -3,11 +3,11 @@
 use std::{num::NonZeroUsize, time::Duration};
 
 use acemq::{SagaFilter, SagaInstance, SagaInstances, SagaStatus, SagaStep};
-use acemq_sql::{SqlDatabase, SqlSagaStore};
+use acemq_sql::{SqlDatabase, SqlSagaStore, search::SagaSearch};
 use clap::Args;
 
 use super::{
-    trouble::{self, Trouble, urgency},
+    trouble::{self, FINISHED, Trouble, urgency},
     view::{InstanceView, decisive, instance_status, is_hook, name, reason, shortened},
 };
 use crate::{
@@ -21,6 +21,7 @@ use crate::{
 /// List unresolved and unfinished instances
 ///
 /// Unresolved, halted, stranded and retrying instances come first, then the least recently updated.
+/// Completed and compensated instances come last, newest first.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct List {
@@ -70,14 +71,15 @@ impl List {
     pub(super) async fn run(
         self,
         sagas: &SqlSagaStore<impl SqlDatabase>,
+        queries: &dyn SagaSearch,
         store: &Store<'_>,
     ) -> Result {
         let limit = self.limit.get();
         let statuses = Vec::from_iter(SagaStatus::ALL.into_iter().filter(|it| self.wants(*it)));
         let (mut rows, is_partial) = match &self.search {
-            None => (self.list(&statuses, sagas, store).await?, false),
+            None => (self.list(&statuses, sagas, queries, store).await?, false),
             Some(term) => {
-                let found = search::sagas(sagas, self.saga.as_deref(), &statuses, term);
+                let found = search::sagas(sagas, queries, self.saga.as_deref(), &statuses, term);
                 let found = store.bounded_call(found).await?;
                 let is_any_status = self.status.is_empty() && self.trouble().is_none();
                 let rows = found.rows.into_iter().map(|(instance, it)| (instance, Some(it)));
@@ -106,24 +108,29 @@ impl List {
         &self,
         statuses: &[SagaStatus],
         sagas: &SqlSagaStore<impl SqlDatabase>,
+        queries: &dyn SagaSearch,
         store: &Store<'_>,
     ) -> Result<Vec<Row>> {
-        let mut queries = Vec::new();
+        let mut filters = Vec::new();
         for trouble in Trouble::ALL {
             if self.trouble().is_none_or(|only| only == trouble) {
                 let possible = statuses.iter().filter(|status| trouble.statuses().contains(status));
-                queries.extend(possible.map(|&status| (status, trouble.filter())));
+                filters.extend(possible.map(|&status| (status, trouble.filter())));
             }
         }
         if self.trouble().is_none() {
-            queries.extend(statuses.iter().map(|&status| (status, SagaFilter::new())));
+            filters.extend(statuses.iter().map(|&status| (status, SagaFilter::new())));
         }
+        // The extra row shows whether the list is truncated.
+        let limit = self.limit.get().saturating_add(1);
+        let unchanged_for = self.unchanged_for.unwrap_or_default();
         let mut found = Vec::new();
-        for (status, filter) in queries {
-            // The extra row shows whether the list is truncated.
-            let filter = filter.limit(self.limit.get().saturating_add(1));
-            let filter = filter.unchanged_for(self.unchanged_for.unwrap_or_default());
-            found.extend(match &self.saga {
+        for (status, filter) in filters {
+            let filter = filter.limit(limit).unchanged_for(unchanged_for);
+            found.extend(match self.saga.as_deref() {
+                saga if FINISHED.contains(&status) => {
+                    store.bounded_call(queries.newest(saga, status, unchanged_for, limit)).await?
+                }
                 Some(saga) => {
                     store
                         .bounded_call(SagaInstances::of(saga, sagas).list(&filter.status(status)))

@@ -82,7 +82,7 @@ impl Action {
         store: &Store<'_>,
     ) -> Result {
         match self {
-            Self::List(list) => list.run(sagas, store).await,
+            Self::List(list) => list.run(sagas, queries, store).await,
             Self::Show(show) => show.run(sagas, store).await,
             Self::Steps(steps) => steps.run(sagas, queries, store).await,
             Self::Resume(resume) => resume.run(sagas, store).await,

@@ -1,6 +1,6 @@
 //! The instances that need attention, and the queries that find them among healthy ones.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 use acemq::{Result, SagaFilter, SagaInstance, SagaInstances, SagaStatus};
 use acemq_sql::{
@@ -17,6 +17,9 @@ pub(crate) const STALLED: Duration = Duration::from_secs(60 * 60);
 
 pub(crate) const UNFINISHED: [SagaStatus; 3] =
     [SagaStatus::Running, SagaStatus::Waiting, SagaStatus::Compensating];
+
+/// The statuses of instances that are history. Lists show the newest of them first.
+pub(crate) const FINISHED: [SagaStatus; 2] = [SagaStatus::Completed, SagaStatus::Compensated];
 
 /// Why an instance needs attention, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,16 +92,18 @@ pub(crate) async fn of_all_sagas(
     Ok(found)
 }
 
-/// Sorts by trouble, then the least recently updated first, and removes repeats.
+/// Sorts by [`urgency`], and removes repeats.
 pub(crate) fn by_urgency(instances: &mut Vec<SagaInstance>) {
     let mut seen = BTreeSet::new();
     instances.retain(|instance| seen.insert((instance.saga.clone(), instance.id.clone())));
     instances.sort_by_key(urgency);
 }
 
+/// Trouble first, then the least recently updated, and last the finished instances, newest first.
 pub(super) fn urgency(instance: &SagaInstance) -> impl Ord + use<> {
     let trouble = Trouble::of(instance);
-    (trouble.is_none(), trouble, instance.updated_at)
+    let finished_at = FINISHED.contains(&instance.status).then_some(Reverse(instance.updated_at));
+    (finished_at, trouble.is_none(), trouble, instance.updated_at)
 }
 
 /// The queries that the store lacks.

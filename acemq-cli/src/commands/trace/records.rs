@@ -142,8 +142,15 @@ impl<'a> Tracer<'a> {
         let ids = Vec::from_iter(causes.iter().map(|(id, _)| id.clone()));
         for table in self.sources.outboxes.iter().filter(|_| !ids.is_empty()) {
             let unpublished = table.search.unpublished(Needle::Headers(&ids), NEARBY);
-            let mut candidates =
-                self.coverage.ask(table, unpublished).await.unwrap_or_default().ids;
+            let unpublished = self.coverage.ask(table, unpublished).await.unwrap_or_default();
+            if unpublished.is_partial {
+                let gap = format!(
+                    "only the {NEARBY} oldest unpublished records were searched for follow-ups; \
+                     trace a message's id and state a period to search {UNPUBLISHED} for its own"
+                );
+                self.coverage.gap_in(table, &gap);
+            }
+            let mut candidates = unpublished.ids;
             for (id, moments) in &causes {
                 candidates.extend(self.published_near(table, id, moments).await);
             }
@@ -183,7 +190,12 @@ impl<'a> Tracer<'a> {
             let window = Window { since: moment.max(reached), until };
             let found =
                 table.search.published(Needle::Headers(slice::from_ref(id)), window, NEARBY);
-            candidates.extend(self.coverage.ask(table, found).await.unwrap_or_default().ids);
+            let found = self.coverage.ask(table, found).await.unwrap_or_default();
+            if found.is_partial {
+                self.coverage
+                    .gap_in(table, &format!("only {NEARBY} possible follow-ups were read"));
+            }
+            candidates.extend(found.ids);
             let Some(until) = until else { break };
             reached = until;
         }

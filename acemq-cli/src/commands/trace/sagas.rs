@@ -12,6 +12,8 @@ use crate::{database::on_database, search::Fields};
 
 /// How many candidates per status are read and decoded.
 const CANDIDATES: usize = 200;
+/// How many of the newest instances per status supply the names of the sagas. No index has them all.
+const NAMED_BY: usize = 1_000;
 const INSTANCES_PER_READ: usize = 50;
 
 type Sagas = Table<dyn SagaSearch>;
@@ -21,8 +23,16 @@ impl<'a> Tracer<'a> {
     pub(super) async fn find_sagas(&mut self) {
         let term = &self.question.term;
         for table in &self.sources.sagas {
-            let names = self.coverage.ask(table, table.search.names()).await.unwrap_or_default();
-            let keys = names.iter().map(|saga| format!("{saga}/{}", term.typed()));
+            let names =
+                self.coverage.ask(table, table.search.names(NAMED_BY)).await.unwrap_or_default();
+            if names.is_partial {
+                let table = self.coverage.name(table);
+                self.coverage.searched.push(format!(
+                    "{table} by id, for the sagas of the {NAMED_BY} newest instances per status; \
+                     SAGA/ID finds any instance"
+                ));
+            }
+            let keys = names.ids.iter().map(|saga| format!("{saga}/{}", term.typed()));
             self.add_existing(table, keys.chain([term.typed().to_owned()]).collect()).await;
             if !self.is_text_search {
                 continue;

@@ -14,6 +14,7 @@ mod running;
 mod saga_advice;
 mod saga_cancel;
 mod saga_halt;
+mod saga_history;
 mod scene;
 mod stranded;
 mod trace;

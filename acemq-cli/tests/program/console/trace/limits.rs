@@ -100,6 +100,23 @@ async fn follow_ups_in_a_busy_outbox_are_found_near_their_cause_and_the_bound_is
 }
 
 #[tokio::test]
+async fn follow_up_behind_large_backlog_is_a_gap_whose_advice_finds_it() {
+    let database = sqlite().await;
+    database.published("cause", "q", 2, "{}", "none").await;
+    database.key("q/cause", "CONFIRMED", "type:placed").await;
+    assert_eq!(database.trace(&["cause"]).code, Some(0));
+    database.add("other", 6_000).await;
+    database.published("next", "q", 0, "{}", "cause").await;
+    database.run("UPDATE acemq_outbox SET published_at = NULL WHERE id = 'next'").await;
+
+    let story = database.trace(&["cause"]);
+    story.assert_says("but the trace is incomplete");
+    story.assert_says("state a period");
+    assert_eq!(story.code, Some(1));
+    assert_eq!(database.trace(&["cause", "--since", "3h"]).ids(), ["cause", "next"]);
+}
+
+#[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn locked_table_is_a_gap_and_the_server_cancels_the_statement() {
     let postgres = PostgresDatabase::create().await;

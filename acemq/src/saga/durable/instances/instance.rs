@@ -142,7 +142,10 @@ pub struct StepAttempts {
 }
 
 impl SagaInstance {
-    pub(crate) fn from_stored(stored: StoredSaga) -> Self {
+    /// For the CLI's own queries. Not part of the stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_stored(stored: StoredSaga) -> Self {
         let mut instance = Self {
             saga: stored.saga.clone(),
             id: key::id_or_key(&stored.saga, &stored.key).to_owned(),

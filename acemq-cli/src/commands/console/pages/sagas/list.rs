@@ -21,7 +21,7 @@ use crate::{
             stores::Stores,
         },
         saga::{
-            trouble::{Trouble, UNFINISHED, by_urgency},
+            trouble::{FINISHED, Trouble, UNFINISHED, by_urgency},
             view::{decisive, is_hook, reason},
         },
     },
@@ -150,7 +150,7 @@ pub(in super::super) async fn list(app: State, uri: Uri) -> Page {
                 }
                 Ok(listing) => {
                     (halts(&app, table, &listing.instances))
-                    (instances(table, &listing.instances))
+                    (instances(table, &listing.instances, wanted))
                 }
             }
         } }
@@ -194,7 +194,11 @@ fn halts(app: &App, table: &str, instances: &[SagaInstance]) -> Markup {
     }
 }
 
-fn instances(table: &str, found: &[SagaInstance]) -> Markup {
+fn instances(table: &str, found: &[SagaInstance], tab: Tab) -> Markup {
+    let order = match tab {
+        Tab::Status(status) if FINISHED.contains(&status) => "the most recently finished",
+        _ => "those in trouble, then the least recently changed",
+    };
     html! {
         table {
             thead { tr { th { "Instance" } th { "Status" } th { "Step" } th.wide { "Reason" } th { "Changed" } } }
@@ -211,7 +215,7 @@ fn instances(table: &str, found: &[SagaInstance]) -> Markup {
             } }
         }
         @if found.len() > LISTED {
-            p.muted { "Showing " (LISTED) ": those in trouble, then the least recently changed." }
+            p.muted { "Showing " (LISTED) ": " (order) "." }
         }
     }
 }
