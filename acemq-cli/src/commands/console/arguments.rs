@@ -70,7 +70,7 @@ pub(crate) struct Console {
     /// Read such a URL from this file; may be repeated
     #[arg(long, value_name = "FILE", conflicts_with = "demo", help_heading = "Database")]
     pub(super) trace_database_file: Vec<PathBuf>,
-    /// Idempotency table for searches; may be repeated [default: acemq_idempotency, if it exists]
+    /// Idempotency table to check and search; may be repeated [default: acemq_idempotency, if it exists]
     #[arg(long, value_name = "[SCHEMA.]TABLE", conflicts_with = "demo", help_heading = "Database")]
     pub(super) inbox_table: Vec<String>,
 }

@@ -232,8 +232,10 @@ impl Monitor<'_> {
         }
         let mut findings = Vec::new();
         let check = async {
-            let checks = &self.arguments.stores;
-            checks.check_open(&stores.database, &mut findings, TIMEOUT, self.context).await;
+            let Console { stores: checks, inbox_table, .. } = self.arguments;
+            checks
+                .check_open(&stores.database, inbox_table, &mut findings, TIMEOUT, self.context)
+                .await;
             Ok(())
         };
         if let Err(failure) = bounded("database", check).await {

@@ -11,7 +11,10 @@ mod retries;
 mod sagas;
 mod search_path;
 mod settings;
+mod snapshot;
 mod stores;
+mod unpurged;
+mod vacuum;
 
 use std::time::Duration;
 
@@ -40,7 +43,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Diagnose the broker and the database, and suggest fixes
 ///
 /// Checks the broker version, alarms, permissions, consumers, dead letters, queue policies,
-/// ordered queues, the outbox, sagas and clocks. Reads no messages and changes no queues or rows.
+/// ordered queues, the outbox, sagas, purging, old snapshots and clocks. Reads no messages and
+/// changes no queues or rows.
 /// Checks that need a missing management API or database are reported as unknown.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
@@ -61,6 +65,9 @@ pub(crate) struct Doctor {
     management: ManagementArguments,
     #[command(flatten)]
     stores: Stores,
+    /// Idempotency table to check; may be repeated [default: acemq_idempotency, if it exists]
+    #[arg(long, value_name = "[SCHEMA.]TABLE", help_heading = "Database")]
+    inbox_table: Vec<String>,
 }
 
 const EXAMPLES: &str = "\
@@ -75,9 +82,11 @@ unreachable), 4 (access refused), 5 (not found) or 6 (timed out).";
 impl Doctor {
     pub(crate) async fn run(self, context: &Context) -> Result {
         let (mut findings, mut of_stores) = (Vec::new(), Vec::new());
+        let check_stores =
+            self.stores.check(&self.inbox_table, &mut of_stores, self.timeout, context);
         let (broker, database) = tokio::join!(
             timeout(self.timeout, self.check_broker(&mut findings, context)),
-            timeout(self.timeout, self.stores.check(&mut of_stores, self.timeout, context)),
+            timeout(self.timeout, check_stores),
         );
         let late = |_| {
             let text = format!("checks timed out after {:?}", self.timeout);

@@ -9,7 +9,10 @@ use acemq::{Result, SagaFilter, SagaInstance, SagaInstances, SagaStatus};
 use acemq_sql::{SqlDatabase, SqlSagaStore, search::Tally};
 use sqlx::Pool;
 
-use super::finding::{Finding, Status};
+use super::{
+    finding::{Finding, Status},
+    unpurged,
+};
 use crate::{
     commands::saga::{
         diagnosis::diagnose,
@@ -44,6 +47,7 @@ pub(super) async fn check(
         let text = format!("{table} has no unresolved or stalled instances");
         findings.insert(0, Status::Ok.of("sagas", text).about(table));
     }
+    findings.extend(unpurged::sagas(&*queries, table).await);
     Ok(findings)
 }
 

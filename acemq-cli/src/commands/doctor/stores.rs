@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::{
     CLOSE_TIMEOUT, clock,
     finding::{Finding, Status},
-    sagas, search_path,
+    sagas, search_path, snapshot, unpurged, vacuum,
 };
 use crate::{
     context::Context,
@@ -24,10 +24,6 @@ use crate::{
 
 /// A record that waits for longer than this is late.
 const LATE: Duration = Duration::from_secs(60);
-/// Far beyond a usual retention, so that only a table that nothing purges has such records.
-const UNPURGED: Duration = Duration::from_secs(90 * 24 * 60 * 60);
-/// How many old records are counted: each is read for it.
-const COUNTED: usize = 1_000;
 
 // The tables to check.
 #[derive(Args, Debug)]
@@ -50,7 +46,7 @@ pub(crate) struct Stores {
 pub(crate) struct Table<'a> {
     pub(crate) name: &'a str,
     /// Whether the user named it, so that it must exist.
-    is_named: bool,
+    pub(super) is_named: bool,
     /// The flags that select it in a suggested command.
     flags: Vec<&'a str>,
 }
@@ -58,6 +54,7 @@ pub(crate) struct Table<'a> {
 impl Stores {
     pub(super) async fn check(
         &self,
+        inboxes: &[String],
         findings: &mut Vec<Finding>,
         limit: Duration,
         context: &Context,
@@ -69,7 +66,7 @@ impl Stores {
             return Ok(());
         };
         let database = Database::at(&address).await?;
-        self.check_open(&database, findings, limit, context).await;
+        self.check_open(&database, inboxes, findings, limit, context).await;
         on_database!(database, pool => timeout(CLOSE_TIMEOUT, pool.close()).await.ok());
         Ok(())
     }
@@ -89,15 +86,19 @@ impl Stores {
     pub(crate) async fn check_open(
         &self,
         database: &Database,
+        inboxes: &[String],
         findings: &mut Vec<Finding>,
         timeout: Duration,
         context: &Context,
     ) {
         findings.extend(clock::of_database(database).await);
+        // Before the tables, whose checks an old snapshot can make time out.
+        findings.extend(snapshot::check(database).await);
         if let Database::Postgres(pool) = database {
             let tables = self.outbox_tables().into_iter().chain(self.saga_tables());
             let names = Vec::from_iter(tables.map(|table| table.name));
             findings.extend(search_path::check(pool, &names).await);
+            findings.extend(vacuum::check(pool, &names).await);
         }
         let max_attempts = self.max_attempts(context);
         for table in self.outbox_tables() {
@@ -109,6 +110,10 @@ impl Stores {
                 sagas::check(pool, table.name, &table.place(), &table.flags, timeout).await
             });
             findings.extend(checked.unwrap_or_else(|error| vec![table.failed("sagas", error)]));
+        }
+        for table in self.tables(inboxes, "acemq_idempotency") {
+            let old = on_database!(database, pool => unpurged::keys(pool, &table, timeout).await);
+            findings.extend(old);
         }
     }
 
@@ -215,15 +220,8 @@ async fn outbox(
             findings.push(behind.command("acemq outbox status", &flags));
         }
     }
-    match outbox.published_count_up_to(UNPURGED, COUNTED).await {
-        Ok(0) => {}
-        Ok(old) => {
-            let or_more = if old == COUNTED as u64 { " or more" } else { "" };
-            let rest = format!("{or_more} published over {} ago", elapsed(UNPURGED));
-            findings.push(found(Status::Warning, old, "record", &rest).advise(
-                "nothing seems to purge it; start `Maintenance` for the outbox, inbox and saga tables",
-            ));
-        }
+    match unpurged::records(&outbox, table.name).await {
+        Ok(old) => findings.extend(old),
         // The findings so far matter more than this one.
         Err(error) => findings.push(table.failed("outbox", error)),
     }

@@ -1,7 +1,9 @@
 //! The commands on the tables of stores, on every database.
 
 mod faults;
+mod history;
 mod idempotency;
+mod old_snapshot;
 mod outbox;
 mod recovery;
 mod saga;
@@ -21,7 +23,7 @@ use serde_json::Value;
 
 use crate::{
     database::{Database, Kind},
-    support::{Run as _, acemq},
+    support::{Run as _, acemq, closed_port},
 };
 
 /// The outbox in the types that a Rails migration gives it: on PostgreSQL its times have no zone.
@@ -39,6 +41,17 @@ fn hours_ago(hours: u64) -> String {
 
 const FUTURE: &str = "'2099-01-01 00:00:00.000000'";
 
+/// Runs doctor without a broker, and returns the findings of one check.
+fn findings_at(database: &str, check: &str, flags: &str) -> Vec<Value> {
+    let (port, _socket) = closed_port();
+    let broker = format!("amqp://127.0.0.1:{port}");
+    let mut doctor = acemq(["doctor", "--json", "--no-management", "--url", &broker]);
+    doctor.args(flags.split_whitespace()).env("ACEMQ_DATABASE_URL", database);
+    let mut findings = doctor.ended().objects();
+    findings.retain(|finding| finding["check"] == check);
+    findings
+}
+
 impl Database {
     /// The CLI on this database, with its arguments as a shell would split them.
     fn command(&self, line: &str) -> Command {
@@ -50,6 +63,11 @@ impl Database {
     #[track_caller]
     fn json(&self, line: &str) -> Vec<Value> {
         self.command(line).arg("--json").ended().done().objects()
+    }
+
+    /// Doctor's findings of one check.
+    fn findings(&self, check: &str, flags: &str) -> Vec<Value> {
+        findings_at(&self.url, check, flags)
     }
 
     /// Runs commands in order, and returns their output and exit codes.

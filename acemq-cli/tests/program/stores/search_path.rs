@@ -4,7 +4,7 @@ use testkit::PostgresDatabase;
 
 use crate::{
     database::{Database, Kind},
-    support::{Run as _, closed_port},
+    support::Run as _,
 };
 
 // promise: SU-5
@@ -17,13 +17,7 @@ async fn table_of_later_schema_is_reported_until_schema_is_named() {
     database.run("CREATE SCHEMA billing").await;
     database.url += "?options=-csearch_path%3Dbilling,public";
     let names = ["public.acemq_outbox", "billing.acemq_outbox"];
-    let (port, _socket) = closed_port();
-    let reported = |flags: &str| {
-        let line = format!("doctor --json --no-management --url amqp://127.0.0.1:{port} {flags}");
-        let mut findings = database.command(&line).ended().objects();
-        findings.retain(|finding| finding["check"] == "search path");
-        findings
-    };
+    let reported = |flags| database.findings("search path", flags);
 
     let applied = database.command("outbox schema --apply").ended().done();
     assert!(names.iter().all(|name| applied.stderr.contains(name)), "{applied:?}");
