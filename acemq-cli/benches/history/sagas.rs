@@ -48,8 +48,9 @@ pub(crate) async fn beside_finished() -> Result<Pair> {
 
 /// The worker keeps up, so no claim is full and each starts at the beginning of the index.
 async fn per_saga_beside(finished: u32) -> Result<f64> {
-    const SAGAS: u32 = 10_000;
     const AT_ONCE: u32 = 5;
+    // Each leaves five dead rows, so these span a whole cycle of autovacuum's default threshold.
+    let sagas = finished / 25;
     let server = Server::start().await?;
     add_finished(&server, finished).await?;
     server.run("VACUUM ANALYZE").await?;
@@ -57,7 +58,7 @@ async fn per_saga_beside(finished: u32) -> Result<f64> {
         let pool = server.pool().await?;
         let saga = order(PostgresSagaStore::new(pool.clone()))?;
         let worker = saga.worker().start();
-        for id in 1..=SAGAS {
+        for id in 1..=sagas {
             _ = saga.start(&id.to_string(), &0).await?;
             if id.is_multiple_of(AT_ONCE) {
                 let has_kept_up = async || worker.counters().completed == u64::from(id);
@@ -68,7 +69,7 @@ async fn per_saga_beside(finished: u32) -> Result<f64> {
         pool.close().await;
         Ok(())
     };
-    Ok(server.pages_of(work).await? / f64::from(SAGAS))
+    Ok(server.pages_of(work).await? / f64::from(sagas))
 }
 
 pub(crate) async fn behind_snapshot() -> Result<Pair> {
