@@ -322,7 +322,8 @@ example!(claim_check, "how_to_claim_check", 1, |mq| {
 });
 
 example!(maintenance, "operations_maintenance", 1, |mq| {
-    start(&mq, database().await?.1, acemq::MemoryIdempotencyStore::new()).close().await?;
+    let inbox = acemq::MemoryIdempotencyStore::new();
+    start(&mq, database().await?.1, inbox, acemq::MemorySagaStore::new()).close().await?;
 });
 
 example!(traces, "reference_telemetry", 1, |mq| {

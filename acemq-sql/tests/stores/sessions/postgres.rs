@@ -73,7 +73,7 @@ async fn failure_under(store: Sagas, setting: &'static str) -> Option<String> {
     };
     let saga = Saga::durable("order", store).transactional_step("book", step).build().unwrap();
     let result = saga.run(&testkit::unique("o"), &()).await.unwrap();
-    result.failure().map(|failure| failure.reason().to_owned())
+    result.failure().map(|failure| failure.reason())
 }
 
 #[database::test]
