@@ -13,7 +13,6 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::Prepared;
 #[cfg(feature = "_postgres")]
 use crate::sql::saga::ClaimedColumns;
 use crate::{
@@ -52,9 +51,9 @@ impl DueClaim<'_> {
     pub(super) async fn run<DB: SqlDatabase>(
         &self,
         session: &mut Session<DB>,
-        prepared: &Prepared,
+        sql: &SagaSql,
+        cursors: &Cursors,
     ) -> sqlx::Result<Rows<DB>> {
-        let Prepared { sql, cursors, .. } = prepared;
         let key = (self.saga.to_owned(), self.steps.to_owned());
         let mut cursor =
             cursors.0.lock().remove(&key).filter(|last| last.expires_at > Instant::now());

@@ -46,7 +46,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SagaStore for SqlSagaStore<DB, D
         let (mut session, prepared) = self.table.prepared("claim due sagas").await?;
         let token = self.name.token();
         let claim = DueClaim { saga, steps, limit, token: &token, lease };
-        let rows = claim.run(&mut session, &prepared).await;
+        let rows = claim.run(&mut session, &prepared.sql, &prepared.cursors).await;
         let rows = rows.map_err(failed(|| self.table.context("claim due sagas")))?;
         let mut claims = rows.iter().map(|row| claimed(row, &token)).collect::<Vec<_>>();
         // An unreadable row stays leased, and does not block the others.
