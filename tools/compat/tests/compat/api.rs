@@ -1,4 +1,4 @@
-//! Compares `released/api`, the record of what any release has promised, with `docs/api`.
+//! Compares `released/api`, the record of what any release has promised, with `tools/api/current`.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -159,7 +159,7 @@ fn released_api_has_no_breaking_changes() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     for file in ["acemq.txt", "acemq-sql.txt"] {
         let old = fs::read_to_string(package.join("released/api").join(file)).unwrap();
-        let new = fs::read_to_string(package.join("../../docs/api").join(file)).unwrap();
+        let new = fs::read_to_string(package.join("../api/current").join(file)).unwrap();
         let lost = lost_paths(&old, &new);
         assert!(lost.is_empty(), "{file} lacks released paths:\n{}", lost.join("\n"));
         let changes = breaking_changes(&old, &new);
