@@ -149,6 +149,7 @@ pub mod recurring;
 pub mod replay;
 pub mod request;
 mod retry;
+mod root_paths;
 mod runtime;
 pub mod saga;
 pub mod scheduler;
@@ -170,10 +171,6 @@ mod util;
 
 #[cfg(feature = "object-store")]
 pub use object_store;
-
-// For acemq-sql and the CLI. Not part of the stable API.
-#[doc(hidden)]
-pub use self::{handler::inbox_key, runtime::purge_progress::report_purged, util::text_file};
 
 #[doc(inline)]
 pub use self::{
@@ -198,100 +195,5 @@ pub use self::{
     transport::{ExchangeKind, Properties, QueueInfo},
 };
 
-// These root paths are stable API too. They are hidden only to keep the front page short.
 #[doc(hidden)]
-pub use self::{
-    claim_check::{
-        ClaimCheck, ClaimCheckStore, FileClaimCheckStore, MemoryClaimCheckStore,
-        SharedClaimCheckStore,
-    },
-    codec::{AnyFormat, ByType, Decode, Encode, Format, RawBytes, Text},
-    connection::{
-        ComponentKind, ConnectionEvent, ConnectionEvents, ConnectionRole, ConnectionState,
-        RunUntilSignal, StateWatch, StopAsked,
-    },
-    consume::{
-        CommitError, ConsumeContext, ConsumeInterceptor, ConsumerCounters, ConsumerGroup,
-        ConsumerState, HaltedKey, OnFailure, Settlement, StartConsumer, StartConsumerGroup,
-        TransactionClaim, TransactionalStore,
-    },
-    envelope::{Replayed, Route},
-    health::{Health, HealthComponent, HealthStatus},
-    idempotency::{Claim, IdempotencyStore, Lease, MemoryIdempotencyStore, SharedIdempotencyStore},
-    itinerary::{Itinerary, Stop},
-    maintenance::{Maintenance, MaintenanceBuilder},
-    outbox::{
-        ClaimRequest, ClaimedRecord, Discard, FailedRecord, MemoryOutboxStore, OutboxCounts,
-        OutboxRelayBuilder, OutboxSignal, OutboxStore, RecordClaim, RelayLock, RelayOrder,
-        RelayState, SharedOutboxStore, StoredRecord, StuckRecord,
-    },
-    partition::{
-        DeclarePartitions, HaltedPartition, PartitionedBatchBuilder, PartitionedConsumer,
-        PartitionedConsumerBuilder, PartitionedPublisher, Partitions, StartPartitionedConsumer,
-    },
-    pipeline::{
-        Pipeline, PipelineBuilder, PipelineCounters, PipelineStep, RunReceipt, SendRun,
-        StartPipeline, StartStep, StepStats,
-    },
-    publish::{BatchError, MakeRecord, PublishContext, PublishInterceptor, SendBatch, SendMessage},
-    replay::{
-        BodyView, Peek, PeekHazard, QueuedMessage, ReasonCount, ReasonCounts, Replay,
-        ReplayBuilder, ReplayOutcome, ReplayProgress, ReplayReason,
-    },
-    request::{
-        Requester, RequesterBuilder, RequesterCounters, Requests, Responder, ResponderCounters,
-        SendRequest, StartResponder,
-    },
-    saga::{
-        ClaimedSaga, DurableSaga, DurableSagaBuilder, DurableStepBuilder, JoinsTransaction,
-        MemorySagaStore, NewSaga, ReplyOutcome, RunSaga, SagaBegun, SagaBuilder, SagaClaim,
-        SagaFilter, SagaInstance, SagaInstances, SagaNext, SagaQuery, SagaResolution, SagaResult,
-        SagaStatus, SagaStep, SagaStepBuilder, SagaStepStatus, SagaStore, SagaWorker,
-        SagaWorkerBuilder, SagaWorkerCounters, SagaWorkerState, SagaWrite, StepAttempts,
-        StepContext, StepFailure, StoredSaga, TransactionalSagaStore,
-    },
-    scheduler::{Schedule, ScheduleMessage, Scheduler, SchedulerBuilder, SchedulerCounters},
-    schema::{
-        MemorySchemaRegistry, RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry,
-        SharedSchemaRegistry,
-    },
-    streams::{
-        MemoryStreamCheckpoints, STREAM_FILTER_VALUE, StartStreamConsumer, StreamCheckpointStore,
-        StreamConsumer, StreamConsumerBuilder, StreamCounters, StreamGap, StreamOffset, StreamStop,
-        TransactionalCheckpointStore,
-    },
-    topology::{
-        HeaderMatch, Overflow, PlannedObject, PlannedStatus, Stream, TopologyObject, TopologyPlan,
-    },
-};
-
-#[cfg(feature = "actuator")]
-#[doc(hidden)]
-pub use self::actuator::{Actuator, ActuatorBuilder, Prometheus};
-#[cfg(feature = "object-store")]
-#[doc(hidden)]
-pub use self::claim_check::ObjectClaimCheckStore;
-#[cfg(feature = "protobuf")]
-#[doc(hidden)]
-pub use self::codec::Protobuf;
-#[cfg(feature = "toml")]
-#[doc(hidden)]
-pub use self::codec::Toml;
-#[cfg(feature = "xml")]
-#[doc(hidden)]
-pub use self::codec::Xml;
-#[cfg(feature = "yaml")]
-#[doc(hidden)]
-pub use self::codec::Yaml;
-#[cfg(feature = "avro")]
-#[doc(hidden)]
-pub use self::codec::{Avro, AvroReader, AvroValues};
-#[cfg(feature = "encryption")]
-#[doc(hidden)]
-pub use self::encryption::{Encrypted, Keyring};
-#[cfg(feature = "dev-certificates")]
-#[doc(hidden)]
-pub use self::security::DevelopmentCertificates;
-#[cfg(feature = "_amqp")]
-#[doc(hidden)]
-pub use self::security::{Credentials, CredentialsProvider, Tls};
+pub use self::root_paths::*;

@@ -49,7 +49,8 @@ fn layered(package: &str, test_modules: &[&str]) -> Graph {
     }
     let mut graph = Graph::new();
     scan(&source, &split("crate"), test_modules, &mut graph);
-    let root_exports = graph.remove(&split("crate")).unwrap();
+    let mut root_exports = graph.remove(&split("crate")).unwrap();
+    root_exports.extend(graph.remove(&split("crate::root_paths")).unwrap_or_default());
     for (file, imports) in &mut graph {
         let from = file[1].as_str();
         assert!(layers.contains_key(from), "lib.rs lists no layer for {from}");
