@@ -71,10 +71,14 @@ fn released_commands_flags_and_variables_still_work() {
     }
 }
 
-#[test]
-#[ignore = "prints the record for a release"]
-fn print() {
-    for (name, properties) in surface() {
-        println!("\n{name}: {}", Vec::from_iter(properties).join("; "));
+mod on_demand {
+    use super::*;
+
+    #[test]
+    #[ignore = "prints the record for a release"]
+    fn print() {
+        for (name, properties) in surface() {
+            println!("\n{name}: {}", Vec::from_iter(properties).join("; "));
+        }
     }
 }

@@ -29,31 +29,35 @@ async fn check(message: Message<String>) -> Result<(), HandlerError> {
     Err(HandlerError::fatal("this is not what was sent"))
 }
 
-#[tokio::test]
-#[ignore = "slow"]
-async fn payload_of_100_mb_peaks_under_250_mb() {
-    let broker = MemoryBroker::new();
-    let folder = tempfile::tempdir().unwrap();
-    let mq = acemq::connect(broker.url()).await.unwrap();
-    mq.declare_queue(&Queue::new("scans").dead_letters()).await.unwrap();
-    let codec = ClaimCheck::new(Json, FileClaimCheckStore::new(folder.path()));
+mod soak {
+    use super::*;
 
-    let before = peak();
-    let payload = "x".repeat(PAYLOAD);
-    mq.publisher::<String>("", "scans").codec(codec.clone()).send(&payload).await.unwrap();
-    drop(payload);
-    let sent = peak();
-    let consumer = mq.consumer::<String>("scans").codec(codec).start(check).await.unwrap();
-    eventually("it is handled", Duration::from_secs(60), async || {
-        let counters = consumer.counters();
-        counters.acknowledged + counters.rejected + counters.parked > 0
-    })
-    .await;
-    let received = peak();
+    #[tokio::test]
+    #[ignore = "slow"]
+    async fn payload_of_100_mb_peaks_under_250_mb() {
+        let broker = MemoryBroker::new();
+        let folder = tempfile::tempdir().unwrap();
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        mq.declare_queue(&Queue::new("scans").dead_letters()).await.unwrap();
+        let codec = ClaimCheck::new(Json, FileClaimCheckStore::new(folder.path()));
 
-    println!("peak before {before}, after sending {sent}, after receiving {received} bytes");
-    assert_eq!(consumer.counters().acknowledged, 1, "{:?}", broker.queue("scans.parked"));
-    assert!(sent > before + PAYLOAD as u64, "{before}, {sent}: nothing was measured");
-    assert!(received < AT_MOST, "{received}");
-    mq.close().await.unwrap();
+        let before = peak();
+        let payload = "x".repeat(PAYLOAD);
+        mq.publisher::<String>("", "scans").codec(codec.clone()).send(&payload).await.unwrap();
+        drop(payload);
+        let sent = peak();
+        let consumer = mq.consumer::<String>("scans").codec(codec).start(check).await.unwrap();
+        eventually("it is handled", Duration::from_secs(60), async || {
+            let counters = consumer.counters();
+            counters.acknowledged + counters.rejected + counters.parked > 0
+        })
+        .await;
+        let received = peak();
+
+        println!("peak before {before}, after sending {sent}, after receiving {received} bytes");
+        assert_eq!(consumer.counters().acknowledged, 1, "{:?}", broker.queue("scans.parked"));
+        assert!(sent > before + PAYLOAD as u64, "{before}, {sent}: nothing was measured");
+        assert!(received < AT_MOST, "{received}");
+        mq.close().await.unwrap();
+    }
 }

@@ -1,9 +1,9 @@
 //! `acemq relay`: outboxes of other writers, unavailable servers and signals.
 
-mod deployments;
 mod gauges;
 mod rotation;
 mod running;
+mod soak;
 
 use std::{
     io::{BufRead as _, BufReader},

@@ -13,15 +13,6 @@
 )]
 
 mod checkpoints;
-#[cfg(all(
-    feature = "deadpool-postgres-0_15",
-    feature = "diesel-async-0_10",
-    feature = "sea-orm-2",
-    feature = "sqlx-0_8"
-))]
-mod clients;
-#[cfg(all(feature = "conformance", feature = "deadpool-postgres-0_15"))]
-mod drivers;
 mod idempotency;
 mod maintenance;
 #[cfg(feature = "_postgres")]
@@ -30,6 +21,7 @@ mod outbox;
 mod saga;
 mod schemas;
 mod sessions;
+mod slow;
 mod support;
 mod tables;
 mod transaction;

@@ -91,13 +91,17 @@ async fn parks_copied_ids_and_reports_missing_ones(is_sharing: bool) {
 // promises: ID-29, ID-30
 #[tokio::test]
 #[ignore = "needs RabbitMQ and PostgreSQL"]
-async fn own_transactions_drop_no_event_in_silence_on_rabbitmq_4() {
-    parks_copied_ids_and_reports_missing_ones(false).await;
-}
-
-// promises: ID-29, ID-30
-#[tokio::test]
-#[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn shared_transactions_drop_no_event_in_silence_on_rabbitmq_4() {
     parks_copied_ids_and_reports_missing_ones(true).await;
+}
+
+mod slow {
+    use super::*;
+
+    // promises: ID-29, ID-30
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ and PostgreSQL"]
+    async fn own_transactions_drop_no_event_in_silence_on_rabbitmq_4() {
+        parks_copied_ids_and_reports_missing_ones(false).await;
+    }
 }

@@ -82,19 +82,6 @@ async fn bad_login_and_missing_vhost_have_distinct_kinds() {
 }
 
 #[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn untrusted_certificate_is_tls_error() {
-    let options = BrokerOptions { tls: true, ..BrokerOptions::default() };
-    let broker = Node::shared(options).await;
-    let error = refused(&broker.tls_url(), BOUND).await;
-    assert_eq!(error.kind(), ErrorKind::Tls, "{error}");
-    assert!(error.to_string().contains("localhost"), "{error}");
-    // TLS on a plain port.
-    let error = refused(&broker.url().replace("amqp:", "amqps:"), BOUND).await;
-    assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error}");
-}
-
-#[tokio::test]
 async fn silent_or_closing_peer_fails_within_timeout() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap();
@@ -296,5 +283,22 @@ async fn body_over_rabbitmq_4_limit_fails_only_its_send() {
         assert!(error.to_string().len() < 1_000, "{error}");
         mq.delete_queue(&queue).await.unwrap();
         mq.close().await.unwrap();
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn untrusted_certificate_is_tls_error() {
+        let options = BrokerOptions { tls: true, ..BrokerOptions::default() };
+        let broker = Node::shared(options).await;
+        let error = refused(&broker.tls_url(), BOUND).await;
+        assert_eq!(error.kind(), ErrorKind::Tls, "{error}");
+        assert!(error.to_string().contains("localhost"), "{error}");
+        // TLS on a plain port.
+        let error = refused(&broker.url().replace("amqp:", "amqps:"), BOUND).await;
+        assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error}");
     }
 }

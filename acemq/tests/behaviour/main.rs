@@ -21,32 +21,19 @@ mod consumer;
 mod errors;
 mod events;
 mod health;
-mod interop;
 mod lifecycle;
 mod maintenance;
-#[cfg(feature = "_management")]
-mod management;
-#[cfg(all(feature = "actuator", feature = "yaml"))]
-mod monitoring;
 mod omissions;
 mod ordered;
 mod pipeline;
 mod publish;
-#[cfg(all(
-    feature = "avro",
-    feature = "encryption",
-    feature = "protobuf",
-    feature = "toml",
-    feature = "xml",
-    feature = "yaml"
-))]
-mod python;
 mod recurring;
 mod relay;
 mod replay;
 mod request;
 mod saga;
 mod scheduler;
+mod slow;
 mod stream;
 mod subscribe;
 #[path = "../support/mod.rs"]

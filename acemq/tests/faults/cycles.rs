@@ -27,20 +27,20 @@ mod soak {
     async fn fifty_fault_cycles_on_rabbitmq_4_keep_one_effect() {
         cycles(BrokerVersion::V4, 50).await;
     }
-}
 
-// promise: BX-9, ID-1, ID-3
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn every_fault_on_rabbitmq_4_keeps_one_effect() {
-    cycles(BrokerVersion::V4, Fault::ALL.len()).await;
-}
+    // promise: BX-9, ID-1, ID-3
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn every_fault_on_rabbitmq_4_keeps_one_effect() {
+        cycles(BrokerVersion::V4, Fault::ALL.len()).await;
+    }
 
-// promise: BX-9, ID-1, ID-3
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn every_fault_on_rabbitmq_3_keeps_one_effect() {
-    cycles(BrokerVersion::V3, Fault::ALL.len()).await;
+    // promise: BX-9, ID-1, ID-3
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn every_fault_on_rabbitmq_3_keeps_one_effect() {
+        cycles(BrokerVersion::V3, Fault::ALL.len()).await;
+    }
 }
 
 /// Runs `count` fault cycles, unless the environment overrides the count.

@@ -63,14 +63,6 @@ fn killed_relays_lose_nothing() {
     on_postgres(relays_are_killed);
 }
 
-// promise: OB-5, OB-8
-#[test]
-#[ignore = "needs RabbitMQ"]
-fn killed_relays_lose_nothing_on_sqlite() {
-    let broker = testkit::amqp_url();
-    relays_are_killed(&broker, "sqlite");
-}
-
 fn consumers_are_killed(broker: &str, database: &str) {
     let numbers = crash("consumers", broker, database, &["--seconds", "2"]);
     assert!(numbers.of("consumers killed") >= 10);
@@ -82,14 +74,6 @@ fn consumers_are_killed(broker: &str, database: &str) {
 #[ignore = "needs RabbitMQ and PostgreSQL"]
 fn killed_consumers_lose_no_message() {
     on_postgres(consumers_are_killed);
-}
-
-// promise: ID-18
-#[test]
-#[ignore = "needs RabbitMQ"]
-fn killed_consumers_lose_no_message_on_sqlite() {
-    let broker = testkit::amqp_url();
-    consumers_are_killed(&broker, "sqlite");
 }
 
 fn transactional_consumers_are_killed(broker: &str, database: &str) {
@@ -106,26 +90,6 @@ fn killed_transactional_consumers_apply_once() {
     on_postgres(transactional_consumers_are_killed);
 }
 
-// promise: BX-8, ID-19
-#[test]
-#[ignore = "needs RabbitMQ"]
-fn killed_transactional_consumers_apply_once_on_sqlite() {
-    let broker = testkit::amqp_url();
-    transactional_consumers_are_killed(&broker, "sqlite");
-}
-
-// promise: BX-13
-#[test]
-#[ignore = "needs RabbitMQ and PostgreSQL"]
-fn killed_transactional_batches_apply_once() {
-    on_postgres(|broker, database| {
-        let more = ["--seconds", "2", "--transactional", "--batch"];
-        let numbers = crash("consumers", broker, database, &more);
-        assert!(numbers.of("orders handled in batches") > 0);
-        assert_eq!(numbers.of("effects doubled"), 0);
-    });
-}
-
 /// Kills subscriptions whose orders share transactions.
 fn sharing(scenario: &str, broker: &str, database: &str, more: &[&str]) -> Numbers {
     let more = [&["--seconds", "2", "--transactional", "--shared"], more].concat();
@@ -140,17 +104,6 @@ fn sharing(scenario: &str, broker: &str, database: &str, more: &[&str]) -> Numbe
 #[ignore = "needs RabbitMQ and PostgreSQL"]
 fn killed_shared_transactions_apply_once() {
     on_postgres(|broker, database| drop(sharing("consumers", broker, database, &[])));
-}
-
-// promise: ID-18
-#[test]
-#[ignore = "needs RabbitMQ and PostgreSQL"]
-fn killed_idempotent_batches_lose_no_message() {
-    on_postgres(|broker, database| {
-        let more = ["--seconds", "2", "--batch"];
-        let numbers = crash("consumers", broker, database, &more);
-        assert!(numbers.of("orders handled in batches") > 0);
-    });
 }
 
 /// The pause between kills lets a successor start working on a busy machine.
@@ -177,40 +130,6 @@ fn entity_events_apply_once_in_commit_order() {
     on_postgres(|broker, database| {
         failovers_keep_commit_order(broker, database, &[]);
     });
-}
-
-// promise: OR-9
-#[test]
-#[ignore = "needs RabbitMQ and PostgreSQL"]
-fn batch_consumer_applies_entity_events_in_commit_order() {
-    on_postgres(|broker, database| {
-        let numbers = failovers_keep_commit_order(broker, database, &["--batch"]);
-        assert!(numbers.of("orders handled in batches") > 0, "{}", numbers.0);
-    });
-}
-
-#[tokio::test]
-#[ignore = "needs RabbitMQ and PostgreSQL"]
-async fn relaxed_relay_breaks_commit_order_rule() {
-    // A failed run leaves its queues behind.
-    let host = VirtualHost::create(BrokerVersion::V4).await;
-    let database = PostgresDatabase::create().await;
-    let (broker, database) = (host.url(), database.url());
-    let folder = std::env::temp_dir().join(testkit::unique("crash"));
-    let output = Command::new(env!("CARGO_BIN_EXE_crash"))
-        .args(["relays", "--broker", &broker, "--database", database])
-        .args(ORDERED)
-        .args(["--batch", "--ordered=relaxed", "--json", "--keep"])
-        .arg(&folder)
-        .stdin(Stdio::null())
-        .output()
-        .expect("run the program");
-    std::fs::remove_dir_all(folder).expect("remove the evidence");
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let report: Value = serde_json::from_slice(&output.stdout).expect("JSON on stdout");
-    let wrong = report["wrong"].as_array().expect("a list of violations");
-    let rules: Vec<&Value> = wrong.iter().map(|violation| &violation["rule"]).collect();
-    assert_eq!(rules, ["each entity's events take effect once and in commit order"]);
 }
 
 // promise: OB-1, OB-24
@@ -243,37 +162,6 @@ fn killed_database_costs_no_record() {
     let broker = testkit::amqp_url();
     let numbers = crash("database", &broker, "own", &["--seconds", "2"]);
     assert!(numbers.of("database interrupted") > 0);
-}
-
-// promise: BX-8, BX-9, OR-3, PL-17, SC-6, SG-5, SG-18, SG-19, SG-21, SG-22
-#[test]
-#[ignore = "needs RabbitMQ, PostgreSQL and root"]
-fn short_chaos_run_keeps_books_consistent() {
-    // Restarting a node and waiting for its disk check take too long.
-    let line = "chaos --seed 3 --seconds 8 --rate 4 --outage 400 --lease 1000 \
-        --without node-kill,node-restart,node-disk";
-    let numbers = run(&line.split(' ').collect::<Vec<_>>());
-    for name in [
-        "fault: worker-kill",
-        "fault: worker-deploy",
-        "fault: node-cut",
-        "fault: database-disk",
-        "messages doubled by the proxy",
-        "messages reordered by the proxy",
-        "effects under a shifted clock",
-        "orders rolled back",
-        "sagas completed",
-        "sagas halted",
-        "sagas compensated",
-        "  of which cancelled",
-        "orders review seen",
-        "orders review waived",
-        "orders capture refused",
-        "orders marked refused",
-        "poison planted",
-    ] {
-        assert!(numbers.of(name) > 0, "{name}: {}", numbers.0);
-    }
 }
 
 #[test]
@@ -389,5 +277,121 @@ mod soak {
     #[ignore = "soak; needs RabbitMQ, PostgreSQL and root"]
     fn node_kills_keep_order_of_partitions() {
         ordered("nodes --ordered --partitions 8", "own4", "own");
+    }
+
+    // promise: OB-5, OB-8
+    #[test]
+    #[ignore = "needs RabbitMQ"]
+    fn killed_relays_lose_nothing_on_sqlite() {
+        let broker = testkit::amqp_url();
+        relays_are_killed(&broker, "sqlite");
+    }
+
+    // promise: ID-18
+    #[test]
+    #[ignore = "needs RabbitMQ"]
+    fn killed_consumers_lose_no_message_on_sqlite() {
+        let broker = testkit::amqp_url();
+        consumers_are_killed(&broker, "sqlite");
+    }
+
+    // promise: BX-8, ID-19
+    #[test]
+    #[ignore = "needs RabbitMQ"]
+    fn killed_transactional_consumers_apply_once_on_sqlite() {
+        let broker = testkit::amqp_url();
+        transactional_consumers_are_killed(&broker, "sqlite");
+    }
+
+    // promise: BX-13
+    #[test]
+    #[ignore = "needs RabbitMQ and PostgreSQL"]
+    fn killed_transactional_batches_apply_once() {
+        on_postgres(|broker, database| {
+            let more = ["--seconds", "2", "--transactional", "--batch"];
+            let numbers = crash("consumers", broker, database, &more);
+            assert!(numbers.of("orders handled in batches") > 0);
+            assert_eq!(numbers.of("effects doubled"), 0);
+        });
+    }
+
+    // promise: ID-18
+    #[test]
+    #[ignore = "needs RabbitMQ and PostgreSQL"]
+    fn killed_idempotent_batches_lose_no_message() {
+        on_postgres(|broker, database| {
+            let more = ["--seconds", "2", "--batch"];
+            let numbers = crash("consumers", broker, database, &more);
+            assert!(numbers.of("orders handled in batches") > 0);
+        });
+    }
+
+    // promise: OR-9
+    #[test]
+    #[ignore = "needs RabbitMQ and PostgreSQL"]
+    fn batch_consumer_applies_entity_events_in_commit_order() {
+        on_postgres(|broker, database| {
+            let numbers = failovers_keep_commit_order(broker, database, &["--batch"]);
+            assert!(numbers.of("orders handled in batches") > 0, "{}", numbers.0);
+        });
+    }
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ and PostgreSQL"]
+    async fn relaxed_relay_breaks_commit_order_rule() {
+        // A failed run leaves its queues behind.
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        let database = PostgresDatabase::create().await;
+        let (broker, database) = (host.url(), database.url());
+        let folder = std::env::temp_dir().join(testkit::unique("crash"));
+        let output = Command::new(env!("CARGO_BIN_EXE_crash"))
+            .args(["relays", "--broker", &broker, "--database", database])
+            .args(ORDERED)
+            .args(["--batch", "--ordered=relaxed", "--json", "--keep"])
+            .arg(&folder)
+            .stdin(Stdio::null())
+            .output()
+            .expect("run the program");
+        std::fs::remove_dir_all(folder).expect("remove the evidence");
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        let report: Value = serde_json::from_slice(&output.stdout).expect("JSON on stdout");
+        let wrong = report["wrong"].as_array().expect("a list of violations");
+        let rules: Vec<&Value> = wrong.iter().map(|violation| &violation["rule"]).collect();
+        assert_eq!(rules, ["each entity's events take effect once and in commit order"]);
+    }
+
+    mod chaos {
+        use super::*;
+
+        // promise: BX-8, BX-9, OR-3, PL-17, SC-6, SG-5, SG-18, SG-19, SG-21, SG-22
+        #[test]
+        #[ignore = "needs RabbitMQ, PostgreSQL and root"]
+        fn short_chaos_run_keeps_books_consistent() {
+            // Restarting a node and waiting for its disk check take too long.
+            let line = "chaos --seed 3 --seconds 8 --rate 4 --outage 400 --lease 1000 \
+            --without node-kill,node-restart,node-disk";
+            let numbers = run(&line.split(' ').collect::<Vec<_>>());
+            for name in [
+                "fault: worker-kill",
+                "fault: worker-deploy",
+                "fault: node-cut",
+                "fault: database-disk",
+                "messages doubled by the proxy",
+                "messages reordered by the proxy",
+                "effects under a shifted clock",
+                "orders rolled back",
+                "sagas completed",
+                "sagas halted",
+                "sagas compensated",
+                "  of which cancelled",
+                "orders review seen",
+                "orders review waived",
+                "orders capture refused",
+                "orders marked refused",
+                "poison planted",
+            ] {
+                assert!(numbers.of(name) > 0, "{name}: {}", numbers.0);
+            }
+        }
     }
 }

@@ -36,100 +36,6 @@ async fn confirm(browser: &Browser, title: &str) {
 
 #[tokio::test]
 #[ignore = "needs RabbitMQ and Chromium"]
-async fn keyboard_browse_replay_edit_discard_and_stop() {
-    let scene = Scene::new("shop").await;
-    let browser = Browser::start().await;
-    scene.fail((1..=900).map(letter)).await;
-    let console = scene.console(&[]).await;
-
-    // A deep link survives signing in.
-    browser.open(&console.url(&format!("{}?search=customer-77.", scene.page))).await;
-    browser.fill("token", &format!("{}{ENTER}", console.token)).await;
-    browser.sees("tbody", "o-77").await;
-    browser.until("document.querySelectorAll('tbody tr').length == 1").await;
-    browser.press("1").await;
-    browser.sees("#findings", "holds 900 messages").await;
-    browser.sees("#dead-letters", "order * timed out").await;
-    scene.mq.send_to_queue(&scene.queue, "live").await.unwrap();
-    browser.sees("#queues .chart + b", "1").await;
-    scene.mq.purge_queue(&scene.queue).await.unwrap();
-
-    let background = "getComputedStyle(document.body).backgroundColor";
-    let before = browser.evaluate(background).await;
-    browser.press(&format!("tj{ENTER}")).await;
-    browser.sees("#snapshot", "Snapshot of 900 messages, taken").await;
-    assert_ne!(browser.evaluate(background).await, before, "the theme is switched and kept");
-    browser.press("n").await;
-    browser.sees("tbody tr:first-child", "o-850 ").await;
-    browser.press("p").await;
-    browser.sees("tbody tr:first-child", "o-900 ").await;
-    browser.press(&format!("/o-89{ENTER}")).await;
-    browser.sees("tbody tr:first-child", "o-899 ").await;
-    browser.press(&format!("jjjk{ENTER}")).await;
-    browser.sees("#body", "\"order\": 898").await;
-
-    browser.click("Replay…").await;
-    confirm(&browser, "Replay 1 message").await;
-    browser.click("Failed ↓").await;
-    browser.click("o-1").await;
-    browser.click("Edit and replay…").await;
-    browser.fill("body", "{\"order\":").await;
-    browser.click("Preview replay").await;
-    browser.sees("[role=alert]", "JSON").await;
-    browser.fill("body", "{\n\"fixed\": \"é\"}").await;
-    browser.click("Preview replay").await;
-    confirm(&browser, "Replay 1 edited message").await;
-    let replayed = scene.messages(&scene.queue).await;
-    assert_eq!(replayed.iter().map(|it| it.id()).collect::<Vec<_>>(), ["o-898", "o-1"]);
-    assert_eq!(replayed[1].body(), "{\n\"fixed\": \"é\"}");
-
-    browser.click("order * timed out").await;
-    browser.click("Discard all matching…").await;
-    confirm(&browser, "Discard 300 messages").await;
-    browser.sees("main", "No matches").await;
-    scene.holds(&scene.dlq, 598).await;
-
-    browser.click("Clear").await;
-    browser.sees("tbody tr:first-child", "o-899 ").await;
-    browser.press("jxjjx").await;
-    browser.click("Discard selected…").await;
-    browser.sees("#samples", "o-895").await;
-    confirm(&browser, "Discard 2 messages").await;
-    browser.click("Replay all…").await;
-    browser.fill("rate", "1").await;
-    browser.click("Replay 596 messages").await;
-    browser.sees(".progress", "of 596").await;
-    eventually("one is replayed", PATIENCE, async || scene.ready(&scene.queue).await > 2).await;
-    browser.click("Stop").await;
-    browser.sees("#state", "stopped").await;
-    let rest = 598 - scene.ready(&scene.queue).await;
-    browser.click("Back").await;
-    browser.click("Replay all…").await;
-    confirm(&browser, &format!("Replay {rest} messages")).await;
-    browser.sees("main", "No dead letters").await;
-    scene.holds(&scene.queue, 598).await;
-    scene.holds(&scene.dlq, 0).await;
-
-    browser.click("Activity").await;
-    browser.sees("tbody", "Discard 300 messages").await;
-    let ends: Vec<_> = console.events().into_iter().skip(1).step_by(2).collect();
-    assert_eq!(
-        ends,
-        [
-            "replay done",
-            "edit-and-replay done",
-            "discard done",
-            "discard done",
-            "replay stopped",
-            "replay done"
-        ]
-    );
-    browser.close().await;
-    scene.close().await;
-}
-
-#[tokio::test]
-#[ignore = "needs RabbitMQ and Chromium"]
 async fn markup_in_message_is_escaped_and_fits_phone() {
     let scene = Scene::new(&format!("{MARKUP} ?#%")).await;
     let browser = Browser::start().await;
@@ -213,97 +119,195 @@ async fn refuse(_: String, _: StepContext) -> Result<(), HandlerError> {
     Err(HandlerError::fatal(format!("refused {MARKUP}")))
 }
 
-#[tokio::test]
-#[ignore = "needs RabbitMQ, PostgreSQL and Chromium"]
-async fn console_retries_outbox_and_resolves_sagas() {
-    let database = PostgresDatabase::create().await;
-    let scene = Scene::new("stores").await;
-    let browser = Browser::start().await;
-    let pool = PgPool::connect(database.url()).await.unwrap();
-    let (outbox, sagas) = (SqlOutbox::new(pool.clone()), SqlSagaStore::new(pool.clone()));
-    outbox.create_table_if_absent().await.unwrap();
-    sagas.create_table_if_absent().await.unwrap();
-    let (publisher, mut transaction) =
-        (scene.mq.publisher::<u32>(MARKUP, MARKUP), pool.begin().await.unwrap());
-    for number in 0..53 {
-        let record = publisher.record(&number).id(format!("{MARKUP}{number}")).await.unwrap();
-        outbox.add(&mut transaction, &record).await.unwrap();
-    }
-    transaction.commit().await.unwrap();
-    let exhaust = sqlx::query("UPDATE acemq_outbox SET attempts = 10, last_error = $1");
-    exhaust.bind(MARKUP).execute(&pool).await.unwrap();
-    let saga = Saga::durable("booking", sagas).step("charge", charge).compensate_with(refuse);
-    let saga = saga.step("ship", refuse).build().unwrap();
-    for id in [MARKUP, "trip-2"] {
-        _ = saga.run(id, &MARKUP.to_owned()).await.unwrap();
-    }
-    let mut proxies =
-        [Proxy::in_front_of(&scene.url).await, Proxy::in_front_of(database.url()).await];
-    let mut command = scene.command(&[]);
-    command.env("ACEMQ_URL", proxies[0].url_for(&scene.url));
-    command.env("ACEMQ_DATABASE_URL", proxies[1].url_for(database.url()));
-    let mut console = Console::start(&mut command).await;
+mod soak {
+    use super::*;
 
-    sign_in(&browser, &console).await;
-    browser.sees("#outbox", "53 stuck; the oldest record is").await;
-    browser.sees("#sagas", MARKUP).await;
-    browser.sees("#dead-letters", "No dead letters").await;
-    browser.until(NO_MARKUP).await;
-    browser.click("Outbox").await;
-    browser.click("Next").await;
-    browser
-        .until(&format!("document.querySelectorAll('tbody tr').length == 3 && {NO_MARKUP}"))
-        .await;
-    browser.click("Retry…").await;
-    confirm(&browser, "Retry 1 outbox record").await;
-    assert_eq!(outbox.counts().await.unwrap().waiting, 1);
-    browser.click("Retry all…").await;
-    confirm(&browser, "Retry 52 outbox records").await;
-    browser.sees("main", "No stuck records").await;
-    assert_eq!(outbox.counts().await.unwrap().waiting, 53);
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ and Chromium"]
+    async fn keyboard_browse_replay_edit_discard_and_stop() {
+        let scene = Scene::new("shop").await;
+        let browser = Browser::start().await;
+        scene.fail((1..=900).map(letter)).await;
+        let console = scene.console(&[]).await;
 
-    let status = async |id| saga.instances().find(id).await.unwrap().unwrap().status;
-    browser.click("Sagas").await;
-    browser.click(&format!("booking/{MARKUP}")).await;
-    browser.sees("dd", &format!("refused {MARKUP}")).await;
-    browser.until(NO_MARKUP).await;
-    browser.fill("note", &format!("refunded {MARKUP}{ENTER}")).await;
-    confirm(&browser, "Mark 1 step as resolved").await;
-    browser.sees("dd", &format!("refunded {MARKUP}")).await;
-    assert_eq!(status(MARKUP).await, SagaStatus::Compensated);
+        // A deep link survives signing in.
+        browser.open(&console.url(&format!("{}?search=customer-77.", scene.page))).await;
+        browser.fill("token", &format!("{}{ENTER}", console.token)).await;
+        browser.sees("tbody", "o-77").await;
+        browser.until("document.querySelectorAll('tbody tr').length == 1").await;
+        browser.press("1").await;
+        browser.sees("#findings", "holds 900 messages").await;
+        browser.sees("#dead-letters", "order * timed out").await;
+        scene.mq.send_to_queue(&scene.queue, "live").await.unwrap();
+        browser.sees("#queues .chart + b", "1").await;
+        scene.mq.purge_queue(&scene.queue).await.unwrap();
 
-    // Someone else retries the compensation, and it fails again, between preview and confirmation.
-    browser.click("Sagas").await;
-    browser.click("booking/trip-2").await;
-    browser.click("Retry compensation…").await;
-    browser.sees("#confirm", "Retry 1 compensation").await;
-    _ = saga.instances().retry_compensation("trip-2", "charge").await.unwrap();
-    _ = saga.run("trip-2", &MARKUP.to_owned()).await.unwrap();
-    browser.click("Retry 1 compensation").await;
-    browser.sees("[role=alert]", "has changed since the preview").await;
-    assert_eq!(status("trip-2").await, SagaStatus::Unresolved);
-    browser.click("Back").await;
-    browser.click("Retry compensation…").await;
-    confirm(&browser, "Retry 1 compensation").await;
-    assert_eq!(status("trip-2").await, SagaStatus::Compensating);
-    browser.sees("main", "Undo its steps yourself").await;
-    browser.fill("note", &format!("refunded{ENTER}")).await;
-    confirm(&browser, "Abandon 1 instance").await;
-    assert_eq!(status("trip-2").await, SagaStatus::Compensated);
+        let background = "getComputedStyle(document.body).backgroundColor";
+        let before = browser.evaluate(background).await;
+        browser.press(&format!("tj{ENTER}")).await;
+        browser.sees("#snapshot", "Snapshot of 900 messages, taken").await;
+        assert_ne!(browser.evaluate(background).await, before, "the theme is switched and kept");
+        browser.press("n").await;
+        browser.sees("tbody tr:first-child", "o-850 ").await;
+        browser.press("p").await;
+        browser.sees("tbody tr:first-child", "o-900 ").await;
+        browser.press(&format!("/o-89{ENTER}")).await;
+        browser.sees("tbody tr:first-child", "o-899 ").await;
+        browser.press(&format!("jjjk{ENTER}")).await;
+        browser.sees("#body", "\"order\": 898").await;
 
-    browser.click("Overview").await;
-    for proxy in &mut proxies {
-        proxy.cut().await;
+        browser.click("Replay…").await;
+        confirm(&browser, "Replay 1 message").await;
+        browser.click("Failed ↓").await;
+        browser.click("o-1").await;
+        browser.click("Edit and replay…").await;
+        browser.fill("body", "{\"order\":").await;
+        browser.click("Preview replay").await;
+        browser.sees("[role=alert]", "JSON").await;
+        browser.fill("body", "{\n\"fixed\": \"é\"}").await;
+        browser.click("Preview replay").await;
+        confirm(&browser, "Replay 1 edited message").await;
+        let replayed = scene.messages(&scene.queue).await;
+        assert_eq!(replayed.iter().map(|it| it.id()).collect::<Vec<_>>(), ["o-898", "o-1"]);
+        assert_eq!(replayed[1].body(), "{\n\"fixed\": \"é\"}");
+
+        browser.click("order * timed out").await;
+        browser.click("Discard all matching…").await;
+        confirm(&browser, "Discard 300 messages").await;
+        browser.sees("main", "No matches").await;
+        scene.holds(&scene.dlq, 598).await;
+
+        browser.click("Clear").await;
+        browser.sees("tbody tr:first-child", "o-899 ").await;
+        browser.press("jxjjx").await;
+        browser.click("Discard selected…").await;
+        browser.sees("#samples", "o-895").await;
+        confirm(&browser, "Discard 2 messages").await;
+        browser.click("Replay all…").await;
+        browser.fill("rate", "1").await;
+        browser.click("Replay 596 messages").await;
+        browser.sees(".progress", "of 596").await;
+        eventually("one is replayed", PATIENCE, async || scene.ready(&scene.queue).await > 2).await;
+        browser.click("Stop").await;
+        browser.sees("#state", "stopped").await;
+        let rest = 598 - scene.ready(&scene.queue).await;
+        browser.click("Back").await;
+        browser.click("Replay all…").await;
+        confirm(&browser, &format!("Replay {rest} messages")).await;
+        browser.sees("main", "No dead letters").await;
+        scene.holds(&scene.queue, 598).await;
+        scene.holds(&scene.dlq, 0).await;
+
+        browser.click("Activity").await;
+        browser.sees("tbody", "Discard 300 messages").await;
+        let ends: Vec<_> = console.events().into_iter().skip(1).step_by(2).collect();
+        assert_eq!(
+            ends,
+            [
+                "replay done",
+                "edit-and-replay done",
+                "discard done",
+                "discard done",
+                "replay stopped",
+                "replay done"
+            ]
+        );
+        browser.close().await;
+        scene.close().await;
     }
-    browser.sees("#queues", "The broker is unavailable").await;
-    browser.sees("#outbox", "The database is unavailable").await;
-    for proxy in &mut proxies {
-        proxy.restore().await;
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ, PostgreSQL and Chromium"]
+    async fn console_retries_outbox_and_resolves_sagas() {
+        let database = PostgresDatabase::create().await;
+        let scene = Scene::new("stores").await;
+        let browser = Browser::start().await;
+        let pool = PgPool::connect(database.url()).await.unwrap();
+        let (outbox, sagas) = (SqlOutbox::new(pool.clone()), SqlSagaStore::new(pool.clone()));
+        outbox.create_table_if_absent().await.unwrap();
+        sagas.create_table_if_absent().await.unwrap();
+        let (publisher, mut transaction) =
+            (scene.mq.publisher::<u32>(MARKUP, MARKUP), pool.begin().await.unwrap());
+        for number in 0..53 {
+            let record = publisher.record(&number).id(format!("{MARKUP}{number}")).await.unwrap();
+            outbox.add(&mut transaction, &record).await.unwrap();
+        }
+        transaction.commit().await.unwrap();
+        let exhaust = sqlx::query("UPDATE acemq_outbox SET attempts = 10, last_error = $1");
+        exhaust.bind(MARKUP).execute(&pool).await.unwrap();
+        let saga = Saga::durable("booking", sagas).step("charge", charge).compensate_with(refuse);
+        let saga = saga.step("ship", refuse).build().unwrap();
+        for id in [MARKUP, "trip-2"] {
+            _ = saga.run(id, &MARKUP.to_owned()).await.unwrap();
+        }
+        let mut proxies =
+            [Proxy::in_front_of(&scene.url).await, Proxy::in_front_of(database.url()).await];
+        let mut command = scene.command(&[]);
+        command.env("ACEMQ_URL", proxies[0].url_for(&scene.url));
+        command.env("ACEMQ_DATABASE_URL", proxies[1].url_for(database.url()));
+        let mut console = Console::start(&mut command).await;
+
+        sign_in(&browser, &console).await;
+        browser.sees("#outbox", "53 stuck; the oldest record is").await;
+        browser.sees("#sagas", MARKUP).await;
+        browser.sees("#dead-letters", "No dead letters").await;
+        browser.until(NO_MARKUP).await;
+        browser.click("Outbox").await;
+        browser.click("Next").await;
+        browser
+            .until(&format!("document.querySelectorAll('tbody tr').length == 3 && {NO_MARKUP}"))
+            .await;
+        browser.click("Retry…").await;
+        confirm(&browser, "Retry 1 outbox record").await;
+        assert_eq!(outbox.counts().await.unwrap().waiting, 1);
+        browser.click("Retry all…").await;
+        confirm(&browser, "Retry 52 outbox records").await;
+        browser.sees("main", "No stuck records").await;
+        assert_eq!(outbox.counts().await.unwrap().waiting, 53);
+
+        let status = async |id| saga.instances().find(id).await.unwrap().unwrap().status;
+        browser.click("Sagas").await;
+        browser.click(&format!("booking/{MARKUP}")).await;
+        browser.sees("dd", &format!("refused {MARKUP}")).await;
+        browser.until(NO_MARKUP).await;
+        browser.fill("note", &format!("refunded {MARKUP}{ENTER}")).await;
+        confirm(&browser, "Mark 1 step as resolved").await;
+        browser.sees("dd", &format!("refunded {MARKUP}")).await;
+        assert_eq!(status(MARKUP).await, SagaStatus::Compensated);
+
+        // Someone else retries the compensation, and it fails again, between preview and confirmation.
+        browser.click("Sagas").await;
+        browser.click("booking/trip-2").await;
+        browser.click("Retry compensation…").await;
+        browser.sees("#confirm", "Retry 1 compensation").await;
+        _ = saga.instances().retry_compensation("trip-2", "charge").await.unwrap();
+        _ = saga.run("trip-2", &MARKUP.to_owned()).await.unwrap();
+        browser.click("Retry 1 compensation").await;
+        browser.sees("[role=alert]", "has changed since the preview").await;
+        assert_eq!(status("trip-2").await, SagaStatus::Unresolved);
+        browser.click("Back").await;
+        browser.click("Retry compensation…").await;
+        confirm(&browser, "Retry 1 compensation").await;
+        assert_eq!(status("trip-2").await, SagaStatus::Compensating);
+        browser.sees("main", "Undo its steps yourself").await;
+        browser.fill("note", &format!("refunded{ENTER}")).await;
+        confirm(&browser, "Abandon 1 instance").await;
+        assert_eq!(status("trip-2").await, SagaStatus::Compensated);
+
+        browser.click("Overview").await;
+        for proxy in &mut proxies {
+            proxy.cut().await;
+        }
+        browser.sees("#queues", "The broker is unavailable").await;
+        browser.sees("#outbox", "The database is unavailable").await;
+        for proxy in &mut proxies {
+            proxy.restore().await;
+        }
+        browser.sees("#queues", &scene.queue).await;
+        browser.sees("#outbox", "0 stuck").await;
+        console.kill();
+        browser.sees("#offline:not([hidden])", "does not respond").await;
+        browser.close().await;
+        scene.close().await;
     }
-    browser.sees("#queues", &scene.queue).await;
-    browser.sees("#outbox", "0 stuck").await;
-    console.kill();
-    browser.sees("#offline:not([hidden])", "does not respond").await;
-    browser.close().await;
-    scene.close().await;
 }

@@ -3,14 +3,12 @@
 mod dead_letters;
 mod doctor;
 mod incident;
-mod interrupted;
 mod keys;
-mod managed;
 mod ordering;
 mod pipelines;
-mod policies;
 mod previews;
 mod sagas;
+mod soak;
 mod workflow;
 
 use std::{process::Command, time::Duration};

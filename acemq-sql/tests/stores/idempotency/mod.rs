@@ -7,8 +7,8 @@ mod mariadb {
 
     #[path = "mysql_alone.rs"]
     mod alone;
-    #[path = "server.rs"]
-    mod server;
+    #[path = "slow.rs"]
+    mod slow;
     #[path = "suite/mod.rs"]
     mod suite;
 }
@@ -27,8 +27,8 @@ mod mysql {
 mod postgres {
     use crate::support::postgres as database;
 
-    #[path = "server.rs"]
-    mod server;
+    #[path = "slow.rs"]
+    mod slow;
     #[path = "suite/mod.rs"]
     mod suite;
 }

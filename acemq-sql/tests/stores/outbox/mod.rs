@@ -1,9 +1,7 @@
 //! Runs the outbox suite on every database.
 
-#[cfg(all(feature = "_mysql", feature = "_postgres"))]
-mod deployments;
-#[cfg(feature = "_postgres")]
-mod servers;
+mod slow;
+mod soak;
 mod startup;
 
 #[cfg(feature = "_mysql")]

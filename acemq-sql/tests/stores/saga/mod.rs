@@ -11,8 +11,8 @@ mod mariadb {
 
     #[path = "mysql_alone.rs"]
     mod alone;
-    #[path = "server.rs"]
-    mod server;
+    #[path = "slow.rs"]
+    mod slow;
     #[path = "suite/mod.rs"]
     pub(super) mod suite;
 }
@@ -37,8 +37,8 @@ mod postgres {
     const SNAPSHOT_ISOLATION: &str = "SET default_transaction_isolation = 'repeatable read'";
 
     mod planted_bugs;
-    #[path = "server.rs"]
-    mod server;
+    #[path = "slow.rs"]
+    mod slow;
     #[path = "suite/mod.rs"]
     mod suite;
 }

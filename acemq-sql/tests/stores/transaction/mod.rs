@@ -12,8 +12,10 @@ mod mariadb {
     /// A statement that commits.
     const COMMITS: &str = "CREATE TABLE made_by_a_handler (n INT)";
 
-    #[path = "server.rs"]
-    mod server;
+    #[path = "mariadb_alone.rs"]
+    mod alone;
+    #[path = "slow.rs"]
+    mod slow;
     #[path = "suite/mod.rs"]
     mod suite;
 }
@@ -33,8 +35,8 @@ mod postgres {
 
     #[path = "postgres_alone.rs"]
     mod alone;
-    #[path = "server.rs"]
-    mod server;
+    #[path = "slow.rs"]
+    mod slow;
     #[path = "subscription.rs"]
     mod subscription;
     #[path = "suite/mod.rs"]

@@ -109,55 +109,6 @@ async fn commit_errors_are_classified() {
     assert_eq!((consumer.counters().duplicates, consumer.counters().retried), (0, 0));
 }
 
-// promise: BX-7, BX-8
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs PostgreSQL"]
-async fn database_kill_uses_no_attempt_and_doubles_nothing() {
-    const ORDERS: u64 = 300;
-    let mut server = OwnPostgres::start().await;
-    let pool = PgPoolOptions::new()
-        .max_connections(6)
-        .acquire_timeout(Duration::from_secs(1))
-        .connect(&server.url())
-        .await
-        .unwrap();
-    let (store, outbox) = (Idempotency::new(pool.clone()), Outbox::new(pool.clone()));
-    store.create_table_if_absent().await.unwrap();
-    outbox.create_table_if_absent().await.unwrap();
-    sqlx::query("CREATE TABLE effects (id TEXT NOT NULL)").execute(&pool).await.unwrap();
-    let mq = acemq::connect(format!("memory://{}", unique("restart"))).await.unwrap();
-    mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
-    let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
-        take_effect(&mut transaction, &message).await?;
-        execute(&mut transaction, "SELECT pg_sleep(0.005)").await?;
-        Ok(transaction)
-    };
-    let consumer = mq.consumer::<String>("orders").concurrency(4);
-    let consumer = consumer.start_in_transaction(store, handler).await.unwrap();
-    for n in 0..ORDERS {
-        let id = format!("o-{n}");
-        mq.send_to_queue("orders", &*id).id(&*id).await.unwrap();
-    }
-    for part in 1..=2 {
-        let some = async || consumer.counters().acknowledged >= part * ORDERS / 4;
-        eventually("some are handled", SOON, some).await;
-        server.kill();
-        let waits = async || matches!(consumer.state(), ConsumerState::Waiting { .. });
-        eventually("it waits", SOON, waits).await;
-        server.restart().await;
-    }
-    settled(&consumer, ORDERS).await;
-    assert_eq!(consumer.state(), ConsumerState::Receiving);
-    let counters = consumer.counters();
-    assert_eq!((counters.retried, counters.dead_lettered, counters.rejected), (0, 0, 0));
-    let count = async |what: &'static str| -> i64 {
-        sqlx::query_scalar(what).fetch_one(&pool).await.unwrap()
-    };
-    assert_eq!(count("SELECT count(*) FROM effects").await, 300);
-    assert_eq!(count("SELECT count(DISTINCT id) FROM effects").await, 300);
-    assert_eq!(count("SELECT count(*) FROM acemq_idempotency").await, 300);
-}
-
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn timestamp_without_zone_works_in_any_session_zone() {
@@ -188,20 +139,6 @@ async fn timestamp_without_zone_works_in_any_session_zone() {
         store.commit(hold, transaction).await.unwrap();
         assert!(store.is_confirmed(key).await.unwrap());
     }
-}
-
-// promise: ID-25
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs PostgreSQL and PgBouncer"]
-async fn handler_timeout_cancels_statement_behind_pooler() {
-    let shop = Shop::open().await;
-    let settings = [
-        "pool_mode = transaction",
-        "default_pool_size = 3",
-        "ignore_startup_parameters = extra_float_digits",
-    ];
-    let pooler = PgBouncer::in_front_of(&shop.database.url(), &settings).await;
-    shop.assert_timeouts_stop_statements(sqlx::PgPool::connect(&pooler.url()).await.unwrap()).await;
 }
 
 // promise: ID-25
@@ -240,64 +177,6 @@ async fn transaction_without_a_timeout_uses_tcp_keepalive() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn duplicate_waits_for_synchronous_standby() {
-    let server = OwnPostgres::start().await;
-    let pool = PgPoolOptions::new().connect(&server.url()).await.unwrap();
-    let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(&pool).await.unwrap();
-    let store = Idempotency::new(pool.clone());
-    store.create_table_if_absent().await.unwrap();
-    run("ALTER SYSTEM SET synchronous_standby_names = 'down'").await;
-    run("SELECT pg_reload_conf()").await;
-    let wait_for_standby = async |commits: i64| {
-        let count = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-        let waiting = async || sqlx::query_scalar::<_, i64>(count).fetch_one(&pool).await.unwrap();
-        eventually("commits wait", SOON, async || waiting().await == commits).await;
-    };
-    // The setting takes effect some time after the reload.
-    let probe = async {
-        loop {
-            run("CREATE TABLE probe (); DROP TABLE probe").await;
-        }
-    };
-    tokio::select! { () = wait_for_standby(1) => {}, _ = probe => {} }
-    // As after a crash of the primary: visible, but not replicated.
-    run("SET LOCAL synchronous_commit = local; INSERT INTO acemq_idempotency \
-         SELECT unnest('{k, shared/a, shared/b, batch/a, batch/b}'::text[]), \
-         'CONFIRMED', NULL, now(), now() + INTERVAL '1 hour'")
-    .await;
-
-    let mut claim = std::pin::pin!(store.begin("k", MOMENT));
-    tokio::select! {
-        _ = &mut claim => panic!("the claim trusted a key that the standby lacks"),
-        () = wait_for_standby(2) => {}
-    }
-    let mq = acemq::connect(format!("memory://{}", unique("standby"))).await.unwrap();
-    let subscribe = mq.subscribe("shared", Router::new().on("shared", handle));
-    let shared = subscribe.in_shared_transaction(store.clone()).await.unwrap();
-    mq.declare_queue(&Queue::new("batch")).await.unwrap();
-    let batches = mq.consumer::<String>("batch").batch(2, SOON);
-    let batch = batches.start_in_transaction(store.clone(), async |_, tx| Ok(tx)).await.unwrap();
-    for consumer in [&shared, &batch] {
-        consumer.pause().await.unwrap();
-        for id in ["a", "b"] {
-            mq.send_to_queue(consumer.queue(), id).id(id).await.unwrap();
-        }
-        consumer.resume().await.unwrap();
-    }
-    wait_for_standby(4).await;
-    assert_eq!([&shared, &batch].map(|consumer| consumer.counters().acknowledged), [0, 0]);
-
-    run("ALTER SYSTEM RESET synchronous_standby_names").await;
-    run("SELECT pg_reload_conf()").await;
-    assert!(matches!(claim.await.unwrap(), TransactionClaim::AlreadyConfirmed));
-    for consumer in [&shared, &batch] {
-        settled(consumer, 2).await;
-        assert_eq!(consumer.counters().duplicates, 2);
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
 async fn purge_scans_no_live_keys() {
     let database = Database::create().await;
     database.idempotency().await;
@@ -313,37 +192,6 @@ async fn purge_scans_no_live_keys() {
     let is_reported = async || database.count(&format!("{table} AND n_tup_del = 3000")).await == 1;
     eventually("the statistics are reported", SOON, is_reported).await;
     assert_eq!(database.text("seq_tup_read", &format!("FROM {table}")).await.unwrap(), "0");
-}
-
-// promise: BX-14
-#[tokio::test]
-#[ignore = "needs PostgreSQL and PgBouncer"]
-async fn shared_transaction_behind_pooler_applies_once_and_leaves_no_cursor() {
-    let settings = [
-        "pool_mode = transaction",
-        "default_pool_size = 1",
-        "ignore_startup_parameters = extra_float_digits",
-    ];
-    for (orders, rejected, calls, effects) in [
-        ("a b", 0, "a b", "a b"),
-        ("a fail b", 1, "a fail a fail b", "a b"),
-        ("a commit b", 1, "a commit a commit b", "a b commit"),
-    ] {
-        let poolers = Mutex::new(Vec::new());
-        let start = async || {
-            let shop = Shop::open().await;
-            let pooler = PgBouncer::in_front_of(&shop.database.url(), &settings).await;
-            let pool = PgPoolOptions::new().connect(&pooler.url()).await.unwrap();
-            poolers.lock().unwrap().push((pooler, pool.clone()));
-            Sharing::on(shop, pool).await
-        };
-        let it = Sharing::in_time(start, orders, (2, rejected)).await;
-        let (_pooler, pool) = poolers.lock().unwrap().pop().unwrap();
-        assert_eq!(it.calls(), calls);
-        assert_eq!(it.effects().await, effects);
-        let cursors = sqlx::raw_sql("SELECT name FROM pg_cursors").fetch_all(&pool).await.unwrap();
-        assert_eq!(cursors.len(), 0);
-    }
 }
 
 #[tokio::test]
@@ -414,4 +262,164 @@ async fn cut_connection_inside_anyhow_error_uses_no_attempt_of_step() {
     let result = saga.build().unwrap().run("o-1", &()).await.unwrap();
     assert_eq!(result.completed(), ["pay"]);
     assert_eq!(shop.database.text("id", "FROM effects").await.unwrap(), "1");
+}
+
+mod slow {
+    use super::*;
+
+    // promise: BX-7, BX-8
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs PostgreSQL"]
+    async fn database_kill_uses_no_attempt_and_doubles_nothing() {
+        const ORDERS: u64 = 300;
+        let mut server = OwnPostgres::start().await;
+        let pool = PgPoolOptions::new()
+            .max_connections(6)
+            .acquire_timeout(Duration::from_secs(1))
+            .connect(&server.url())
+            .await
+            .unwrap();
+        let (store, outbox) = (Idempotency::new(pool.clone()), Outbox::new(pool.clone()));
+        store.create_table_if_absent().await.unwrap();
+        outbox.create_table_if_absent().await.unwrap();
+        sqlx::query("CREATE TABLE effects (id TEXT NOT NULL)").execute(&pool).await.unwrap();
+        let mq = acemq::connect(format!("memory://{}", unique("restart"))).await.unwrap();
+        mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+        let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
+            take_effect(&mut transaction, &message).await?;
+            execute(&mut transaction, "SELECT pg_sleep(0.005)").await?;
+            Ok(transaction)
+        };
+        let consumer = mq.consumer::<String>("orders").concurrency(4);
+        let consumer = consumer.start_in_transaction(store, handler).await.unwrap();
+        for n in 0..ORDERS {
+            let id = format!("o-{n}");
+            mq.send_to_queue("orders", &*id).id(&*id).await.unwrap();
+        }
+        for part in 1..=2 {
+            let some = async || consumer.counters().acknowledged >= part * ORDERS / 4;
+            eventually("some are handled", SOON, some).await;
+            server.kill();
+            let waits = async || matches!(consumer.state(), ConsumerState::Waiting { .. });
+            eventually("it waits", SOON, waits).await;
+            server.restart().await;
+        }
+        settled(&consumer, ORDERS).await;
+        assert_eq!(consumer.state(), ConsumerState::Receiving);
+        let counters = consumer.counters();
+        assert_eq!((counters.retried, counters.dead_lettered, counters.rejected), (0, 0, 0));
+        let count = async |what: &'static str| -> i64 {
+            sqlx::query_scalar(what).fetch_one(&pool).await.unwrap()
+        };
+        assert_eq!(count("SELECT count(*) FROM effects").await, 300);
+        assert_eq!(count("SELECT count(DISTINCT id) FROM effects").await, 300);
+        assert_eq!(count("SELECT count(*) FROM acemq_idempotency").await, 300);
+    }
+
+    // promise: ID-25
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs PostgreSQL and PgBouncer"]
+    async fn handler_timeout_cancels_statement_behind_pooler() {
+        let shop = Shop::open().await;
+        let settings = [
+            "pool_mode = transaction",
+            "default_pool_size = 3",
+            "ignore_startup_parameters = extra_float_digits",
+        ];
+        let pooler = PgBouncer::in_front_of(&shop.database.url(), &settings).await;
+        shop.assert_timeouts_stop_statements(sqlx::PgPool::connect(&pooler.url()).await.unwrap())
+            .await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
+    async fn duplicate_waits_for_synchronous_standby() {
+        let server = OwnPostgres::start().await;
+        let pool = PgPoolOptions::new().connect(&server.url()).await.unwrap();
+        let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(&pool).await.unwrap();
+        let store = Idempotency::new(pool.clone());
+        store.create_table_if_absent().await.unwrap();
+        run("ALTER SYSTEM SET synchronous_standby_names = 'down'").await;
+        run("SELECT pg_reload_conf()").await;
+        let wait_for_standby = async |commits: i64| {
+            let count = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+            let waiting =
+                async || sqlx::query_scalar::<_, i64>(count).fetch_one(&pool).await.unwrap();
+            eventually("commits wait", SOON, async || waiting().await == commits).await;
+        };
+        // The setting takes effect some time after the reload.
+        let probe = async {
+            loop {
+                run("CREATE TABLE probe (); DROP TABLE probe").await;
+            }
+        };
+        tokio::select! { () = wait_for_standby(1) => {}, _ = probe => {} }
+        // As after a crash of the primary: visible, but not replicated.
+        run("SET LOCAL synchronous_commit = local; INSERT INTO acemq_idempotency \
+             SELECT unnest('{k, shared/a, shared/b, batch/a, batch/b}'::text[]), \
+             'CONFIRMED', NULL, now(), now() + INTERVAL '1 hour'")
+        .await;
+
+        let mut claim = std::pin::pin!(store.begin("k", MOMENT));
+        tokio::select! {
+            _ = &mut claim => panic!("the claim trusted a key that the standby lacks"),
+            () = wait_for_standby(2) => {}
+        }
+        let mq = acemq::connect(format!("memory://{}", unique("standby"))).await.unwrap();
+        let subscribe = mq.subscribe("shared", Router::new().on("shared", handle));
+        let shared = subscribe.in_shared_transaction(store.clone()).await.unwrap();
+        mq.declare_queue(&Queue::new("batch")).await.unwrap();
+        let batches = mq.consumer::<String>("batch").batch(2, SOON);
+        let batch =
+            batches.start_in_transaction(store.clone(), async |_, tx| Ok(tx)).await.unwrap();
+        for consumer in [&shared, &batch] {
+            consumer.pause().await.unwrap();
+            for id in ["a", "b"] {
+                mq.send_to_queue(consumer.queue(), id).id(id).await.unwrap();
+            }
+            consumer.resume().await.unwrap();
+        }
+        wait_for_standby(4).await;
+        assert_eq!([&shared, &batch].map(|consumer| consumer.counters().acknowledged), [0, 0]);
+
+        run("ALTER SYSTEM RESET synchronous_standby_names").await;
+        run("SELECT pg_reload_conf()").await;
+        assert!(matches!(claim.await.unwrap(), TransactionClaim::AlreadyConfirmed));
+        for consumer in [&shared, &batch] {
+            settled(consumer, 2).await;
+            assert_eq!(consumer.counters().duplicates, 2);
+        }
+    }
+
+    // promise: BX-14
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL and PgBouncer"]
+    async fn shared_transaction_behind_pooler_applies_once_and_leaves_no_cursor() {
+        let settings = [
+            "pool_mode = transaction",
+            "default_pool_size = 1",
+            "ignore_startup_parameters = extra_float_digits",
+        ];
+        for (orders, rejected, calls, effects) in [
+            ("a b", 0, "a b", "a b"),
+            ("a fail b", 1, "a fail a fail b", "a b"),
+            ("a commit b", 1, "a commit a commit b", "a b commit"),
+        ] {
+            let poolers = Mutex::new(Vec::new());
+            let start = async || {
+                let shop = Shop::open().await;
+                let pooler = PgBouncer::in_front_of(&shop.database.url(), &settings).await;
+                let pool = PgPoolOptions::new().connect(&pooler.url()).await.unwrap();
+                poolers.lock().unwrap().push((pooler, pool.clone()));
+                Sharing::on(shop, pool).await
+            };
+            let it = Sharing::in_time(start, orders, (2, rejected)).await;
+            let (_pooler, pool) = poolers.lock().unwrap().pop().unwrap();
+            assert_eq!(it.calls(), calls);
+            assert_eq!(it.effects().await, effects);
+            let cursors =
+                sqlx::raw_sql("SELECT name FROM pg_cursors").fetch_all(&pool).await.unwrap();
+            assert_eq!(cursors.len(), 0);
+        }
+    }
 }

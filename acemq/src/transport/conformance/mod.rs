@@ -19,9 +19,9 @@ mod lengths;
 mod limits;
 mod properties;
 mod publishing;
-mod queue_expiry;
 mod routing;
 mod sharing;
+mod slow;
 mod strategies;
 
 use std::{

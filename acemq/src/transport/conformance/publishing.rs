@@ -18,9 +18,16 @@ conformance!(
     publish_to_deleted_exchange_is_not_found,
     oversized_publish_is_rejected_before_write,
     messages_arrive_in_publish_order,
-    returns_match_with_thousands_in_flight,
-    quorum_returns_match_with_thousands_in_flight,
 );
+
+mod slow {
+    use super::*;
+
+    conformance!(
+        returns_match_with_thousands_in_flight,
+        quorum_returns_match_with_thousands_in_flight
+    );
+}
 
 async fn non_mandatory_unroutable_publish_is_confirmed(fixture: Arc<Fixture>) {
     let nowhere = Outgoing { mandatory: false, ..message("", &testkit::unique("nowhere"), "") };

@@ -92,26 +92,30 @@ async fn connections(broker: &Node, name: &str) -> String {
     all.lines().filter(|line| line.contains(name)).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn client_has_two_named_connections_until_dropped() {
-    let broker = Node::managed(BrokerVersion::V3).await;
-    let shop = unique("shop");
-    for dropped in [false, true] {
-        let mq = acemq::connect(broker.url()).client_name(&*shop).await.unwrap();
-        let listed = connections(&broker, &shop).await;
-        assert_eq!(listed.matches("\"connection_name\"").count(), 2, "{listed}");
-        for name in [format!("{shop} (publishing)"), format!("{shop} (consuming)")] {
-            assert!(listed.contains(&name), "{name}: {listed}");
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn client_has_two_named_connections_until_dropped() {
+        let broker = Node::managed(BrokerVersion::V3).await;
+        let shop = unique("shop");
+        for dropped in [false, true] {
+            let mq = acemq::connect(broker.url()).client_name(&*shop).await.unwrap();
+            let listed = connections(&broker, &shop).await;
+            assert_eq!(listed.matches("\"connection_name\"").count(), 2, "{listed}");
+            for name in [format!("{shop} (publishing)"), format!("{shop} (consuming)")] {
+                assert!(listed.contains(&name), "{name}: {listed}");
+            }
+            if dropped {
+                drop(mq);
+            } else {
+                mq.close().await.unwrap();
+            }
+            eventually("no connection is left", SOON, async || {
+                connections(&broker, &shop).await.is_empty()
+            })
+            .await;
         }
-        if dropped {
-            drop(mq);
-        } else {
-            mq.close().await.unwrap();
-        }
-        eventually("no connection is left", SOON, async || {
-            connections(&broker, &shop).await.is_empty()
-        })
-        .await;
     }
 }

@@ -19,60 +19,6 @@ async fn wait_for(states: &mut StateWatch, wanted: impl FnMut(&ConnectionState) 
 
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
-async fn rotated_credentials_apply_on_reconnect() {
-    let broker = VirtualHost::create(BrokerVersion::V3).await;
-    let user = unique("ada");
-    broker.node().ctl(&["add_user", &user, "one:hush"]).await;
-    broker.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("login");
-    std::fs::write(&file, format!("{user}:one:hush\n")).unwrap();
-    let (log, _guard) = testkit::logs::of_this_thread();
-    let mq =
-        acemq::connect(broker.url()).credentials(CredentialsProvider::file(&file)).await.unwrap();
-    let mut states = mq.publishing();
-    let address = states.address().unwrap();
-    assert!(address.starts_with(&format!("amqp://{user}@")), "{address}");
-
-    broker.node().ctl(&["change_password", &user, "two hush"]).await;
-    broker.ctl(&["close_all_connections", "the password was changed"]).await;
-    wait_for(
-        &mut states,
-        |state| matches!(state, ConnectionState::Recovering { attempt, .. } if *attempt > 1),
-    )
-    .await;
-    let ConnectionState::Recovering { reason, .. } = states.current() else {
-        panic!("{:?}", states.current())
-    };
-    assert!(reason.contains("check the user and the password"), "{reason}");
-
-    std::fs::write(&file, format!("{user}:two hush")).unwrap();
-    wait_for(&mut states, |state| *state == ConnectionState::Connected).await;
-    mq.declare_queue(&acemq::Queue::new("orders")).await.unwrap();
-    mq.send_to_queue("orders", "o-1").await.unwrap();
-    mq.close().await.unwrap();
-    assert_eq!(log.lines_with(&["hush"]), Vec::<String>::new());
-}
-
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn password_may_contain_any_character() {
-    let broker = Node::managed(BrokerVersion::V3).await;
-    let at = broker.url().split_once('@').unwrap().1.to_owned();
-    let password = " p@ss/w:ö,rd?#%[]\"'&=+\\ ";
-    broker.ctl(&["add_user", "a b/c", password]).await;
-    broker.ctl(&["set_permissions", "a b/c", ".*", ".*", ".*"]).await;
-    let encoded: String = password.bytes().map(|byte| format!("%{byte:02x}")).collect();
-    let by_address = acemq::connect(format!("amqp://a%20b%2Fc:{encoded}@{at}"));
-    let by_provider =
-        acemq::connect(format!("amqp://{at}")).credentials(Credentials::new("a b/c", password));
-    for connect in [by_address, by_provider] {
-        connect.await.unwrap().close().await.unwrap();
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
 async fn failing_credentials_provider_is_retried() {
     let url = amqp_url();
     let mut proxy = Proxy::in_front_of(&url).await;
@@ -119,4 +65,64 @@ async fn hanging_credentials_provider_times_out() {
         .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout);
     assert!(error.to_string().contains("load credentials"), "{error}");
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn password_may_contain_any_character() {
+        let broker = Node::managed(BrokerVersion::V3).await;
+        let at = broker.url().split_once('@').unwrap().1.to_owned();
+        let password = " p@ss/w:ö,rd?#%[]\"'&=+\\ ";
+        broker.ctl(&["add_user", "a b/c", password]).await;
+        broker.ctl(&["set_permissions", "a b/c", ".*", ".*", ".*"]).await;
+        let encoded: String = password.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        let by_address = acemq::connect(format!("amqp://a%20b%2Fc:{encoded}@{at}"));
+        let by_provider =
+            acemq::connect(format!("amqp://{at}")).credentials(Credentials::new("a b/c", password));
+        for connect in [by_address, by_provider] {
+            connect.await.unwrap().close().await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn rotated_credentials_apply_on_reconnect() {
+        let broker = VirtualHost::create(BrokerVersion::V3).await;
+        let user = unique("ada");
+        broker.node().ctl(&["add_user", &user, "one:hush"]).await;
+        broker.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("login");
+        std::fs::write(&file, format!("{user}:one:hush\n")).unwrap();
+        let (log, _guard) = testkit::logs::of_this_thread();
+        let mq = acemq::connect(broker.url())
+            .credentials(CredentialsProvider::file(&file))
+            .await
+            .unwrap();
+        let mut states = mq.publishing();
+        let address = states.address().unwrap();
+        assert!(address.starts_with(&format!("amqp://{user}@")), "{address}");
+
+        broker.node().ctl(&["change_password", &user, "two hush"]).await;
+        broker.ctl(&["close_all_connections", "the password was changed"]).await;
+        wait_for(
+            &mut states,
+            |state| matches!(state, ConnectionState::Recovering { attempt, .. } if *attempt > 1),
+        )
+        .await;
+        let ConnectionState::Recovering { reason, .. } = states.current() else {
+            panic!("{:?}", states.current())
+        };
+        assert!(reason.contains("check the user and the password"), "{reason}");
+
+        std::fs::write(&file, format!("{user}:two hush")).unwrap();
+        wait_for(&mut states, |state| *state == ConnectionState::Connected).await;
+        mq.declare_queue(&acemq::Queue::new("orders")).await.unwrap();
+        mq.send_to_queue("orders", "o-1").await.unwrap();
+        mq.close().await.unwrap();
+        assert_eq!(log.lines_with(&["hush"]), Vec::<String>::new());
+    }
 }

@@ -274,20 +274,6 @@ async fn waits_for_its_permission(version: BrokerVersion) {
     fixture.mq.close().await.unwrap();
 }
 
-// promise: BX-9
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn revoked_permission_on_rabbitmq_3_recovers_on_grant() {
-    waits_for_its_permission(BrokerVersion::V3).await;
-}
-
-// promise: BX-9
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn revoked_permission_on_rabbitmq_4_recovers_on_grant() {
-    waits_for_its_permission(BrokerVersion::V4).await;
-}
-
 // A reconnect interrupts a backoff that would outlast the test.
 // promise: BX-9
 #[tokio::test(start_paused = true)]
@@ -308,4 +294,22 @@ async fn reconnect_cuts_consumer_backoff_short() {
     assert_eq!(next(&mut seen).await.payload(), "o-1");
     assert!(back.elapsed() < Duration::from_secs(1), "{:?}", back.elapsed());
     mq.close().await.unwrap();
+}
+
+mod slow {
+    use super::*;
+
+    // promise: BX-9
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn revoked_permission_on_rabbitmq_3_recovers_on_grant() {
+        waits_for_its_permission(BrokerVersion::V3).await;
+    }
+
+    // promise: BX-9
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn revoked_permission_on_rabbitmq_4_recovers_on_grant() {
+        waits_for_its_permission(BrokerVersion::V4).await;
+    }
 }

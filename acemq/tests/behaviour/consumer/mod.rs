@@ -1,18 +1,14 @@
 //! Consumers, on every broker.
 
-pub(crate) mod ack_timeout;
 mod batches;
 mod closing;
 mod coalescing;
 mod consuming;
-mod crashes;
 mod destination;
 #[cfg(feature = "encryption")]
 mod encrypted;
 mod faults;
 pub(crate) mod fixture;
-mod fleet;
-mod flow_control;
 #[cfg(all(feature = "toml", feature = "xml", feature = "yaml"))]
 mod formats;
 pub(crate) mod gate;
@@ -20,7 +16,6 @@ mod group;
 mod idempotency;
 mod interceptors;
 pub(crate) mod losses;
-mod many;
 mod mistakes;
 mod moved;
 mod nesting;
@@ -36,6 +31,7 @@ mod schemas;
 mod series;
 mod service;
 mod set_aside;
+mod slow;
 pub(crate) mod spy;
 mod stranded;
 mod telemetry;

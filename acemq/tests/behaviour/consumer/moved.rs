@@ -34,18 +34,6 @@ async fn add_virtual_host(node: &Node) -> (String, String) {
     (format!("{}/{name}", node.url()), name)
 }
 
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn message_that_rabbitmq_4_dead_letters_keeps_its_type() {
-    let node = Node::managed(BrokerVersion::V4).await;
-    let (url, _) = add_virtual_host(&node).await;
-    let expiring = BasicProperties::default().with_expiration("1".into());
-    publish_plain(&url, Queue::new("orders").classic().dead_letters(), "orders", expiring).await;
-    let fixture = Fixture::new(&Broker::rabbitmq(url)).await;
-    assert_eq!(destination(&fixture.take("orders.dlq").await), ORIGINAL);
-    fixture.mq.close().await.unwrap();
-}
-
 mod soak {
     use super::*;
 
@@ -110,5 +98,22 @@ mod soak {
         ] {
             assert_eq!(moved(&node, properties, true).await.envelope().message_type(), expected);
         }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn message_that_rabbitmq_4_dead_letters_keeps_its_type() {
+        let node = Node::managed(BrokerVersion::V4).await;
+        let (url, _) = add_virtual_host(&node).await;
+        let expiring = BasicProperties::default().with_expiration("1".into());
+        publish_plain(&url, Queue::new("orders").classic().dead_letters(), "orders", expiring)
+            .await;
+        let fixture = Fixture::new(&Broker::rabbitmq(url)).await;
+        assert_eq!(destination(&fixture.take("orders.dlq").await), ORIGINAL);
+        fixture.mq.close().await.unwrap();
     }
 }

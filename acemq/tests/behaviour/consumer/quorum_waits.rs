@@ -139,20 +139,6 @@ async fn assert_retries_survive_downtime(version: BrokerVersion) {
     mq.close().await.unwrap();
 }
 
-// promise: RT-1
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn retries_due_while_rabbitmq_3_is_down_arrive() {
-    assert_retries_survive_downtime(BrokerVersion::V3).await;
-}
-
-// promise: RT-1
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn retries_due_while_rabbitmq_4_is_down_arrive() {
-    assert_retries_survive_downtime(BrokerVersion::V4).await;
-}
-
 mod soak {
     use super::*;
 
@@ -177,5 +163,19 @@ mod soak {
             assert_eq!(&fixture.take("orders").await.payload()[..], b"\"retry\"");
             assert!(sent.elapsed().as_secs() >= 5, "{version:?}: {:?}", sent.elapsed());
         }
+    }
+
+    // promise: RT-1
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn retries_due_while_rabbitmq_3_is_down_arrive() {
+        assert_retries_survive_downtime(BrokerVersion::V3).await;
+    }
+
+    // promise: RT-1
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn retries_due_while_rabbitmq_4_is_down_arrive() {
+        assert_retries_survive_downtime(BrokerVersion::V4).await;
     }
 }

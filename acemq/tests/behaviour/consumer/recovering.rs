@@ -328,39 +328,43 @@ async fn prefetched_message_is_not_started_after_loss() {
     fixture.mq.close().await.unwrap();
 }
 
-// promise: RT-1
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn broker_restart_keeps_retry_delay() {
-    let mut server = OwnBroker::start().await;
-    let fixture = Fixture::new(&Broker::rabbitmq(server.url())).await;
-    // Longer than a slow restart, because retries that are due during one are lost. See
-    // docs/reference/failures.md.
-    let wait = Duration::from_secs(45);
-    let (record, mut seen) = recorder::<String>();
-    let handler = move |message: Message<String>| {
-        let fails = message.attempt() == 1;
-        let recorded = record(message);
-        async move {
-            recorded.await?;
-            if fails { Err(HandlerError::transient("not yet")) } else { Ok(()) }
-        }
-    };
-    let consumer = fixture
-        .mq
-        .consumer::<String>(&*fixture.queue)
-        .retry(RetryPolicy::fixed(2, wait).wait_in_broker_from(wait))
-        .start(handler)
-        .await
-        .unwrap();
-    fixture.send("o-1").await;
-    next(&mut seen).await;
-    eventually("it waits", SOON, async || consumer.counters().retried == 1).await;
-    let failed = tokio::time::Instant::now();
-    server.restart().await;
-    let again = timeout(Duration::from_secs(90), seen.recv()).await.unwrap().unwrap();
-    // The TTL starts when the broker receives the copy, shortly before its confirm arrives.
-    assert!(failed.elapsed() >= wait - Duration::from_secs(1), "after {:?}", failed.elapsed());
-    assert_eq!(again.attempt(), 2);
-    fixture.mq.close().await.unwrap();
+mod soak {
+    use super::*;
+
+    // promise: RT-1
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn broker_restart_keeps_retry_delay() {
+        let mut server = OwnBroker::start().await;
+        let fixture = Fixture::new(&Broker::rabbitmq(server.url())).await;
+        // Longer than a slow restart, because retries that are due during one are lost. See
+        // docs/reference/failures.md.
+        let wait = Duration::from_secs(45);
+        let (record, mut seen) = recorder::<String>();
+        let handler = move |message: Message<String>| {
+            let fails = message.attempt() == 1;
+            let recorded = record(message);
+            async move {
+                recorded.await?;
+                if fails { Err(HandlerError::transient("not yet")) } else { Ok(()) }
+            }
+        };
+        let consumer = fixture
+            .mq
+            .consumer::<String>(&*fixture.queue)
+            .retry(RetryPolicy::fixed(2, wait).wait_in_broker_from(wait))
+            .start(handler)
+            .await
+            .unwrap();
+        fixture.send("o-1").await;
+        next(&mut seen).await;
+        eventually("it waits", SOON, async || consumer.counters().retried == 1).await;
+        let failed = tokio::time::Instant::now();
+        server.restart().await;
+        let again = timeout(Duration::from_secs(90), seen.recv()).await.unwrap().unwrap();
+        // The TTL starts when the broker receives the copy, shortly before its confirm arrives.
+        assert!(failed.elapsed() >= wait - Duration::from_secs(1), "after {:?}", failed.elapsed());
+        assert_eq!(again.attempt(), 2);
+        fixture.mq.close().await.unwrap();
+    }
 }

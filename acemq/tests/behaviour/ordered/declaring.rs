@@ -137,12 +137,16 @@ async fn default_delivery_limit_skips_a_prefetch_of_messages() {
     broker.run(test).await;
 }
 
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn policy_lifts_delivery_limit_of_existing_queue() {
-    let host = testkit::VirtualHost::create(testkit::BrokerVersion::V4).await;
-    let mq = acemq::connect(host.url()).await.unwrap();
-    mq.declare_queue(&limited("orders")).await.unwrap();
-    host.ctl(&["set_policy", "orders", "^orders$", r#"{"delivery-limit":2147483647}"#]).await;
-    assert_eq!(handled_after_restarts(&mq, "orders").await, Vec::from_iter(0..30));
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn policy_lifts_delivery_limit_of_existing_queue() {
+        let host = testkit::VirtualHost::create(testkit::BrokerVersion::V4).await;
+        let mq = acemq::connect(host.url()).await.unwrap();
+        mq.declare_queue(&limited("orders")).await.unwrap();
+        host.ctl(&["set_policy", "orders", "^orders$", r#"{"delivery-limit":2147483647}"#]).await;
+        assert_eq!(handled_after_restarts(&mq, "orders").await, Vec::from_iter(0..30));
+    }
 }

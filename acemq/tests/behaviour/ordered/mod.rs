@@ -11,7 +11,7 @@ mod partitions_failing;
 mod pausing;
 mod replicas;
 mod retry_forever;
-mod spreading;
+mod slow;
 mod watching;
 
 use std::{

@@ -179,46 +179,6 @@ on_every_broker! {
         assert!(message.headers["x-acemq-type"].contains("order.placed"));
         tidy(&mq, &queue, None).await;
     }
-
-    // promise: RT-5
-    async fn return_matches_publish_with_thousands_in_flight(broker: Broker) {
-        let mq =
-            acemq::connect(&*broker.url).max_outstanding_publishes(3_000).await.unwrap();
-        for quorum in [false, true] {
-            let name = unique("orders");
-            let queue = if quorum { Queue::new(&*name) } else { Queue::new(&*name).classic() };
-            let exchange = exchange_with_queue(&mq, queue, &name).await;
-            let bound = mq.publisher::<u32>(&*exchange, "bound");
-            let nobody = mq.publisher::<u32>(&*exchange, "nobody");
-            let payloads: Vec<u32> = (0..3_000).collect();
-            // In the second half every id is shared by ten messages, some of them unroutable.
-            let id = |n: u32| if n < 1_500 { format!("m-{n}") } else { format!("m-{}", n / 10) };
-
-            let sends = payloads.iter().map(|n| {
-                let publisher = if n % 3 == 0 { &nobody } else { &bound };
-                publisher.send(n).id(id(*n)).into_future()
-            });
-            let results = join_all(sends).await;
-
-            for (n, result) in results.iter().enumerate() {
-                match result {
-                    Ok(_) => assert_ne!(n % 3, 0, "{n} reached no queue and was confirmed"),
-                    Err(error) => {
-                        assert_eq!(error.kind(), ErrorKind::Unroutable, "{error}");
-                        assert_eq!(n % 3, 0, "{n} is in the queue: {error}");
-                        assert_eq!(error.message_id(), Some(&*id(u32::try_from(n).unwrap())));
-                    }
-                }
-            }
-            let arrived: HashSet<Vec<u8>> =
-                take(&broker, &name).await.into_iter().map(|message| message.body).collect();
-            let wanted = payloads.iter().filter(|n| *n % 3 != 0);
-            assert_eq!(arrived, wanted.map(|n| n.to_string().into_bytes()).collect());
-            mq.delete_queue(&name).await.unwrap();
-            mq.delete_exchange(&exchange).await.unwrap();
-        }
-        mq.close().await.unwrap();
-    }
 }
 
 #[tokio::test]
@@ -259,4 +219,50 @@ async fn encode_error_names_message() {
     assert_eq!(error.kind(), ErrorKind::Encode);
     assert_eq!(error.message_id(), Some("m-1"));
     assert_eq!(error.routing_key(), Some("orders"));
+}
+
+mod soak {
+    use super::*;
+
+    on_every_broker! {
+        // promise: RT-5
+        async fn return_matches_publish_with_thousands_in_flight(broker: Broker) {
+            let mq =
+                acemq::connect(&*broker.url).max_outstanding_publishes(3_000).await.unwrap();
+            for quorum in [false, true] {
+                let name = unique("orders");
+                let queue = if quorum { Queue::new(&*name) } else { Queue::new(&*name).classic() };
+                let exchange = exchange_with_queue(&mq, queue, &name).await;
+                let bound = mq.publisher::<u32>(&*exchange, "bound");
+                let nobody = mq.publisher::<u32>(&*exchange, "nobody");
+                let payloads: Vec<u32> = (0..3_000).collect();
+                // In the second half every id is shared by ten messages, some of them unroutable.
+                let id = |n: u32| if n < 1_500 { format!("m-{n}") } else { format!("m-{}", n / 10) };
+
+                let sends = payloads.iter().map(|n| {
+                    let publisher = if n % 3 == 0 { &nobody } else { &bound };
+                    publisher.send(n).id(id(*n)).into_future()
+                });
+                let results = join_all(sends).await;
+
+                for (n, result) in results.iter().enumerate() {
+                    match result {
+                        Ok(_) => assert_ne!(n % 3, 0, "{n} reached no queue and was confirmed"),
+                        Err(error) => {
+                            assert_eq!(error.kind(), ErrorKind::Unroutable, "{error}");
+                            assert_eq!(n % 3, 0, "{n} is in the queue: {error}");
+                            assert_eq!(error.message_id(), Some(&*id(u32::try_from(n).unwrap())));
+                        }
+                    }
+                }
+                let arrived: HashSet<Vec<u8>> =
+                    take(&broker, &name).await.into_iter().map(|message| message.body).collect();
+                let wanted = payloads.iter().filter(|n| *n % 3 != 0);
+                assert_eq!(arrived, wanted.map(|n| n.to_string().into_bytes()).collect());
+                mq.delete_queue(&name).await.unwrap();
+                mq.delete_exchange(&exchange).await.unwrap();
+            }
+            mq.close().await.unwrap();
+        }
+    }
 }

@@ -1,13 +1,10 @@
 //! Replaying and peeking at dead letters, on every broker.
 
-mod acks;
-mod complete;
 mod faults;
 mod foreign;
-mod looking;
 mod moving;
 mod quorum;
-mod saving;
+mod slow;
 mod targets;
 
 use acemq::{Client, HandlerError, Message};

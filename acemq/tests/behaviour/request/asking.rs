@@ -349,40 +349,6 @@ on_every_broker! {
         fixture.mq.close().await.unwrap();
     }
 
-    async fn ten_thousand_requests_in_flight_are_answered(broker: Broker) {
-        const REQUESTS: usize = 10_000;
-        let fixture = Fixture::new(&broker).await;
-        let requester = fixture.requester().await;
-        let requests = fixture.requests(&requester);
-        let asking = try_join_all((0..REQUESTS).map(|number| {
-            let requests = requests.clone();
-            async move { requests.request(&format!("r-{number}")).await }
-        }));
-        let answering = async {
-            eventually("all are in flight", SOON, async || {
-                let waiting = requester.counters().in_flight == REQUESTS as u64;
-                waiting && fixture.ready(&fixture.queue).await == REQUESTS as u64
-            })
-            .await;
-            fixture
-                .mq
-                .consumer::<String>(&*fixture.queue)
-                .prefetch(200)
-                .concurrency(200)
-                .respond(shout)
-                .await
-                .unwrap()
-        };
-        let (asked, responder) = tokio::join!(asking, answering);
-        let wrong = asked.unwrap().into_iter().enumerate();
-        let wrong = wrong.filter(|(number, reply)| *reply != format!("R-{number}"));
-        assert_eq!(wrong.count(), 0);
-        let counters = requester.counters();
-        assert_eq!((counters.answered, counters.in_flight), (REQUESTS as u64, 0));
-        assert_eq!(responder.counters().answered, REQUESTS as u64);
-        fixture.mq.close().await.unwrap();
-    }
-
     async fn caller_waits_through_responder_retries(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let runs = Arc::new(AtomicU64::new(0));
@@ -466,4 +432,44 @@ async fn request_accepts_duration_max_timeout() {
     let (requests, question) = (fixture.requests(&requester), "a".to_owned());
     assert_eq!(requests.request(&question).await.unwrap(), "A");
     assert_eq!(requests.request(&question).timeout(Duration::MAX).await.unwrap(), "A");
+}
+
+mod soak {
+    use super::*;
+
+    on_every_broker! {
+        async fn ten_thousand_requests_in_flight_are_answered(broker: Broker) {
+            const REQUESTS: usize = 10_000;
+            let fixture = Fixture::new(&broker).await;
+            let requester = fixture.requester().await;
+            let requests = fixture.requests(&requester);
+            let asking = try_join_all((0..REQUESTS).map(|number| {
+                let requests = requests.clone();
+                async move { requests.request(&format!("r-{number}")).await }
+            }));
+            let answering = async {
+                eventually("all are in flight", SOON, async || {
+                    let waiting = requester.counters().in_flight == REQUESTS as u64;
+                    waiting && fixture.ready(&fixture.queue).await == REQUESTS as u64
+                })
+                .await;
+                fixture
+                    .mq
+                    .consumer::<String>(&*fixture.queue)
+                    .prefetch(200)
+                    .concurrency(200)
+                    .respond(shout)
+                    .await
+                    .unwrap()
+            };
+            let (asked, responder) = tokio::join!(asking, answering);
+            let wrong = asked.unwrap().into_iter().enumerate();
+            let wrong = wrong.filter(|(number, reply)| *reply != format!("R-{number}"));
+            assert_eq!(wrong.count(), 0);
+            let counters = requester.counters();
+            assert_eq!((counters.answered, counters.in_flight), (REQUESTS as u64, 0));
+            assert_eq!(responder.counters().answered, REQUESTS as u64);
+            fixture.mq.close().await.unwrap();
+        }
+    }
 }

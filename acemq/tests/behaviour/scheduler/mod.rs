@@ -4,11 +4,8 @@
 //! test's message. Tests therefore assert who moved a message, and how often, only on the memory
 //! broker.
 
-mod delivering;
-mod durability;
 mod fixture;
 mod metrics;
 mod refusing;
 mod setup;
-mod time;
-mod undelivered;
+mod slow;

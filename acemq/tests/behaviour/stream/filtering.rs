@@ -94,17 +94,21 @@ async fn made_anew(broker: Broker) {
     far.log.mq.close().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn filter_is_rejected_on_broker_without_support() {
-    let broker = Broker::rabbitmq(testkit::amqp_url());
-    broker.run(refuses_filters).await;
-}
-
 async fn refuses_filters(broker: Broker) {
     let log = Log::new(&broker).await;
     let error = log.reader().filter("eu").start(|_: Message<u64>| done()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
     assert!(error.to_string().contains("3.13"), "{error}");
     log.mq.close().await.unwrap();
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn filter_is_rejected_on_broker_without_support() {
+        let broker = Broker::rabbitmq(testkit::amqp_url());
+        broker.run(refuses_filters).await;
+    }
 }

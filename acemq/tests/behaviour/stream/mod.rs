@@ -4,11 +4,10 @@ mod checkpoints;
 mod declaring;
 mod failing;
 mod filtering;
-mod losses;
 mod positions;
 mod reading;
-mod recovering;
 mod refusing;
+mod slow;
 mod telemetry;
 
 use std::time::Duration;

@@ -85,34 +85,6 @@ async fn skip_offsets(host: &VirtualHost, stream: &str, count: u64) {
     host.node().ctl(&["eval", &code]).await;
 }
 
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn gap_without_retention_is_reported_on_rabbitmq_4() {
-    let host = VirtualHost::create(BrokerVersion::V4).await;
-    let (logged, _guard) = testkit::logs::of_this_thread();
-    let log = Log::new(&Broker::rabbitmq(host.url())).await;
-    let (record, mut seen) = recorder();
-    let consumer = log.reader().from(StreamOffset::First).start(record).await.unwrap();
-    let mut offset_after = async |skipped: u64| {
-        skip_offsets(&host, &log.stream, skipped).await;
-        log.write(0..1).await;
-        next(&mut seen).await.stream_offset().unwrap()
-    };
-
-    // The broker also uses a single offset whenever it starts a segment file.
-    assert_eq!([offset_after(0).await, offset_after(1).await], [0, 2]);
-    assert_eq!((consumer.gap(), log.mq.health().await.status), (None, HealthStatus::Up));
-
-    assert_eq!(offset_after(3).await, 6);
-    assert!(matches!(consumer.gap(), Some(StreamGap { expected: 3, oldest: 6, .. })));
-    assert_eq!(consumer.counters().gaps, 1);
-    assert_eq!(logged.lines_with(&["WARN", "offsets 3 to 5"]).len(), 1, "{logged:?}");
-    let health = log.mq.health().await;
-    assert_eq!(health.status, HealthStatus::Degraded);
-    assert!(health.to_string().contains("offsets 3 to 5"), "{health}");
-    log.mq.close().await.unwrap();
-}
-
 /// Makes the newest chunk uncommitted until the next write, as it is while a follower stalls.
 async fn uncommit_last_chunk(host: &VirtualHost, stream: &str) {
     let code = format!(
@@ -124,29 +96,61 @@ async fn uncommit_last_chunk(host: &VirtualHost, stream: &str) {
     host.node().ctl(&["eval", &code]).await;
 }
 
-// promise: BX-9
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn stream_with_uncommitted_end_is_not_taken_for_empty_on_rabbitmq_4() {
-    let host = VirtualHost::create(BrokerVersion::V4).await;
-    let log = Log::new(&Broker::rabbitmq(host.url())).await;
-    log.write(0..300).await;
-    log.write(300..301).await;
-    uncommit_last_chunk(&host, &log.stream).await;
-    let checkpoints = MemoryStreamCheckpoints::new();
-    let impatient = acemq::connect(host.url()).connect_timeout(Duration::from_secs(2));
-    let impatient = impatient.await.unwrap();
-    let start = |from| {
-        let reader = impatient.stream_consumer::<u64>(&*log.stream).from(from);
-        reader.reader("mail").checkpoint(checkpoints.clone()).start(async |_| Ok(()))
-    };
-    let (next, last) = tokio::join!(start(StreamOffset::Next), start(StreamOffset::Last));
-    assert_eq!(checkpoints.load(&log.stream, "mail").await.unwrap(), None);
-    for error in [next.unwrap_err(), last.unwrap_err()] {
-        assert!(error.kind() == ErrorKind::Timeout && error.is_transient(), "{error}");
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn gap_without_retention_is_reported_on_rabbitmq_4() {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        let (logged, _guard) = testkit::logs::of_this_thread();
+        let log = Log::new(&Broker::rabbitmq(host.url())).await;
+        let (record, mut seen) = recorder();
+        let consumer = log.reader().from(StreamOffset::First).start(record).await.unwrap();
+        let mut offset_after = async |skipped: u64| {
+            skip_offsets(&host, &log.stream, skipped).await;
+            log.write(0..1).await;
+            next(&mut seen).await.stream_offset().unwrap()
+        };
+
+        // The broker also uses a single offset whenever it starts a segment file.
+        assert_eq!([offset_after(0).await, offset_after(1).await], [0, 2]);
+        assert_eq!((consumer.gap(), log.mq.health().await.status), (None, HealthStatus::Up));
+
+        assert_eq!(offset_after(3).await, 6);
+        assert!(matches!(consumer.gap(), Some(StreamGap { expected: 3, oldest: 6, .. })));
+        assert_eq!(consumer.counters().gaps, 1);
+        assert_eq!(logged.lines_with(&["WARN", "offsets 3 to 5"]).len(), 1, "{logged:?}");
+        let health = log.mq.health().await;
+        assert_eq!(health.status, HealthStatus::Degraded);
+        assert!(health.to_string().contains("offsets 3 to 5"), "{health}");
+        log.mq.close().await.unwrap();
     }
 
-    log.write(301..302).await;
-    let _consumer = start(StreamOffset::Next).await.unwrap();
-    assert_eq!(checkpoints.load(&log.stream, "mail").await.unwrap(), Some(302));
+    // promise: BX-9
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn stream_with_uncommitted_end_is_not_taken_for_empty_on_rabbitmq_4() {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        let log = Log::new(&Broker::rabbitmq(host.url())).await;
+        log.write(0..300).await;
+        log.write(300..301).await;
+        uncommit_last_chunk(&host, &log.stream).await;
+        let checkpoints = MemoryStreamCheckpoints::new();
+        let impatient = acemq::connect(host.url()).connect_timeout(Duration::from_secs(2));
+        let impatient = impatient.await.unwrap();
+        let start = |from| {
+            let reader = impatient.stream_consumer::<u64>(&*log.stream).from(from);
+            reader.reader("mail").checkpoint(checkpoints.clone()).start(async |_| Ok(()))
+        };
+        let (next, last) = tokio::join!(start(StreamOffset::Next), start(StreamOffset::Last));
+        assert_eq!(checkpoints.load(&log.stream, "mail").await.unwrap(), None);
+        for error in [next.unwrap_err(), last.unwrap_err()] {
+            assert!(error.kind() == ErrorKind::Timeout && error.is_transient(), "{error}");
+        }
+
+        log.write(301..302).await;
+        let _consumer = start(StreamOffset::Next).await.unwrap();
+        assert_eq!(checkpoints.load(&log.stream, "mail").await.unwrap(), Some(302));
+    }
 }

@@ -7,10 +7,10 @@ mod failing_key;
 mod marked_errors;
 mod outages;
 mod partitions;
-mod rights;
 mod rivals;
 mod scaling;
 mod sharing;
+mod slow;
 mod temporary;
 mod wrapped_store;
 

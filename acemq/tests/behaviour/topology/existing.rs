@@ -53,43 +53,6 @@ on_every_broker! {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn quorum_default_type_keeps_classic_queues_and_dlq() {
-    let server = VirtualHost::create(BrokerVersion::V4).await;
-    let mq = acemq::connect(server.url()).await.unwrap();
-    let before = Queue::new("before").classic().dead_letters();
-    mq.declare_queue(&before).await.unwrap();
-    mq.scheduler().await.unwrap().close().await.unwrap();
-    server
-        .node()
-        .ctl(&["update_vhost_metadata", server.name(), "--default-queue-type", "quorum"])
-        .await;
-    server.ctl(&["set_policy", "limit", ".*", r#"{"delivery-limit":2}"#]).await;
-    mq.scheduler().await.unwrap().close().await.unwrap();
-
-    for (queue, hazard) in [
-        (before, None),
-        (Queue::new("after").classic().dead_letters(), None),
-        (Queue::new("shared").untyped().untyped_dead_letters(), Some(PeekHazard::Quorum)),
-        (Queue::new("replicated").quorum_dead_letters(), Some(PeekHazard::Quorum)),
-    ] {
-        let name = mq.declare_queue(&queue).await.unwrap().name;
-        start_consumer(&mq, &name).await.unwrap();
-        let dlq = format!("{name}.dlq");
-        for queue in [&name, &dlq] {
-            assert_eq!(mq.peek(queue).hazard().await.unwrap(), hazard, "{queue}");
-        }
-        mq.send_to_queue(&dlq, &1).await.unwrap();
-        for _ in 0..23 {
-            assert_eq!(mq.peek(&*dlq).messages().await.unwrap().len(), 1, "{dlq}");
-        }
-    }
-    // Release 0.1.0 declared `classic()` queues without a type.
-    mq.declare_queue(&Queue::new("shared").classic().dead_letters()).await.unwrap();
-    mq.close().await.unwrap();
-}
-
 #[tokio::test]
 async fn sub_millisecond_ttl_rounds_up() {
     let mq = Broker::memory().client().await;
@@ -112,4 +75,45 @@ async fn consumer_without_its_queue_recreates_nothing() {
     }
     tokio::time::sleep(MINUTE).await;
     assert_eq!(broker.queues().len(), 0);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs RabbitMQ"]
+    async fn quorum_default_type_keeps_classic_queues_and_dlq() {
+        let server = VirtualHost::create(BrokerVersion::V4).await;
+        let mq = acemq::connect(server.url()).await.unwrap();
+        let before = Queue::new("before").classic().dead_letters();
+        mq.declare_queue(&before).await.unwrap();
+        mq.scheduler().await.unwrap().close().await.unwrap();
+        server
+            .node()
+            .ctl(&["update_vhost_metadata", server.name(), "--default-queue-type", "quorum"])
+            .await;
+        server.ctl(&["set_policy", "limit", ".*", r#"{"delivery-limit":2}"#]).await;
+        mq.scheduler().await.unwrap().close().await.unwrap();
+
+        for (queue, hazard) in [
+            (before, None),
+            (Queue::new("after").classic().dead_letters(), None),
+            (Queue::new("shared").untyped().untyped_dead_letters(), Some(PeekHazard::Quorum)),
+            (Queue::new("replicated").quorum_dead_letters(), Some(PeekHazard::Quorum)),
+        ] {
+            let name = mq.declare_queue(&queue).await.unwrap().name;
+            start_consumer(&mq, &name).await.unwrap();
+            let dlq = format!("{name}.dlq");
+            for queue in [&name, &dlq] {
+                assert_eq!(mq.peek(queue).hazard().await.unwrap(), hazard, "{queue}");
+            }
+            mq.send_to_queue(&dlq, &1).await.unwrap();
+            for _ in 0..23 {
+                assert_eq!(mq.peek(&*dlq).messages().await.unwrap().len(), 1, "{dlq}");
+            }
+        }
+        // Release 0.1.0 declared `classic()` queues without a type.
+        mq.declare_queue(&Queue::new("shared").classic().dead_letters()).await.unwrap();
+        mq.close().await.unwrap();
+    }
 }

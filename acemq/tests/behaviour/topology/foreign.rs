@@ -94,39 +94,45 @@ async fn consistent_hash_spreads_keys_on_rabbitmq_3_and_4() {
     }
 }
 
-/// A running client moves to a broker with the default of RabbitMQ 4.3.
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn transient_queue_on_broker_without_support_stops_no_other_consumer() {
-    let setting = "deprecated_features.permit.transient_nonexcl_queues";
-    let config = format!("{setting} = false");
-    let options = BrokerOptions { version: BrokerVersion::V4, config, ..BrokerOptions::default() };
-    let (old, new) = tokio::join!(OwnBroker::start(), OwnBroker::start_with(options));
-    let other = acemq::connect(new.url()).await.unwrap();
-    other.declare_queue(&Queue::new("orders").classic()).await.unwrap();
-    let mut proxy = Proxy::in_front_of(&old.url()).await;
-    let mq = acemq::connect(proxy.url_for(&old.url())).await.unwrap();
-    let topology = Topology::from(Queue::new("jobs").transient());
-    mq.declare(&topology.queue(Queue::new("orders").classic())).await.unwrap();
-    let (record, mut seen) = recorder::<u32>();
-    let _jobs = mq.consumer("jobs").start(record.clone()).await.unwrap();
-    let _orders = mq.consumer("orders").start(record).await.unwrap();
+mod slow {
+    use super::*;
 
-    proxy.cut().await;
-    proxy.redirect(&new.url());
-    proxy.restore().await;
+    /// A running client moves to a broker with the default of RabbitMQ 4.3.
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn transient_queue_on_broker_without_support_stops_no_other_consumer() {
+        let setting = "deprecated_features.permit.transient_nonexcl_queues";
+        let config = format!("{setting} = false");
+        let options =
+            BrokerOptions { version: BrokerVersion::V4, config, ..BrokerOptions::default() };
+        let (old, new) = tokio::join!(OwnBroker::start(), OwnBroker::start_with(options));
+        let other = acemq::connect(new.url()).await.unwrap();
+        other.declare_queue(&Queue::new("orders").classic()).await.unwrap();
+        let mut proxy = Proxy::in_front_of(&old.url()).await;
+        let mq = acemq::connect(proxy.url_for(&old.url())).await.unwrap();
+        let topology = Topology::from(Queue::new("jobs").transient());
+        mq.declare(&topology.queue(Queue::new("orders").classic())).await.unwrap();
+        let (record, mut seen) = recorder::<u32>();
+        let _jobs = mq.consumer("jobs").start(record.clone()).await.unwrap();
+        let _orders = mq.consumer("orders").start(record).await.unwrap();
 
-    let error = other.declare_queue(&Queue::new("more").transient()).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
-    assert!(error.to_string().contains(setting), "{error}");
-    other.send_to_queue("orders", &7).await.unwrap();
-    assert_eq!(*next(&mut seen).await.payload(), 7);
-    let health = mq.health().await;
-    assert!(format!("{health:?}").contains("remove `transient()`"), "{health:?}");
+        proxy.cut().await;
+        proxy.redirect(&new.url());
+        proxy.restore().await;
 
-    // A new release declares the queue as durable.
-    let durable = Queue::new("jobs").classic();
-    eventually("it is declared", SOON, async || other.declare_queue(&durable).await.is_ok()).await;
-    eventually("all are up", SOON, async || mq.health().await.status == HealthStatus::Up).await;
-    mq.close().await.unwrap();
+        let error = other.declare_queue(&Queue::new("more").transient()).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
+        assert!(error.to_string().contains(setting), "{error}");
+        other.send_to_queue("orders", &7).await.unwrap();
+        assert_eq!(*next(&mut seen).await.payload(), 7);
+        let health = mq.health().await;
+        assert!(format!("{health:?}").contains("remove `transient()`"), "{health:?}");
+
+        // A new release declares the queue as durable.
+        let durable = Queue::new("jobs").classic();
+        eventually("it is declared", SOON, async || other.declare_queue(&durable).await.is_ok())
+            .await;
+        eventually("all are up", SOON, async || mq.health().await.status == HealthStatus::Up).await;
+        mq.close().await.unwrap();
+    }
 }

@@ -155,24 +155,28 @@ on_every_rabbitmq! {
     }
 }
 
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn validate_works_without_configure_permission() {
-    let broker = testkit::VirtualHost::create(testkit::BrokerVersion::V3).await;
-    let admin = acemq::connect(broker.url()).await.unwrap();
-    let topology =
-        Topology::new().exchange(Exchange::topic("orders")).queue(Queue::new("orders.new"));
-    admin.apply(&topology).await.unwrap();
-    let at = broker.url().split_once('@').unwrap().1.to_owned();
-    let user = broker.node().add_user().await;
-    broker.ctl(&["set_permissions", &user, "^$", ".*", ".*"]).await;
-    let service = acemq::connect(format!("amqp://{user}:secret@{at}")).await.unwrap();
-    service.validate(&topology).await.unwrap();
-    let plan = service.plan(&topology).await.unwrap();
-    assert!(matches!(status(&plan, "orders.new"), PlannedStatus::Unknown { exists: true, .. }));
-    let more = topology.queue(Queue::new("orders.old"));
-    let error = service.validate(&more).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
-    service.close().await.unwrap();
-    admin.close().await.unwrap();
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn validate_works_without_configure_permission() {
+        let broker = testkit::VirtualHost::create(testkit::BrokerVersion::V3).await;
+        let admin = acemq::connect(broker.url()).await.unwrap();
+        let topology =
+            Topology::new().exchange(Exchange::topic("orders")).queue(Queue::new("orders.new"));
+        admin.apply(&topology).await.unwrap();
+        let at = broker.url().split_once('@').unwrap().1.to_owned();
+        let user = broker.node().add_user().await;
+        broker.ctl(&["set_permissions", &user, "^$", ".*", ".*"]).await;
+        let service = acemq::connect(format!("amqp://{user}:secret@{at}")).await.unwrap();
+        service.validate(&topology).await.unwrap();
+        let plan = service.plan(&topology).await.unwrap();
+        assert!(matches!(status(&plan, "orders.new"), PlannedStatus::Unknown { exists: true, .. }));
+        let more = topology.queue(Queue::new("orders.old"));
+        let error = service.validate(&more).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
+        service.close().await.unwrap();
+        admin.close().await.unwrap();
+    }
 }

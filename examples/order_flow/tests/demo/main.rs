@@ -76,38 +76,48 @@ fn main_job_runs_embedded_without_arguments() {
     assert!(table.contains("none was lost") && table.ends_with("tutorial.md.\n"), "{table}");
 }
 
-#[test]
-#[ignore = "slow"]
-fn count_beyond_input_file_wraps_around() {
-    let numbers = numbers(&order_flow(&["--json", "--count", "1500"]));
-    assert_eq!(number(&numbers, "placed") + number(&numbers, "rolled_back"), 1_500);
-    assert_eq!(numbers["wrong"], Value::Array(Vec::new()));
-}
+mod slow {
+    use super::*;
 
-#[cfg(feature = "servers")]
-#[test]
-fn invalid_input_exits_1_with_reason() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let broken = folder.path().join("broken.jsonl");
-    std::fs::write(&broken, "\n{\"id\": 7}\n").expect("write a file");
-    let broken = broken.to_str().expect("a name in UTF-8");
-    let cases: [(&[&str], &str); 10] = [
-        (&["--orders", "/nowhere/orders.jsonl"], "open /nowhere/orders.jsonl"),
-        (&["--orders", broken], "read line 2 of"),
-        (&["--orders", "/dev/null", "--count", "3"], "/dev/null holds no order"),
-        (&["--database", "db2://localhost/shop"], "postgres://, mysql:// or sqlite://"),
-        (&["--database", "sqlite:///nowhere/shop.db"], "open the database"),
-        (&["--database", "postgres://me:secret@127.0.0.1:1/shop"], "open the database 127.0.0.1:1"),
-        (&["--database", "mysql://me:secret@127.0.0.1:1/shop"], "open the database 127.0.0.1:1"),
-        (&["--broker", "ftp://localhost"], "amqp://"),
-        (&["--broker", "amqp://me:secret@127.0.0.1:1"], "127.0.0.1:1"),
-        (&["--crash-after", "5"], "--crash-after needs a real --broker"),
-    ];
-    for (arguments, text) in cases {
-        let output = order_flow(arguments);
-        let errors = errors(&output);
-        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {errors}");
-        assert!(errors.contains(text), "{arguments:?} does not say {text:?}: {errors}");
-        assert!(!errors.contains("secret"), "{errors}");
+    #[test]
+    #[ignore = "slow"]
+    fn count_beyond_input_file_wraps_around() {
+        let numbers = numbers(&order_flow(&["--json", "--count", "1500"]));
+        assert_eq!(number(&numbers, "placed") + number(&numbers, "rolled_back"), 1_500);
+        assert_eq!(numbers["wrong"], Value::Array(Vec::new()));
+    }
+
+    #[cfg(feature = "servers")]
+    #[test]
+    fn invalid_input_exits_1_with_reason() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let broken = folder.path().join("broken.jsonl");
+        std::fs::write(&broken, "\n{\"id\": 7}\n").expect("write a file");
+        let broken = broken.to_str().expect("a name in UTF-8");
+        let cases: [(&[&str], &str); 10] = [
+            (&["--orders", "/nowhere/orders.jsonl"], "open /nowhere/orders.jsonl"),
+            (&["--orders", broken], "read line 2 of"),
+            (&["--orders", "/dev/null", "--count", "3"], "/dev/null holds no order"),
+            (&["--database", "db2://localhost/shop"], "postgres://, mysql:// or sqlite://"),
+            (&["--database", "sqlite:///nowhere/shop.db"], "open the database"),
+            (
+                &["--database", "postgres://me:secret@127.0.0.1:1/shop"],
+                "open the database 127.0.0.1:1",
+            ),
+            (
+                &["--database", "mysql://me:secret@127.0.0.1:1/shop"],
+                "open the database 127.0.0.1:1",
+            ),
+            (&["--broker", "ftp://localhost"], "amqp://"),
+            (&["--broker", "amqp://me:secret@127.0.0.1:1"], "127.0.0.1:1"),
+            (&["--crash-after", "5"], "--crash-after needs a real --broker"),
+        ];
+        for (arguments, text) in cases {
+            let output = order_flow(arguments);
+            let errors = errors(&output);
+            assert_eq!(output.status.code(), Some(1), "{arguments:?}: {errors}");
+            assert!(errors.contains(text), "{arguments:?} does not say {text:?}: {errors}");
+            assert!(!errors.contains("secret"), "{errors}");
+        }
     }
 }

@@ -71,48 +71,53 @@ mod mysql {
     tests_on!(amqp_url, MySqlDatabase);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs RabbitMQ and PostgreSQL"]
-async fn broker_restart_mid_run_charges_each_order_once() {
-    const ROUNDS: u64 = 3;
-    const DEADLINE: Duration = Duration::from_secs(300);
-    let database = PostgresDatabase::create().await;
-    let options = BrokerOptions {
-        version: BrokerVersion::V4,
-        all_schedulers: true,
-        ..BrokerOptions::default()
-    };
-    let mut broker = OwnBroker::start_with(options).await;
-    let (url, count) = (broker.url(), (ROUNDS * 1_000).to_string());
-    let arguments = ["--json", "--count", &count, "--broker", &url, "--database", database.url()];
-    let run = tokio::process::Command::from(command(&arguments))
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("run the example");
+mod soak {
+    use super::*;
 
-    let pool = sqlx::PgPool::connect(database.url()).await.expect("connect");
-    let charged = async || {
-        let query = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM shop_payments");
-        // The table does not exist at first.
-        query.fetch_one(&pool).await.unwrap_or(0)
-    };
-    testkit::eventually("orders are charged", DEADLINE, async || charged().await >= 100).await;
-    broker.stop().await;
-    let before_restart = charged().await;
-    broker.restart().await;
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs RabbitMQ and PostgreSQL"]
+    async fn broker_restart_mid_run_charges_each_order_once() {
+        const ROUNDS: u64 = 3;
+        const DEADLINE: Duration = Duration::from_secs(300);
+        let database = PostgresDatabase::create().await;
+        let options = BrokerOptions {
+            version: BrokerVersion::V4,
+            all_schedulers: true,
+            ..BrokerOptions::default()
+        };
+        let mut broker = OwnBroker::start_with(options).await;
+        let (url, count) = (broker.url(), (ROUNDS * 1_000).to_string());
+        let arguments =
+            ["--json", "--count", &count, "--broker", &url, "--database", database.url()];
+        let run = tokio::process::Command::from(command(&arguments))
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("run the example");
 
-    let output = tokio::time::timeout(DEADLINE, run.wait_with_output()).await;
-    let numbers = numbers(&output.expect("the run ends").expect("its output"));
-    assert!(charged().await > before_restart, "the run ended before the restart");
-    for (name, value) in SHIPPED {
-        let (actual, expected) = (number(&numbers, name), ROUNDS * value);
-        let counts_redeliveries = matches!(name, "retried" | "duplicates_suppressed");
-        assert!(
-            actual == expected || (counts_redeliveries && actual > expected),
-            "{name}: {numbers}"
-        );
+        let pool = sqlx::PgPool::connect(database.url()).await.expect("connect");
+        let charged = async || {
+            let query = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM shop_payments");
+            // The table does not exist at first.
+            query.fetch_one(&pool).await.unwrap_or(0)
+        };
+        testkit::eventually("orders are charged", DEADLINE, async || charged().await >= 100).await;
+        broker.stop().await;
+        let before_restart = charged().await;
+        broker.restart().await;
+
+        let output = tokio::time::timeout(DEADLINE, run.wait_with_output()).await;
+        let numbers = numbers(&output.expect("the run ends").expect("its output"));
+        assert!(charged().await > before_restart, "the run ended before the restart");
+        for (name, value) in SHIPPED {
+            let (actual, expected) = (number(&numbers, name), ROUNDS * value);
+            let counts_redeliveries = matches!(name, "retried" | "duplicates_suppressed");
+            assert!(
+                actual == expected || (counts_redeliveries && actual > expected),
+                "{name}: {numbers}"
+            );
+        }
+        assert_eq!(numbers["wrong"], Value::Array(Vec::new()));
     }
-    assert_eq!(numbers["wrong"], Value::Array(Vec::new()));
 }

@@ -1,7 +1,7 @@
 //! Runs `web_shop`, here without servers.
 
 mod replica;
-mod replicas;
+mod soak;
 
 use std::time::Duration;
 

@@ -3,14 +3,12 @@
 mod api;
 mod broker;
 mod couriers;
-mod generate;
+mod on_demand;
 mod own_commit;
 mod parcels;
 mod paths;
 mod portable;
-mod rollback;
 mod round;
-mod saga_rollback;
 mod saga_worker;
 mod service;
 mod snapshot;

@@ -20,12 +20,6 @@ use crate::{
     visits,
 };
 
-#[tokio::test]
-#[ignore = "the rollback test runs it in the previous release"]
-async fn second() -> Result<()> {
-    run(1, &env::var("ACEMQ_ROUND_BROKER")?, &env::var("ACEMQ_ROUND_DATABASES")?).await
-}
-
 /// Starts every component, finishes the work of the round before, and leaves some for the next.
 /// `databases` are URLs, separated by spaces.
 pub(crate) async fn run(round: u32, broker: &str, databases: &str) -> Result<()> {
@@ -206,4 +200,14 @@ async fn sagas<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Res
     })
     .await;
     Ok(worker.close().await?)
+}
+
+mod on_demand {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "the rollback test runs it in the previous release"]
+    async fn second() -> Result<()> {
+        run(1, &env::var("ACEMQ_ROUND_BROKER")?, &env::var("ACEMQ_ROUND_DATABASES")?).await
+    }
 }

@@ -66,33 +66,37 @@ pub(crate) fn delivery(pool: &PgPool) -> Result<Order> {
     Ok(steps.build()?)
 }
 
-#[tokio::test]
-#[ignore = "the rollback test runs it in the previous release"]
-async fn works_until_it_is_killed() -> Result<()> {
-    let pool = PgPool::connect(&env::var("ACEMQ_SAGA_DATABASE")?).await?;
-    // The current release has turned this step into a waiting one.
-    let approval = Saga::durable("approval", PostgresSagaStore::new(pool.clone()));
-    let approval: Order = approval.transactional_step("approved", apply).build()?;
-    let _workers =
-        [order(&pool)?, delivery(&pool)?, approval].map(|saga| saga.worker().poll(POLL).start());
-    std::future::pending().await
-}
+mod on_demand {
+    use super::*;
 
-/// The current release has given the saga `order` a hook for some instances, and a pivot for another,
-/// which has passed it. This replica has the steps of neither.
-#[tokio::test]
-#[ignore = "the rollback test runs it in the previous release"]
-async fn cancels_hooks_but_no_pivot() -> Result<()> {
-    let pool = PgPool::connect(&env::var("ACEMQ_SAGA_DATABASE")?).await?;
-    let order = order(&pool)?;
-    let mut tx = pool.begin().await?;
-    ensure!(order.cancel(&mut tx, "hook-replica", "asked").await? == CancelOutcome::Accepted);
-    tx.commit().await?;
-    ensure!(order.instances().cancel("hook-operator", "asked").await? == SagaResolution::Done);
+    #[tokio::test]
+    #[ignore = "the rollback test runs it in the previous release"]
+    async fn works_until_it_is_killed() -> Result<()> {
+        let pool = PgPool::connect(&env::var("ACEMQ_SAGA_DATABASE")?).await?;
+        // The current release has turned this step into a waiting one.
+        let approval = Saga::durable("approval", PostgresSagaStore::new(pool.clone()));
+        let approval: Order = approval.transactional_step("approved", apply).build()?;
+        let _workers = [order(&pool)?, delivery(&pool)?, approval]
+            .map(|saga| saga.worker().poll(POLL).start());
+        std::future::pending().await
+    }
 
-    let mut tx = pool.begin().await?;
-    ensure!(order.cancel(&mut tx, "pivot", "asked").await? == CancelOutcome::AlreadyCompleted);
-    tx.commit().await?;
-    ensure!(order.instances().cancel("pivot", "asked").await? == SagaResolution::NotUnresolved);
-    Ok(())
+    /// The current release has given the saga `order` a hook for some instances, and a pivot for another,
+    /// which has passed it. This replica has the steps of neither.
+    #[tokio::test]
+    #[ignore = "the rollback test runs it in the previous release"]
+    async fn cancels_hooks_but_no_pivot() -> Result<()> {
+        let pool = PgPool::connect(&env::var("ACEMQ_SAGA_DATABASE")?).await?;
+        let order = order(&pool)?;
+        let mut tx = pool.begin().await?;
+        ensure!(order.cancel(&mut tx, "hook-replica", "asked").await? == CancelOutcome::Accepted);
+        tx.commit().await?;
+        ensure!(order.instances().cancel("hook-operator", "asked").await? == SagaResolution::Done);
+
+        let mut tx = pool.begin().await?;
+        ensure!(order.cancel(&mut tx, "pivot", "asked").await? == CancelOutcome::AlreadyCompleted);
+        tx.commit().await?;
+        ensure!(order.instances().cancel("pivot", "asked").await? == SagaResolution::NotUnresolved);
+        Ok(())
+    }
 }

@@ -6,9 +6,8 @@
     reason = "what goes wrong here is a failure of the test"
 )]
 
-mod broker;
-mod ctl;
 mod mariadb;
 mod postgres;
 mod proxy;
 mod shared;
+mod soak;

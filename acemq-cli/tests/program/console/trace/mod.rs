@@ -3,7 +3,7 @@
 mod hotel;
 mod limits;
 mod shop;
-mod states;
+mod soak;
 mod tables;
 mod truth;
 

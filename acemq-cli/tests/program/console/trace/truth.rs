@@ -291,71 +291,73 @@ async fn assert_every_claim_is_true(seed: u64) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs RabbitMQ"]
-async fn every_claim_about_every_taught_feature_is_true() {
-    assert_every_claim_is_true(1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs RabbitMQ"]
-async fn booking_among_25_similar_ids_takes_at_most_40_lines() {
-    let hotel = Hotel::open().await;
-    // It is the oldest, so the newest matches are all others.
-    hotel.book(Booking { id: 5000, fate: Fate::NoTaxi }).await.unwrap();
-    hotel.settled(5000, &NO_TAXI).await;
-    let others =
-        (1..=9).flat_map(|digit| [digit * 10_000 + 5_000, 50_000 + digit, 500_000 + digit]);
-    let others = Vec::from_iter(others.take(25));
-    for &id in &others {
-        hotel.book(Booking { id, fate: Fate::NoTaxi }).await.unwrap();
-    }
-    let finished = "SELECT count(*) FROM acemq_saga WHERE status = 'COMPENSATED'";
-    eventually("all have failed", PATIENCE, async || {
-        sqlx::query_scalar::<_, u32>(finished).fetch_one(&hotel.shop.pool).await.unwrap() == 26
-    })
-    .await;
-
-    let print = |arguments| block_in_place(|| hotel.trace(arguments).ended());
-    for term in [&["stay/5000"], &["5000"]] {
-        let answer = print(term).done().text();
-        let lines = Vec::from_iter(answer.lines());
-        assert!(lines.len() <= 40, "{answer}");
-        assert_eq!(lines[0], format!("saga stay/5000 {}", NO_TAXI.headline));
-        let place = |state: &str, subject: &str| {
-            let is_row = |line: &&str| line.contains(state) && line.contains(subject);
-            lines.iter().position(is_row).expect(&answer)
-        };
-        let story = [
-            place("done", "step charge"),
-            place("published", "room.wanted"),
-            place("published", "room.held"),
-            place("done", "step room"),
-            place("published", "taxi.wanted"),
-            place("failed  ", "step taxi"),
-            place("published", "room.released"),
-            place("compensated", "step charge"),
-        ];
-        assert!(story.is_sorted(), "{answer}");
-        assert!(answer.contains("looser results not shown; add --loose"), "{answer}");
-        assert!(!answer.contains("15000") && !answer.contains("Searched"), "{answer}");
-    }
-    let loose = print(&["5000", "--loose", "--show-searched"]).text();
-    assert!(
-        ["saga stay/5000 ", "stay/50000", "Searched"].iter().all(|text| loose.contains(text)),
-        "{loose}"
-    );
-    assert!(loose.starts_with("saga stay/5000 is"), "{loose}");
-    let absent = print(&["500"]).text();
-    assert!(absent.starts_with("no exact match") && absent.lines().count() <= 40, "{absent}");
-}
-
 mod soak {
+    use super::*;
+
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "soak; needs RabbitMQ"]
     async fn every_claim_is_true_with_other_ids() {
         for seed in [0x2f, 0x9c41, 0x7_e3a5] {
             super::assert_every_claim_is_true(seed).await;
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs RabbitMQ"]
+    async fn every_claim_about_every_taught_feature_is_true() {
+        assert_every_claim_is_true(1).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs RabbitMQ"]
+    async fn booking_among_25_similar_ids_takes_at_most_40_lines() {
+        let hotel = Hotel::open().await;
+        // It is the oldest, so the newest matches are all others.
+        hotel.book(Booking { id: 5000, fate: Fate::NoTaxi }).await.unwrap();
+        hotel.settled(5000, &NO_TAXI).await;
+        let others =
+            (1..=9).flat_map(|digit| [digit * 10_000 + 5_000, 50_000 + digit, 500_000 + digit]);
+        let others = Vec::from_iter(others.take(25));
+        for &id in &others {
+            hotel.book(Booking { id, fate: Fate::NoTaxi }).await.unwrap();
+        }
+        let finished = "SELECT count(*) FROM acemq_saga WHERE status = 'COMPENSATED'";
+        eventually("all have failed", PATIENCE, async || {
+            sqlx::query_scalar::<_, u32>(finished).fetch_one(&hotel.shop.pool).await.unwrap() == 26
+        })
+        .await;
+
+        let print = |arguments| block_in_place(|| hotel.trace(arguments).ended());
+        for term in [&["stay/5000"], &["5000"]] {
+            let answer = print(term).done().text();
+            let lines = Vec::from_iter(answer.lines());
+            assert!(lines.len() <= 40, "{answer}");
+            assert_eq!(lines[0], format!("saga stay/5000 {}", NO_TAXI.headline));
+            let place = |state: &str, subject: &str| {
+                let is_row = |line: &&str| line.contains(state) && line.contains(subject);
+                lines.iter().position(is_row).expect(&answer)
+            };
+            let story = [
+                place("done", "step charge"),
+                place("published", "room.wanted"),
+                place("published", "room.held"),
+                place("done", "step room"),
+                place("published", "taxi.wanted"),
+                place("failed  ", "step taxi"),
+                place("published", "room.released"),
+                place("compensated", "step charge"),
+            ];
+            assert!(story.is_sorted(), "{answer}");
+            assert!(answer.contains("looser results not shown; add --loose"), "{answer}");
+            assert!(!answer.contains("15000") && !answer.contains("Searched"), "{answer}");
+        }
+        let loose = print(&["5000", "--loose", "--show-searched"]).text();
+        assert!(
+            ["saga stay/5000 ", "stay/50000", "Searched"].iter().all(|text| loose.contains(text)),
+            "{loose}"
+        );
+        assert!(loose.starts_with("saga stay/5000 is"), "{loose}");
+        let absent = print(&["500"]).text();
+        assert!(absent.starts_with("no exact match") && absent.lines().count() <= 40, "{absent}");
     }
 }

@@ -5,7 +5,7 @@ mod clocks;
 mod faults;
 mod keys;
 mod other_languages;
-mod purging;
+mod slow;
 mod tables;
 
 use acemq::{Claim, IdempotencyStore, Lease};

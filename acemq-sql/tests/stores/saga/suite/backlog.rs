@@ -83,36 +83,41 @@ async fn late_commit_notify_and_expired_lease_wait_at_most_one_poll_interval() {
     }
 }
 
-#[tokio::test]
-#[ignore = "slow"]
-async fn worker_is_degraded_while_due_instance_is_over_a_minute_late() {
-    let database = Database::create().await;
-    let store = database.sagas().await;
-    let mq = acemq::connect(&*format!("memory://{}", testkit::unique("late"))).await.unwrap();
-    let gate = Arc::new(Semaphore::new(0));
-    let passing = Arc::clone(&gate);
-    let pay = move |(): (), _| {
-        let gate = Arc::clone(&passing);
-        async move {
-            gate.acquire().await?.forget();
-            Ok(())
-        }
-    };
-    let saga = Saga::durable("order", store).step("pay", pay).timeout(4 * SOON).build().unwrap();
-    for id in ["o-1", "o-2"] {
-        let _ = saga.start(id, &()).await.unwrap();
-    }
-    make_due(&database).await;
-    let worker = saga.worker().concurrency(1).owned_by(&mq).start();
-    let has = async |status| mq.health().await.status == status;
-    eventually("the worker is behind", SOON, async || has(HealthStatus::Degraded).await).await;
-    let health = format!("{:?}", mq.health().await);
-    assert!(health.contains("an instance has been due for 36"), "{health}");
+mod slow {
+    use super::*;
 
-    // A full worker with a recent backlog is healthy.
-    let _ = saga.start("o-3", &()).await.unwrap();
-    gate.add_permits(1);
-    eventually("the worker has caught up", SOON, async || has(HealthStatus::Up).await).await;
-    gate.add_permits(2);
-    worker.close().await.unwrap();
+    #[tokio::test]
+    #[ignore = "slow"]
+    async fn worker_is_degraded_while_due_instance_is_over_a_minute_late() {
+        let database = Database::create().await;
+        let store = database.sagas().await;
+        let mq = acemq::connect(&*format!("memory://{}", testkit::unique("late"))).await.unwrap();
+        let gate = Arc::new(Semaphore::new(0));
+        let passing = Arc::clone(&gate);
+        let pay = move |(): (), _| {
+            let gate = Arc::clone(&passing);
+            async move {
+                gate.acquire().await?.forget();
+                Ok(())
+            }
+        };
+        let saga =
+            Saga::durable("order", store).step("pay", pay).timeout(4 * SOON).build().unwrap();
+        for id in ["o-1", "o-2"] {
+            let _ = saga.start(id, &()).await.unwrap();
+        }
+        make_due(&database).await;
+        let worker = saga.worker().concurrency(1).owned_by(&mq).start();
+        let has = async |status| mq.health().await.status == status;
+        eventually("the worker is behind", SOON, async || has(HealthStatus::Degraded).await).await;
+        let health = format!("{:?}", mq.health().await);
+        assert!(health.contains("an instance has been due for 36"), "{health}");
+
+        // A full worker with a recent backlog is healthy.
+        let _ = saga.start("o-3", &()).await.unwrap();
+        gate.add_permits(1);
+        eventually("the worker has caught up", SOON, async || has(HealthStatus::Up).await).await;
+        gate.add_permits(2);
+        worker.close().await.unwrap();
+    }
 }

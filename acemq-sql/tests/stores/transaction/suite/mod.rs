@@ -7,9 +7,9 @@ mod contention;
 mod failing;
 mod faults;
 mod handling;
-mod killing;
 mod own_commit;
 pub(super) mod sharing;
+mod slow;
 
 use std::time::Duration;
 

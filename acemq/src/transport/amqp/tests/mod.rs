@@ -1,15 +1,14 @@
 //! Tests of the AMQP driver against real and scripted brokers.
 
 mod ack_timeout;
-mod channels;
 mod consuming;
 mod declaring;
-mod dialling;
 mod frame_races;
 mod handshake;
 mod peer;
 mod publishing;
 mod silent;
+mod slow;
 mod tls_shutdown;
 mod versions;
 

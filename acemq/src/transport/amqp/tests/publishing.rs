@@ -61,27 +61,6 @@ async fn assert_returns_match_publishes(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ"]
-async fn unroutable_return_is_never_misattributed() {
-    for (_, url) in testkit::brokers() {
-        let link = dial(&url).await;
-        for arguments in [Headers::new(), quorum()] {
-            let queue = declare(&link, arguments).await;
-            for run in 0..20 {
-                assert_returns_match_publishes(&link, &queue, |number| match run % 2 {
-                    0 => format!("m-{number}"),
-                    // Repeated ids: ten of each.
-                    _ => format!("m-{}", number % 300),
-                })
-                .await;
-            }
-            link.delete_queue(&queue).await.unwrap();
-        }
-        link.close().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs RabbitMQ"]
 async fn missing_exchange_fails_only_its_messages() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
@@ -432,5 +411,30 @@ async fn publishes_from_one_task_keep_order() {
         link.delete_exchange(&exchange).await.unwrap();
         link.delete_queue(&queue).await.unwrap();
         link.close().await;
+    }
+}
+
+mod soak {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs RabbitMQ"]
+    async fn unroutable_return_is_never_misattributed() {
+        for (_, url) in testkit::brokers() {
+            let link = dial(&url).await;
+            for arguments in [Headers::new(), quorum()] {
+                let queue = declare(&link, arguments).await;
+                for run in 0..20 {
+                    assert_returns_match_publishes(&link, &queue, |number| match run % 2 {
+                        0 => format!("m-{number}"),
+                        // Repeated ids: ten of each.
+                        _ => format!("m-{}", number % 300),
+                    })
+                    .await;
+                }
+                link.delete_queue(&queue).await.unwrap();
+            }
+            link.close().await;
+        }
     }
 }

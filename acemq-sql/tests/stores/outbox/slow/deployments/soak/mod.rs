@@ -1,0 +1,5 @@
+//! The longest tests. Only `./test --all` runs them.
+
+mod failover;
+
+use super::*;

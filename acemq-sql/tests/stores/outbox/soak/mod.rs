@@ -1,0 +1,4 @@
+//! The longest tests. Only `./test --all` runs them.
+
+#[cfg(feature = "_postgres")]
+mod servers;

@@ -1,0 +1,11 @@
+//! Tests that are slow, or need a private server or another program. `./test --ci` runs them.
+
+#[cfg(all(
+    feature = "deadpool-postgres-0_15",
+    feature = "diesel-async-0_10",
+    feature = "sea-orm-2",
+    feature = "sqlx-0_8"
+))]
+mod clients;
+#[cfg(all(feature = "conformance", feature = "deadpool-postgres-0_15"))]
+mod drivers;

@@ -1,0 +1,5 @@
+//! Tests that are slow, or need a private server or another program. `./test --ci` runs them.
+
+mod queue_expiry;
+
+use super::*;

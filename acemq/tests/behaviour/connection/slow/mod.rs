@@ -1,0 +1,8 @@
+//! Tests that are slow, or need a private server or another program. `./test --ci` runs them.
+
+mod blocked;
+mod certificates;
+mod limits;
+mod quotas;
+mod recovering;
+mod stalls;

@@ -1,0 +1,8 @@
+//! Tests that are slow, or need a private server or another program. `./test --ci` runs them.
+
+mod acks;
+mod complete;
+mod looking;
+mod saving;
+
+use super::*;

@@ -1,0 +1,5 @@
+//! Tests that a script or a release step runs. No tier of `./test` includes them.
+
+mod generate;
+mod rollback;
+mod saga_rollback;

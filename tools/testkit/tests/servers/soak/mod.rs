@@ -1,0 +1,4 @@
+//! The longest tests. Only `./test --all` runs them.
+
+mod broker;
+mod ctl;
