@@ -167,3 +167,45 @@ async fn unused_auto_delete_exchange_is_not_recovered() {
         assert!(!mq.exchange_exists("session").await.unwrap());
     }
 }
+
+mod slow {
+    use std::time::Duration;
+
+    use testkit::{BrokerVersion, Proxy, VirtualHost};
+
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn consumers_wait_for_own_bindings_but_not_for_many_foreign_ones() {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        let mut proxy = Proxy::in_front_of(&host.url()).await;
+        let other = acemq::connect(host.url()).await.unwrap();
+        other.declare(&Exchange::direct("devices").into()).await.unwrap();
+        let mq = acemq::connect(proxy.url_for(&host.url())).await.unwrap();
+        let mut topology = billing().exchange(Exchange::direct("own").transient());
+        for device in 1..=200 {
+            topology = topology.bind("billing", "devices", device.to_string());
+        }
+        mq.declare(&topology.bind("billing", "own", "key")).await.unwrap();
+        let (record, mut seen) = recorder::<u32>();
+        let _consumer = mq.consumer("billing").start(record).await.unwrap();
+
+        proxy.cut().await;
+        other.delete_exchange("own").await.unwrap();
+        other.unbind("billing", "devices", "200").await.unwrap();
+        send(&other, "", "billing").await.unwrap();
+        proxy.restore().await;
+        proxy.delay(Duration::from_millis(50));
+
+        next(&mut seen).await;
+        assert_eq!(send(&other, "devices", "200").await, Err(ErrorKind::Unroutable));
+        assert_eq!(send(&other, "own", "key").await, Ok(()));
+        assert_ne!(mq.health().await.status, HealthStatus::Up);
+        proxy.delay(Duration::ZERO);
+        eventually("all are bound", SOON, async || mq.health().await.status == HealthStatus::Up)
+            .await;
+        assert_eq!(send(&other, "devices", "200").await, Ok(()));
+        mq.close().await.unwrap();
+    }
+}
