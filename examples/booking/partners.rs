@@ -28,7 +28,9 @@ impl Partners {
 
     /// A ticket cannot be taken back.
     pub(crate) async fn issue_ticket(&self, key: &str, booking: &str, guest: &str) -> Result<()> {
-        ensure!(!guest.is_empty(), acemq::fatal("a ticket needs the guest's name"));
+        self.reach("tickets").await?;
+        // No attempt can have issued this ticket. After an unanswered one, `fatal` would halt the saga.
+        ensure!(!guest.is_empty(), acemq::ruled_out("a ticket needs the guest's name"));
         self.call("tickets", key, booking, guest).await
     }
 
@@ -37,14 +39,19 @@ impl Partners {
     }
 
     async fn call(&self, partner: &str, key: &str, booking: &str, detail: &str) -> Result<()> {
-        let is_down = self.exists("SELECT 1 FROM outages WHERE partner = $1", partner).await?;
-        ensure!(!is_down, "{partner} is unavailable");
+        self.reach(partner).await?;
         let insert = query("INSERT INTO effects VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING");
         let insert = insert.bind(key).bind(partner).bind(booking).bind(detail);
         let is_first = insert.execute(&self.0).await?.rows_affected() == 1;
         tokio::time::sleep(RESPONSE_TIME).await;
         let loses = self.exists("SELECT 1 FROM lost_answers WHERE booking = $1", booking).await?;
         ensure!(!(is_first && loses), "{partner} did not answer");
+        Ok(())
+    }
+
+    async fn reach(&self, partner: &str) -> Result<()> {
+        let is_down = self.exists("SELECT 1 FROM outages WHERE partner = $1", partner).await?;
+        ensure!(!is_down, "{partner} is unavailable");
         Ok(())
     }
 

@@ -45,9 +45,9 @@ impl Guest {
     }
 
     /// Books, pays and gets a confirmation.
-    pub(super) async fn straightforward(hotel: &Hotel, id: &str) -> Self {
+    pub(super) async fn straightforward(hotel: &Hotel, id: &str, name: &str) -> Self {
         let mut guest = Self::new(id.to_owned(), 1, 5_000);
-        guest.book(hotel, "Ada").await;
+        guest.book(hotel, name).await;
         guest.send(hotel, guest.payment("first", guest.cents)).await;
         guest.send(hotel, Event::Answer { room: 1, is_confirmed: true }).await;
         guest
@@ -62,9 +62,7 @@ impl Guest {
             let early = json!({ "id": guest.payment_id("first"), "booking": guest.id, "cents": 1 });
             assert_eq!(hotel.request("POST /webhooks/bank", early).await.0, 404);
         }
-        // The ticket office refuses a guest without a name.
         let name = if random.u8(0..12) == 0 { "" } else { "Ada" };
-        guest.is_doomed = name.is_empty();
         guest.book(hotel, name).await;
         for event in guest.plan(&mut random) {
             sleep(Duration::from_millis(random.u64(PAUSES))).await;
@@ -117,7 +115,9 @@ impl Guest {
         Event::Payment { id: self.payment_id(name), cents }
     }
 
-    async fn book(&self, hotel: &Hotel, name: &str) {
+    async fn book(&mut self, hotel: &Hotel, name: &str) {
+        // The ticket office refuses a guest without a name.
+        self.is_doomed = name.is_empty();
         let stay = json!({ "guest": name, "rooms": self.rooms, "cents": self.cents });
         assert_eq!(hotel.request(&format!("PUT /bookings/{}", self.id), stay).await.0, 200);
     }

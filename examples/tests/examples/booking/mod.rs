@@ -67,7 +67,7 @@ async fn number(pool: &SqlitePool, query: &'static str, parameter: &str) -> i64 
 
 /// The guest keeps the ticket while the points fail, and is too late to cancel.
 async fn book_in_loyalty_outage(hotel: &Hotel, books: &Books) -> Guest {
-    let guest = Guest::straightforward(hotel, "last").await;
+    let guest = Guest::straightforward(hotel, "last", "Ada").await;
     let pending = "SELECT count(*) FROM bookings WHERE status = $1";
     let is_decided = async || number(&books.service, pending, "pending").await == 0;
     eventually("no booking is pending", SOON, is_decided).await;
@@ -170,6 +170,24 @@ async fn crash_test(seed: u64, bookings: u64) {
 #[ignore = "needs RabbitMQ"]
 async fn each_ticket_stays_paid_and_other_payments_are_refunded_once() {
     crash_test(1, 40).await;
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn ticket_refused_after_unanswered_attempt_is_refunded() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let hotel = Hotel::open(host.url());
+    let books = Books::open(&hotel).await;
+    books.set_fault("INSERT INTO outages VALUES ($1)", "tickets").await;
+    let guest = Guest::straightforward(&hotel, "nameless", "").await;
+    eventually("an attempt fails", SOON, async || {
+        let Ok(Some(booking)) = books.saga.instances().find(&guest.id).await else { return false };
+        booking.step("ticket").is_some_and(|step| step.attempts.failed > 0)
+    })
+    .await;
+    books.set_fault("DELETE FROM outages WHERE partner = $1", "tickets").await;
+    settle(&books).await;
+    audit(&hotel, &books, &guest, 0).await;
 }
 
 mod soak {
