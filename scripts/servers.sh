@@ -298,6 +298,6 @@ print_plan() {
         say "will install" "promtool from the distribution into $cache, without a server"
     fi
     if [ "$tier" != lints ] && node_is_missing; then say "will install" "amqplib into $cache"; fi
-    [ "$tier" = selected ] || say "will install" "ruff, mypy, eslint and typescript into $cache, if missing"
+    [ "$tier" = selected ] || say "will install" "ruff, eslint and typescript into $cache, if missing"
     if runs_checks; then say "will install" "cargo-deny into $cache, if missing"; fi
 }

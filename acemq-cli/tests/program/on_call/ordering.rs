@@ -170,7 +170,7 @@ mod soak {
     use acemq::consume::Router;
 
     use super::*;
-    use crate::on_call::policies;
+    use crate::on_call::soak::policies;
 
     async fn reports_progress(version: BrokerVersion) {
         let (_broker, site) = policies::start(version, "").await;

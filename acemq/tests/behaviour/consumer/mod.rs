@@ -31,7 +31,7 @@ mod schemas;
 mod series;
 mod service;
 mod set_aside;
-mod slow;
+pub(crate) mod slow;
 pub(crate) mod spy;
 mod stranded;
 mod telemetry;

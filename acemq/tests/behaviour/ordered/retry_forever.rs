@@ -183,7 +183,7 @@ async fn zero_delay_and_then_skip_are_config_errors() {
 
 mod soak {
     use super::*;
-    use crate::consumer::ack_timeout::impatient;
+    use crate::consumer::slow::ack_timeout::impatient;
 
     #[tokio::test]
     #[ignore = "soak; needs RabbitMQ"]

@@ -298,7 +298,7 @@ mod soak {
     #[ignore = "soak; needs RabbitMQ"]
     async fn every_claim_is_true_with_other_ids() {
         for seed in [0x2f, 0x9c41, 0x7_e3a5] {
-            super::assert_every_claim_is_true(seed).await;
+            assert_every_claim_is_true(seed).await;
         }
     }
 

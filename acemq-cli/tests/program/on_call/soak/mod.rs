@@ -2,6 +2,6 @@
 
 mod interrupted;
 mod managed;
-mod policies;
+pub(super) mod policies;
 
 use super::*;

@@ -9,7 +9,7 @@ use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 use super::{PATIENCE, Site, finding, ordering, pipelines};
 use crate::support::Run as _;
 
-pub(super) async fn start(version: BrokerVersion, config: &str) -> (OwnBroker, Site) {
+pub(in crate::on_call) async fn start(version: BrokerVersion, config: &str) -> (OwnBroker, Site) {
     let (plugins, config) = (vec!["rabbitmq_management"], config.to_owned());
     let options = BrokerOptions { version, plugins, config, ..BrokerOptions::default() };
     let broker = OwnBroker::start_with(options).await;

@@ -111,6 +111,8 @@ mod soak {
     use super::*;
 
     on_both_versions! {
+        own_broker;
+
         async fn queues_are_read_across_pages(broker: OwnBroker) {
             let mq = acemq::connect(broker.url()).await.unwrap();
             let management = management(&broker.management_url());

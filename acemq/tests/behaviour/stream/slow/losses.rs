@@ -12,8 +12,8 @@ use tokio::sync::Semaphore;
 use super::{Log, handled_up_to, same, take};
 use crate::{
     consumer::{
-        ack_timeout::{impatient, mentions_consumer_timeout},
         fixture::{SOON, recorder},
+        slow::ack_timeout::{impatient, mentions_consumer_timeout},
     },
     on_every_rabbitmq,
     support::Broker,
