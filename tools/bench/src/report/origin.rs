@@ -48,7 +48,9 @@ async fn broker(url: &str) -> Result<String> {
 
 async fn postgres(url: &str) -> Result<String> {
     let version = "SELECT split_part(current_setting('server_version'), ' ', 1) \
-        || CASE WHEN ssl THEN ' over TLS' ELSE '' END FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+        || CASE WHEN ssl THEN ' over TLS' ELSE '' END \
+        || ', autovacuum ' || current_setting('autovacuum') \
+        FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     let mut connection = PgConnection::connect(url).await?;
     let version = sqlx::query_scalar(version).fetch_one(&mut connection).await?;
     connection.close().await?;
