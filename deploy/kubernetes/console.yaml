@@ -32,7 +32,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: console
-          image: registry.example/acemq:0.1.5
+          image: registry.example/acemq:0.1.6
           args:
             - console
             - --url-file=/etc/acemq/broker-url
