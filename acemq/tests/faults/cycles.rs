@@ -17,7 +17,6 @@ use crate::{
 
 const QUEUE: &str = "orders";
 
-/// Runs only in `./test --all`.
 mod soak {
     use super::*;
 

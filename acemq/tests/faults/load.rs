@@ -10,7 +10,7 @@ use std::{
 
 use acemq::{
     Client, Connect, Consumer, ConsumerState, ErrorKind, HandlerError, MemoryIdempotencyStore,
-    Message, RetryPolicy, SendMessage,
+    Message, SendMessage,
 };
 use testkit::{OwnBroker, eventually};
 use tokio::{
@@ -21,7 +21,7 @@ use tokio::{
 use crate::{
     ledger::{Ledger, Told},
     line::Connections,
-    node::SOON,
+    node::{SOON, retries},
     totals::Totals,
 };
 
@@ -109,7 +109,7 @@ impl Load {
             .consumer::<String>(queue)
             .prefetch(20)
             .concurrency(4)
-            .retry(RetryPolicy::fixed(5, Duration::from_millis(20)))
+            .retry(retries())
             .in_progress_wait(Duration::from_millis(100))
             .idempotent(store)
             .start(handler)

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use acemq::Queue;
+use acemq::{Queue, RetryPolicy};
 use testkit::{BrokerOptions, BrokerVersion, Node, OwnBroker};
 
 use crate::load::Load;
@@ -30,11 +30,17 @@ pub(crate) fn with_heartbeat(url: &str) -> String {
     format!("{url}?heartbeat={}", HEARTBEAT.as_secs())
 }
 
-/// Declares a quorum queue with its dead-letter queues, and makes the node persist them. A killed
+pub(crate) fn retries() -> RetryPolicy {
+    RetryPolicy::fixed(5, Duration::from_millis(20))
+}
+
+/// Declares a quorum queue with its auxiliary queues, and makes the node persist them. A killed
 /// node may lose its latest declarations.
 pub(crate) async fn declare(broker: &OwnBroker, queue: &str) {
     let mq = acemq::connect(broker.url()).await.unwrap();
-    mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
+    // Otherwise a consumer declares the delay queue when its retries overflow, maybe just before a kill.
+    let overflow = retries().wait_in_broker_from(Duration::from_millis(1));
+    mq.declare_queue(&Queue::new(queue).dead_letters().retries(overflow)).await.unwrap();
     mq.close().await.unwrap();
     broker.sync_declarations().await;
 }

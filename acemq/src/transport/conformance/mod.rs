@@ -21,7 +21,7 @@ mod properties;
 mod publishing;
 mod routing;
 mod sharing;
-mod slow;
+mod soak;
 mod strategies;
 
 use std::{

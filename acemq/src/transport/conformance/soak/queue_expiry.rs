@@ -64,14 +64,20 @@ async fn unused_queue_expires_with_its_messages(fixture: Arc<Fixture>) {
 async fn publish_and_purge_do_not_reset_queue_expiry(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
         let exchange = fixture.exchange(ExchangeType::Fanout).await;
+        // RabbitMQ 3 can close a connection that publishes while a quorum queue is being deleted.
+        let link = fixture.another_link().await;
+        let started = Instant::now();
         let queue = expiring(&fixture, queue_type).await;
         fixture.bind(&queue, &exchange, "").await;
-        testkit::eventually("the queue is gone", DEADLINE, async || {
-            // An expired queue has no messages.
-            let purged = fixture.link.purge_queue(&queue).await;
-            purged.is_err() || is_unroutable(&fixture.publish(message(&exchange, "", "")).await)
+        testkit::eventually("the queue fails", DEADLINE, async || {
+            link.purge_queue(&queue).await.is_err()
+                || publish(&link, message(&exchange, "", "")).await.is_err()
         })
         .await;
+        assert!(started.elapsed() >= EXPIRES - STEP, "{:?}", started.elapsed());
+        until_gone(&fixture, &queue).await;
+        assert!(is_unroutable(&fixture.publish(message(&exchange, "", "")).await));
+        link.close().await;
     }
 }
 

@@ -1,5 +1,0 @@
-//! Tests that are slow, or need a private server or another program. `./test --ci` runs them.
-
-mod queue_expiry;
-
-use super::*;
