@@ -138,7 +138,8 @@ async fn signal(service: &Service, metrics: &Metrics) -> String {
         assert!(service.code.mq.is_ready());
         return "`Degraded`".to_owned();
     }
-    if metrics.value("acemq.saga.retrying") > 0.0 { "gauge" } else { "no signal" }.to_owned()
+    let is_counted = metrics.value("acemq.saga.retrying") > 0.0;
+    if is_counted { "counted as retrying" } else { "no signal" }.to_owned()
 }
 
 async fn close(service: &Service) -> String {

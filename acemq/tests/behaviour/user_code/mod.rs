@@ -72,19 +72,19 @@ const TABLE: [Row; 9] = [
             Place::Step(Step::Check),
             Place::Step(Step::OnTimeout),
         ],
-        cells: "retried | compensates | compensates | obeyed | retried after 30 s | gauge | finishes",
+        cells: "retried | compensates | compensates | obeyed | retried after 30 s | counted as retrying | finishes",
     },
     // A failed attempt may have taken effect, so only a refusal ends it.
     Row {
         name: "Pivot",
         places: &[Place::Step(Step::ExternalPivot), Place::Step(Step::MessagePivot)],
-        cells: "retried | retried | compensates | obeyed | retried after 30 s | gauge | finishes",
+        cells: "retried | retried | compensates | obeyed | retried after 30 s | counted as retrying | finishes",
     },
     // The pivot cannot be undone.
     Row {
         name: "Step after the pivot",
         places: &[Place::Step(Step::AfterPivot)],
-        cells: "retried | retried | halts | obeyed | retried after 30 s | gauge | finishes",
+        cells: "retried | retried | halts | obeyed | retried after 30 s | counted as retrying | finishes",
     },
     // Giving up needs an operator, so it tries for about two hours.
     Row {
@@ -96,7 +96,7 @@ const TABLE: [Row; 9] = [
             Place::Step(Step::TransactionalCompensation),
             Place::Step(Step::MessageCompensation),
         ],
-        cells: "retried | retried | unresolved | obeyed | retried after 30 s | gauge | finishes",
+        cells: "retried | retried | unresolved | obeyed | retried after 30 s | counted as retrying | finishes",
     },
 ];
 
