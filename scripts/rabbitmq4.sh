@@ -57,7 +57,7 @@ start_rabbitmq4() {
 open_lock() {
     if [ -z "$lock" ]; then
         mkdir -p "$cache"
-        exec {lock}>"$cache/rabbitmq4.lock"
+        exec {lock}>"$rabbitmq4_node.lock"
     fi
 }
 
@@ -67,14 +67,14 @@ take_lock() {
     local end=$((SECONDS + 900))
     until flock -n -x "$lock"; do
         if broker_answers "$rabbitmq4_port"; then return 1; fi
-        [ $SECONDS -lt $end ] || fail "another run holds $cache/rabbitmq4.lock, but RabbitMQ 4 is not up"
+        [ $SECONDS -lt $end ] || fail "another run holds $rabbitmq4_node.lock, but RabbitMQ 4 is not up"
         sleep 0.3
     done
 }
 
 # Keeps the node alive even if the run that started it ends first.
 share_lock() {
-    if [ -e "$cache/rabbitmq4.lock" ]; then
+    if [ -e "$rabbitmq4_node.lock" ]; then
         open_lock
         flock -s "$lock"
     fi

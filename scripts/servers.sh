@@ -8,6 +8,7 @@
 
 cache=${ACEMQ_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/acemq}
 scripts=$(dirname "${BASH_SOURCE[0]}")
+rabbitmq_current_root=$cache/rabbitmq-current
 rabbitmq_port=${ACEMQ_TEST_RABBITMQ_PORT:-5672}
 postgres_port=5432
 mariadb_port=3306
@@ -299,5 +300,8 @@ print_plan() {
     fi
     if [ "$tier" != lints ] && node_is_missing; then say "will install" "amqplib into $cache"; fi
     [ "$tier" = selected ] || say "will install" "ruff, eslint and typescript into $cache, if missing"
-    if runs_checks; then say "will install" "cargo-deny into $cache, if missing"; fi
+    runs_checks || return 0
+    say "will install" "cargo-deny into $cache, if missing"
+    say "will install" "the current RabbitMQ into $rabbitmq_current_root, if missing"
+    say "will start" "the current RabbitMQ, and stop it afterwards"
 }
