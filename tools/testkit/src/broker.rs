@@ -6,6 +6,7 @@ mod host;
 mod install;
 mod node;
 mod shared;
+mod version;
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -24,6 +25,7 @@ pub use self::host::{Host, namespaces_and_faketime};
 use self::install::Install;
 pub use self::node::Node;
 pub use self::shared::VirtualHost;
+pub use self::version::is_rabbitmq_4_3;
 use crate::ports::Port;
 use crate::process::Process;
 use crate::unique;
@@ -31,6 +33,7 @@ use crate::unique;
 /// Generous, for a machine whose cores are all compiling.
 const START: Duration = Duration::from_secs(90);
 const STOP: Duration = Duration::from_secs(60);
+const COOKIE: &str = ".erlang.cookie";
 
 /// RabbitMQ 3 compiles every module of every application to look for boot steps, which is a third
 /// of its boot time. Erlang's own have none, so these applications are loaded with an empty list
@@ -107,6 +110,36 @@ impl OwnBroker {
     ///
     /// When it does not start, or is not installed.
     pub async fn start_with(options: BrokerOptions) -> Self {
+        let mut broker = Self::prepared(options);
+        broker.run().await;
+        broker
+    }
+
+    /// Starts a cluster on the loopback interface.
+    ///
+    /// # Panics
+    ///
+    /// When a node does not start or join.
+    pub async fn start_cluster(options: BrokerOptions, size: usize) -> Vec<Self> {
+        let mut nodes = vec![Self::start_with(options.clone()).await];
+        while nodes.len() < size {
+            let mut node = Self::prepared(options.clone());
+            let cookie = node.folder().join(COOKIE);
+            fs::remove_file(&cookie).expect("remove the node's own cookie");
+            fs::copy(nodes[0].folder().join(COOKIE), cookie).expect("share the cookie");
+            let peers = host::cluster_formation(&nodes[0].name, &node.name).join("\n");
+            let configuration = node.configuration(&format!("{}\n{peers}", options.config));
+            write(&node.folder().join("rabbitmq.conf"), &configuration);
+            node.run().await;
+            nodes.push(node);
+        }
+        // A node that fails to join starts alone.
+        let members = nodes[0].ctl(&["eval", "length(rabbit_nodes:all())."]).await;
+        assert_eq!(members.trim(), size.to_string(), "a node has not joined");
+        nodes
+    }
+
+    fn prepared(options: BrokerOptions) -> Self {
         let install = Install::find(options.version);
         let (process, ports) = (Process::new(), [(); 4].map(|()| Port::lease()));
         if options.host.is_some() {
@@ -115,9 +148,8 @@ impl OwnBroker {
         let node = Node::new(install, &options, process.home(), ports.each_ref().map(Port::number));
         let own = || Authority::new("acemq test authority").files();
         let tls_files = options.tls_files.or_else(|| options.tls.then(own));
-        let mut broker = Self { node, process, ports };
+        let broker = Self { node, process, ports };
         broker.prepare(&options.config, tls_files.as_ref(), &options.plugins);
-        broker.run().await;
         broker
     }
 
@@ -178,7 +210,7 @@ impl OwnBroker {
         write(&home.join("rabbitmq.conf"), &self.configuration(extra));
         write(&home.join("environment"), "");
         write(&home.join("plugins"), &format!("[{}].", plugins.join(",")));
-        let cookie = home.join(".erlang.cookie");
+        let cookie = home.join(COOKIE);
         let secret = if self.host.is_some() { host::COOKIE.to_owned() } else { unique("cookie") };
         write(&cookie, &secret);
         fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400)).expect("guard the cookie");

@@ -3,6 +3,7 @@
 //! `rabbitmqctl` starts an Erlang VM, which takes over a second of CPU time. The common commands
 //! are therefore translated to the calls that it would make, and sent with `erl_call`.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use tokio::io::AsyncWriteExt as _;
@@ -27,6 +28,23 @@ impl Node {
             None => self.rabbitmqctl(arguments).await,
         };
         result.unwrap_or_else(|output| panic!("rabbitmqctl {arguments:?}: {output}"))
+    }
+
+    /// Runs the first `rabbitmqctl` command of this kind in `text`, with the real program. The command
+    /// ends with its code block, or else with the text.
+    ///
+    /// # Panics
+    ///
+    /// When there is none, or it fails.
+    pub async fn ctl_as_documented(&self, text: &str, command: &str) {
+        let start = text.find(&format!("rabbitmqctl {command} ")).expect("the command");
+        let line = text[start..].split("```").next().unwrap_or_default();
+        let mut shell = self.command(Path::new("/bin/sh"));
+        let path = format!("{}/sbin:{}", self.install.home.display(), self.install.path);
+        shell.env("PATH", path).args(["-ec", line]);
+        if let Err(output) = run(shell, "").await {
+            panic!("{line}: {output}");
+        }
     }
 
     async fn erl_call(&self, code: &str) -> Result<String, String> {

@@ -41,14 +41,19 @@ impl Host {
     pub(super) fn configuration(&self) -> Vec<String> {
         let mut lines = vec!["loopback_users = none".to_owned()];
         if let Some(peer) = self.joins {
-            lines.extend([
-                "cluster_formation.peer_discovery_backend = classic_config".to_owned(),
-                format!("cluster_formation.classic_config.nodes.1 = {}", node_at(peer)),
-                format!("cluster_formation.classic_config.nodes.2 = {}", self.node()),
-            ]);
+            lines.extend(cluster_formation(&node_at(peer), &self.node()));
         }
         lines
     }
+}
+
+/// The lines of `rabbitmq.conf` with which `node` joins `peer`.
+pub(super) fn cluster_formation(peer: &str, node: &str) -> [String; 3] {
+    [
+        "cluster_formation.peer_discovery_backend = classic_config".to_owned(),
+        format!("cluster_formation.classic_config.nodes.1 = {peer}"),
+        format!("cluster_formation.classic_config.nodes.2 = {node}"),
+    ]
 }
 
 fn node_at(address: Ipv4Addr) -> String {
