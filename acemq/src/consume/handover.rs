@@ -1,8 +1,8 @@
 //! Leaving an ordered queue to another replica while this one cannot reach a store.
 //!
 //! A hand-over requeues the prefetch, which counts against the queue's delivery limit. A policy can
-//! set that limit, and AMQP does not reveal policies. So no message that has been requeued before is
-//! handed over, and an outage of all replicas requeues each message once.
+//! set that limit, and AMQP does not reveal policies. A consumer therefore keeps the queue while it
+//! holds a redelivered message. Even if every replica is cut off, each message is requeued only once.
 
 use std::{future::pending, sync::Arc};
 
@@ -37,7 +37,8 @@ impl Shared {
             );
             redeliveries.released().await;
         }
-        // The next channel starts with redeliveries.
+        // The channel was lost meanwhile. The next one gets these messages as redeliveries, and a
+        // hand-over would requeue them a second time.
         if !settler.is_open() {
             return;
         }
@@ -53,7 +54,7 @@ impl Shared {
 
     /// Resumes the consumer once its stores respond. Without a handover, it never resolves.
     pub(super) async fn take_back(&self, desired: &DesiredState) {
-        // A paused client interrupts the probe.
+        // A pause would interrupt the probe, which would look as if the stores had responded.
         let Some(handover) = desired.handover.as_ref().filter(|_| !desired.paused) else {
             return pending().await;
         };
@@ -63,7 +64,7 @@ impl Shared {
     }
 }
 
-/// The source of a message that has been requeued, and is only decoded and claimed.
+/// Stands in for the channel of the requeued message with which the stores are probed. It settles nothing.
 struct Probe;
 
 impl DeliverySource for Probe {

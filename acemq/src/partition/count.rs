@@ -12,10 +12,14 @@ use crate::{
 const COUNT_ARGUMENT: &str = "x-dead-letter-routing-key";
 
 impl Partitions {
+    pub(super) fn marker(&self) -> String {
+        format!("{}.partitions", self.name)
+    }
+
     /// Declares the marker queue, or fails if the existing count differs. Call it before declaring
     /// any partition.
     pub(super) async fn declare_count_marker(&self) -> Result<()> {
-        let marker = format!("{}.partitions", self.name);
+        let marker = self.marker();
         // Other libraries declare no marker, so check the partitions themselves. If a marker
         // appears meanwhile, a declaration is in progress and the marker decides.
         if !self.exists(&marker).await?

@@ -87,6 +87,11 @@ fn of_precondition(action: &str, text: &str) -> Error {
     }
 }
 
+/// Whether the broker has refused this argument, which it says only in the reply text.
+pub(super) fn refuses_argument(error: &Error, argument: &str) -> bool {
+    error.to_string().contains(&format!("PRECONDITION_FAILED - invalid arg '{argument}'"))
+}
+
 /// Explains a missing plugin. RabbitMQ 3 closes the connection, so the declarations of other
 /// types can fail with the same text.
 pub(super) fn of_exchange_declare(spec: &ExchangeSpec, error: Error) -> Error {

@@ -1,6 +1,7 @@
 //! Ordered consumers, on every broker.
 
 mod by_key;
+mod classic;
 mod declaring;
 mod failing;
 mod key_on_messages;

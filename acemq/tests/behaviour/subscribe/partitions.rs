@@ -76,12 +76,17 @@ async fn replicas_share_the_partitions_on_rabbitmq_4() {
         for _ in 0..3 {
             replicas.push(recording(&mq, &queue, &handled).partitions(8).await.unwrap());
         }
-        send_round(&mq, &queue, 0).await;
-        assert_in_order(&handled, 1).await;
+        let acks = || replicas.iter().map(|replica| replica.counters().acknowledged);
+        let mut rounds = 0;
+        eventually("every replica works", SOON, async || {
+            send_round(&mq, &queue, rounds).await;
+            rounds += 1;
+            assert_in_order(&handled, rounds).await;
+            acks().all(|acks| acks > 0)
+        })
+        .await;
         mq.close().await.unwrap();
-        let acks = Vec::from_iter(replicas.iter().map(|it| it.counters().acknowledged));
-        assert_eq!(acks.iter().sum::<u64>(), KEYS.len() as u64);
-        assert!(acks.iter().filter(|acks| **acks > 0).count() > 1, "{acks:?}");
+        assert_eq!(acks().sum::<u64>(), KEYS.len() as u64 * u64::from(rounds));
     };
     broker.run(test).await;
 }

@@ -6,7 +6,10 @@ use acemq::{Client, HandlerError, Message, PartitionedConsumer, Partitions, RawB
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use tokio::{sync::Semaphore, time::sleep};
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
 
 use crate::{
     bench::{Bench, delete_with_dead_letters, queue_name, send_all},
@@ -17,12 +20,15 @@ use crate::{
 };
 
 const REPLICAS: &str = "three replicas against one, each limited to two handlers of 20 ms, on an \
-    even backlog in 8 partitions with `without_delivery_limit()`; a new fleet in every round";
+    even backlog in 8 partitions with `without_delivery_limit()`; a new fleet in every round, \
+    timed once the partitions have spread";
 const DEPLOYED: &str = "as `partitions/replicas`, after each replica has been replaced in turn";
 
 const PARTITIONS: u32 = 8;
 const HANDLERS: usize = 2;
 const HANDLER_TIME: Duration = Duration::from_millis(20);
+/// The id of the messages that make the partitions spread. They take no time.
+const WARM_UP: &str = "warm-up";
 
 #[derive(Clone, Copy, PartialEq)]
 enum Fleet {
@@ -85,6 +91,7 @@ async fn reading(
             mem::replace(replica, start().await?).close().await?;
         }
     }
+    let warm_ups = timeout(Duration::from_mins(1), spread(bench, partitions, &replicas)).await??;
     try_join_all((0..PARTITIONS).map(|partition| {
         let share = (partition as usize..bench.messages).step_by(PARTITIONS as usize).len();
         send_all(bench.mq.clone(), partitions.queue(partition), share)
@@ -98,8 +105,31 @@ async fn reading(
     })
     .await?;
     let shares = try_join_all(replicas.into_iter().map(Replica::close)).await?;
-    ensure!(shares.iter().sum::<u64>() == bench.messages as u64, "the shares are {shares:?}");
+    ensure!(
+        shares.iter().sum::<u64>() == warm_ups + bench.messages as u64,
+        "the shares are {shares:?}"
+    );
     Ok(took)
+}
+
+/// Sends each partition messages until no replica has more than its share. Returns their number.
+async fn spread(bench: &Bench, partitions: &Partitions, replicas: &[Replica]) -> Result<u64> {
+    let acks = || replicas.iter().map(|replica| replica.consumer.counters().acknowledged);
+    let share = u64::from(PARTITIONS).div_ceil(replicas.len() as u64);
+    let mut sent = 0;
+    loop {
+        let before: Vec<_> = acks().collect();
+        for partition in 0..PARTITIONS {
+            bench.mq.send_to_queue(&partitions.queue(partition), &0).id(WARM_UP).await?;
+            sent += 1;
+        }
+        while acks().sum::<u64>() < sent {
+            sleep(HANDLER_TIME).await;
+        }
+        if acks().zip(before).all(|(after, before)| after - before <= share) {
+            return Ok(sent);
+        }
+    }
 }
 
 impl Replica {
@@ -108,7 +138,7 @@ impl Replica {
         let handlers = Arc::new(Semaphore::new(0));
         let state = (Arc::clone(&handlers), left);
         let consumer = declare(&mq, name).await?.consumer().codec(RawBytes::default());
-        let consumer = consumer.start(move |_: Message<Bytes>| handle(state.clone())).await?;
+        let consumer = consumer.start(move |message| handle(state.clone(), message)).await?;
         Ok(Self { mq, consumer, handlers })
     }
 
@@ -120,7 +150,13 @@ impl Replica {
     }
 }
 
-async fn handle((handlers, left): (Arc<Semaphore>, Arc<Countdown>)) -> Result<(), HandlerError> {
+async fn handle(
+    (handlers, left): (Arc<Semaphore>, Arc<Countdown>),
+    message: Message<Bytes>,
+) -> Result<(), HandlerError> {
+    if message.id() == WARM_UP {
+        return Ok(());
+    }
     let _permit = handlers.acquire().await.map_err(HandlerError::fatal)?;
     sleep(HANDLER_TIME).await;
     left.count();

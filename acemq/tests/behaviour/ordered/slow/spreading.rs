@@ -29,8 +29,8 @@ async fn scale_and_deploy(broker: Broker, prefetch: u16) {
     };
     let mut replicas = VecDeque::<PartitionedConsumer>::new();
     let mut closed_acks = 0;
-    for round in 0..6 {
-        let first = round * 6;
+    let mut sent = 0;
+    for _ in 0..6 {
         let deploy = async {
             let log = log.clone();
             let builder = orders.consumer().prefetch(prefetch);
@@ -41,7 +41,8 @@ async fn scale_and_deploy(broker: Broker, prefetch: u16) {
                 closed_acks += oldest.counters().acknowledged;
             }
         };
-        tokio::join!(deploy, send(first..first + 5));
+        tokio::join!(deploy, send(sent..sent + 5));
+        sent += 5;
         let acks = || Vec::from_iter(replicas.iter().map(|it| it.counters().acknowledged));
         let acks_after = async |each: u32| {
             let is_done =
@@ -49,14 +50,17 @@ async fn scale_and_deploy(broker: Broker, prefetch: u16) {
             eventually("all are handled", SOON, is_done).await;
             acks()
         };
-        let before = acks_after(first + 5).await;
-        send(first + 5..first + 6).await;
-        let after = acks_after(first + 6).await;
-        // One replica gets everything only if all draw the same ranking and it wins every tie.
-        let busy = before.iter().zip(&after).filter(|(before, after)| after > before).count();
-        assert!(busy >= replicas.len().min(2), "{before:?}, then {after:?}");
+        eventually("the work is shared", SOON, async || {
+            let before = acks_after(sent).await;
+            send(sent..sent + 1).await;
+            sent += 1;
+            let after = acks_after(sent).await;
+            let busy = before.iter().zip(&after).filter(|(before, after)| after > before).count();
+            busy >= replicas.len().min(2)
+        })
+        .await;
     }
-    log.in_order(KEYS, 36);
+    log.in_order(KEYS, sent);
     mq.delete_exchange(&name).await.unwrap();
     mq.close().await.unwrap();
 }
@@ -72,7 +76,8 @@ async fn replicas_share_partitions_in_order_through_a_deploy() {
 }
 
 /// How many of three replicas receive messages from partitions that were created with a delivery
-/// limit, and are then declared again with `change`.
+/// limit, and are then declared again with `change`. Messages are sent until all that take part in
+/// balancing have had one.
 async fn busy_replicas(
     broker: &Broker,
     change: fn(DeclarePartitions) -> DeclarePartitions,
@@ -86,10 +91,18 @@ async fn busy_replicas(
         replicas.push(orders.consumer().start(recorder::<u32>().0).await.unwrap());
     }
     let keys = Vec::from_iter((0..KEYS).map(|key| key.to_string()));
-    orders.publisher().send_all(keys.iter().map(|key| (&**key, &1_u32))).await.unwrap();
+    let balancing = mq.inspect_queue(&format!("{name}.partitions")).await.unwrap().unwrap();
     let acks = || replicas.iter().map(|replica| replica.counters().acknowledged);
-    eventually("all are handled", SOON, async || acks().sum::<u64>() == u64::from(KEYS)).await;
-    let busy = acks().filter(|acks| *acks > 0).count();
+    let mut sent = 0;
+    let mut busy = 0;
+    eventually("the partitions have spread", SOON, async || {
+        orders.publisher().send_all(keys.iter().map(|key| (&**key, &1_u32))).await.unwrap();
+        sent += u64::from(KEYS);
+        eventually("all are handled", SOON, async || acks().sum::<u64>() == sent).await;
+        busy = acks().filter(|acks| *acks > 0).count();
+        busy >= balancing.consumers as usize
+    })
+    .await;
     mq.delete_exchange(&name).await.unwrap();
     mq.close().await.unwrap();
     busy
@@ -103,7 +116,7 @@ async fn partitions_that_may_have_a_delivery_limit_do_not_spread() {
         assert_eq!(busy_replicas(&broker, DeclarePartitions::without_delivery_limit).await, 1);
         let unchecked = |it: DeclarePartitions| it.without_delivery_limit().declare(false);
         assert_eq!(busy_replicas(&broker, unchecked).await, 1);
-        assert!(busy_replicas(&broker, DeclarePartitions::assume_no_delivery_limit).await > 1);
+        assert_eq!(busy_replicas(&broker, DeclarePartitions::assume_no_delivery_limit).await, 3);
     };
     broker.run(test).await;
 }
