@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
 use crate::{
-    DEADLINE, FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD, released,
+    DEADLINE, V0_1_0A, V0_1_0B, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, released,
     service::{self, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, receive},
     snapshot::Snapshot,
 };
@@ -29,7 +29,7 @@ async fn upgrade(version: BrokerVersion) -> Result<()> {
     // A private broker, because the scheduler's queues have fixed names.
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let broker = OwnBroker::start_with(options).await;
-    let releases = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
+    let releases = [V0_1_0A, V0_1_0B, V0_1_3];
     try_join_all(releases.map(|release| upgrade_from(release, &broker))).await.map(drop)
 }
 
@@ -55,23 +55,22 @@ async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
     assert_eq!(mq.replay("orders").await?.moved, 1);
     let orders = receive(&mq, "orders", Json, &["dead", "retried"]).await?;
     assert_eq!([orders[0].attempt(), orders[1].attempt()], [1, 2]);
-    if release != FIRST {
-        // The second release left two copies, with crash counts of 2 and 3.
-        let copies = if release == SECOND { 2 } else { 1 };
+    if release != V0_1_0A {
+        // That release left two copies, with crash counts of 2 and 3.
+        let copies = if release == V0_1_0B { 2 } else { 1 };
         receive(&mq, "rooms", Json, &vec!["crashed"; copies]).await?;
         import(&mq, &fs::read_to_string(released(release, "export.jsonl"))?, "dead").await?;
     }
-    if [THIRD, FOURTH, FIFTH, SIXTH].contains(&release) {
-        import(&mq, &fs::read_to_string(released(release, "discarded.jsonl"))?, "discarded")
-            .await?;
+    if release == V0_1_3 {
+        for writer in [V0_1_0C, V0_1_1, V0_1_2, V0_1_3] {
+            for (file, id) in [("export.jsonl", "dead"), ("discarded.jsonl", "discarded")] {
+                import(&mq, &fs::read_to_string(released(writer, file))?, id).await?;
+            }
+        }
         assert!(mq.partitions("ledger", 2 * PARTITIONS).await.is_err(), "the count is permanent");
         partitions(&mq, mq.partitions("ledger", PARTITIONS).await?).await?;
-    }
-    if [FOURTH, FIFTH, SIXTH].contains(&release) {
         partitions(&mq, service::unlimited_partitions(&mq).await?).await?;
         subscriptions(&mq).await?;
-    }
-    if [FIFTH, SIXTH].contains(&release) {
         subscription_in_partitions(&mq).await?;
     }
 

@@ -3,11 +3,15 @@
 mod api;
 mod broker;
 mod couriers;
+mod fleet;
 mod on_demand;
 mod own_commit;
 mod parcels;
+mod partitions;
 mod paths;
 mod portable;
+mod quotas;
+mod replica;
 mod round;
 mod saga_worker;
 mod service;
@@ -23,15 +27,16 @@ use std::{
 /// Longer than the 30 s that the stored retry waits.
 const DEADLINE: Duration = Duration::from_secs(90);
 
-/// The commits of the releases.
-const FIRST: &str = "dc9b3bb";
-const SECOND: &str = "f69e564";
-const THIRD: &str = "11e4b77";
-const FOURTH: &str = "c7b16ed";
-const FIFTH: &str = "4076cc45";
-const SIXTH: &str = "b6ffca6a";
-const SEVENTH: &str = "5b9af1f5";
-const EIGHTH: &str = "c33b479a";
+/// The commits of the releases. The first three have the same version.
+const V0_1_0A: &str = "dc9b3bb";
+const V0_1_0B: &str = "f69e564";
+const V0_1_0C: &str = "11e4b77";
+const V0_1_1: &str = "c7b16ed";
+const V0_1_2: &str = "4076cc45";
+const V0_1_3: &str = "b6ffca6a";
+const V0_1_4: &str = "5b9af1f5";
+const V0_1_5: &str = "c33b479a";
+const V0_1_6: &str = "58f968f6";
 
 fn released(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release).join(name)

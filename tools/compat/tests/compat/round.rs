@@ -15,7 +15,7 @@ use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::eventually;
 
 use crate::{
-    DEADLINE, couriers, own_commit, parcels, portable,
+    DEADLINE, couriers, own_commit, parcels, portable, quotas,
     service::{self, DECADES, KEYS, Order, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TYPES, order},
     visits,
 };
@@ -103,11 +103,13 @@ where
     sagas(round, mq, pool).await?;
     if let Some(before) = round.checked_sub(1) {
         visits::finish(pool, mq, &format!("{before}-")).await?;
+        quotas::finish(pool, &format!("{before}-")).await?;
         couriers::finish(pool, &format!("{before}-")).await?;
         own_commit::finish(pool, mq, &format!("{before}-")).await?;
         parcels::finish(pool, &format!("{before}-")).await?;
     }
     visits::leave(pool, mq, &format!("{round}-")).await?;
+    quotas::leave(pool, &format!("{round}-")).await?;
     couriers::leave(pool, &format!("{round}-")).await?;
     own_commit::leave(pool, &format!("{round}-")).await?;
     parcels::leave(pool, &format!("{round}-")).await

@@ -15,14 +15,14 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqli
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, EIGHTH, FIFTH, FIRST, FOURTH, SEVENTH, SIXTH, THIRD, couriers, own_commit, parcels,
-    portable, released,
+    DEADLINE, V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, couriers,
+    own_commit, parcels, portable, quotas, released,
     service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, TYPES, receive},
     visits,
 };
 
 /// The releases that have database dumps, oldest first.
-const RELEASES: [&str; 7] = [FIRST, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH];
+const RELEASES: [&str; 8] = [V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6];
 
 #[tokio::test]
 async fn stored_work_finishes_on_sqlite() -> Result<()> {
@@ -57,12 +57,12 @@ async fn stored_work_finishes_on_mariadb() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn stored_work_finishes_in_portable_tables() -> Result<()> {
-    for release in [SEVENTH, EIGHTH] {
+    for release in [V0_1_4, V0_1_5] {
         let database = PostgresDatabase::create().await;
         let dump = fs::read_to_string(released(release, "portable.sql"))?;
         run_script::<Postgres>(database.url(), dump).await?;
         portable::finish(database.url(), "").await.context(release)?;
-        if release == EIGHTH {
+        if release == V0_1_5 {
             portable::finish_own_commit(database.url(), "").await?;
         }
     }
@@ -71,7 +71,7 @@ async fn stored_work_finishes_in_portable_tables() -> Result<()> {
 
 /// The rollback tests run only the previous release, but a service may also upgrade from 0.1.3.
 #[tokio::test]
-async fn journal_lets_sixth_release_cancel_hook_but_not_pivot() -> Result<()> {
+async fn journal_lets_0_1_3_cancel_hook_but_not_pivot() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let url = format!("sqlite:{}/shop.db?mode=rwc", directory.path().display());
     let pool = Pool::<Sqlite>::connect(&url).await?;
@@ -111,10 +111,13 @@ where
 {
     let position = |commit: &str| RELEASES.iter().position(|known| *known == commit);
     let is_at_least = |oldest: &str| position(release) >= position(oldest);
-    if is_at_least(SEVENTH) {
+    if is_at_least(V0_1_4) {
         // These dumps have only the tables whose format has changed.
-        run_script::<DB>(url, fs::read_to_string(released(SIXTH, dump))?).await?;
+        run_script::<DB>(url, fs::read_to_string(released(V0_1_3, dump))?).await?;
         run_script::<DB>(url, "DROP TABLE acemq_saga".to_owned()).await?;
+    }
+    if is_at_least(V0_1_6) {
+        run_script::<DB>(url, "DROP TABLE acemq_outbox".to_owned()).await?;
     }
     run_script::<DB>(url, fs::read_to_string(released(release, dump))?).await?;
 
@@ -122,28 +125,31 @@ where
     let mq = acemq::connect(format!("memory://{release}-{dump}")).await?;
     service::declare(&mq).await?;
     outbox(&pool, &mq).await?;
-    if is_at_least(THIRD) {
+    if is_at_least(V0_1_0C) {
         ordered_outbox(&pool, &mq).await?;
         timers(&pool, &mq).await?;
     }
-    if is_at_least(FOURTH) {
+    if is_at_least(V0_1_1) {
         named_timers(&pool, &mq).await?;
         step_in_doubt(&pool).await?;
     }
-    if is_at_least(FIFTH) {
+    if is_at_least(V0_1_2) {
         stranded_saga(&pool).await?;
         typed_inbox(&pool, &mq).await?;
     }
-    if is_at_least(SIXTH) {
+    if is_at_least(V0_1_3) {
         causes(&pool, &mq).await?;
         visits::finish(&pool, &mq, "").await?;
     }
-    if is_at_least(SEVENTH) {
+    if is_at_least(V0_1_4) {
         parcels::finish(&pool, "").await?;
     }
-    if is_at_least(EIGHTH) {
+    if is_at_least(V0_1_5) {
         couriers::finish(&pool, "").await?;
         own_commit::finish(&pool, &mq, "").await?;
+    }
+    if is_at_least(V0_1_6) {
+        quotas::finish(&pool, "").await?;
     }
     sagas(&pool, &mq).await?;
     idempotency(&pool, &mq).await?;
@@ -257,7 +263,7 @@ async fn stranded_saga<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
     Ok(())
 }
 
-/// The sixth release stored only a sentence for each, and later ones store the cause.
+/// 0.1.3 stored only a sentence for each, and later releases store the cause.
 async fn causes<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     let (visit, _calls) = visits::visit(pool, mq, "")?;
     for (id, cause) in [

@@ -15,7 +15,7 @@ use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, couriers, own_commit, parcels, portable,
+    DEADLINE, couriers, own_commit, parcels, portable, quotas,
     service::{
         self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, TYPES, emit,
     },
@@ -179,6 +179,7 @@ where
     parcels::leave(&pool, "").await?;
     couriers::leave(&pool, "").await?;
     own_commit::leave(&pool, "").await?;
+    quotas::leave(&pool, "").await?;
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;
     save(name, dump)

@@ -1,5 +1,6 @@
 //! Tests that a script or a release step runs. No tier of `./test` includes them.
 
 mod generate;
+mod partition_rollback;
 mod rollback;
 mod saga_rollback;
