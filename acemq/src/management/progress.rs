@@ -14,8 +14,20 @@ const INTERVAL: &str = "5";
 struct History {
     #[serde(default)]
     messages_unacknowledged_details: Series,
-    /// Missing if the broker collects no rates.
+    #[serde(default)]
+    messages_details: Series,
+    /// Missing if the broker collects no rates, or has counted nothing for the queue.
     message_stats: Option<Totals>,
+    consumer_details: Option<Vec<ConsumerDetails>>,
+}
+
+#[derive(Deserialize)]
+struct ConsumerDetails {
+    #[serde(default)]
+    active: bool,
+    /// Empty if the broker knows of no such channel.
+    #[serde(default)]
+    channel_details: serde_json::Value,
 }
 
 #[derive(Deserialize)]
@@ -35,27 +47,52 @@ struct Sample {
     sample: f64,
 }
 
+impl Series {
+    fn is_never_zero(&self) -> bool {
+        self.samples.len() > 1 && self.samples.iter().all(|count| count.sample > 0.0)
+    }
+
+    fn is_constant(&self) -> bool {
+        self.samples.windows(2).all(|pair| pair[0] == pair[1])
+    }
+}
+
+impl ConsumerDetails {
+    fn receives(&self) -> bool {
+        self.active && self.channel_details.get("name").is_some()
+    }
+}
+
 impl Management {
     /// Whether the queue had unacknowledged messages during the whole `period`, and no message was
     /// acknowledged. `false` without statistics. For the CLI; not part of the stable API.
     #[doc(hidden)]
     pub async fn is_stalled(&self, queue: &str, period: Duration) -> Result<bool> {
-        let (operation, age) = (format!("read the history of queue {queue:?}"), period.as_secs());
-        let age = &*age.to_string();
+        let Some(history) = self.history(queue, period).await? else { return Ok(false) };
+        Ok(history.messages_unacknowledged_details.is_never_zero()
+            && history.message_stats.is_some_and(|totals| totals.ack_details.is_constant()))
+    }
+
+    /// Whether the queue had messages during the whole `period`, none was acknowledged, and no active
+    /// consumer has a channel. `false` without statistics. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    pub async fn lacks_live_consumer(&self, queue: &str, period: Duration) -> Result<bool> {
+        let Some(history) = self.history(queue, period).await? else { return Ok(false) };
+        let Some(consumers) = history.consumer_details else { return Ok(false) };
+        Ok(history.messages_details.is_never_zero()
+            && history.message_stats.is_none_or(|totals| totals.ack_details.is_constant())
+            && !consumers.iter().any(ConsumerDetails::receives))
+    }
+
+    async fn history(&self, queue: &str, period: Duration) -> Result<Option<History>> {
+        let operation = format!("read the history of queue {queue:?}");
+        let age = &*period.as_secs().to_string();
         let query = [
             ("lengths_age", age),
             ("lengths_incr", INTERVAL),
             ("msg_rates_age", age),
             ("msg_rates_incr", INTERVAL),
         ];
-        let history = self.http.find(&operation, &["queues", &self.vhost, queue], &query).await?;
-        let Some(History { messages_unacknowledged_details: held, message_stats: Some(totals) }) =
-            history
-        else {
-            return Ok(false);
-        };
-        Ok(held.samples.len() > 1
-            && held.samples.iter().all(|held| held.sample > 0.0)
-            && totals.ack_details.samples.windows(2).all(|pair| pair[0] == pair[1]))
+        self.http.find(&operation, &["queues", &self.vhost, queue], &query).await
     }
 }

@@ -19,10 +19,14 @@ pub(crate) fn version(mq: &Client) -> Finding {
         return Status::Unknown.of("broker", format!("{address} reports no version"));
     };
     let text = format!("RabbitMQ {version} at {address}");
-    if version.split('.').map_while(|number| number.parse::<u32>().ok()).lt(OLDEST) {
+    if is_older(&version, OLDEST) {
         return Status::Warning.of("broker", text).advise("upgrade it to RabbitMQ 3.10 or later");
     }
     Status::Ok.of("broker", text)
+}
+
+pub(super) fn is_older(version: &str, than: [u32; 2]) -> bool {
+    version.split('.').map_while(|number| number.parse::<u32>().ok()).lt(than)
 }
 
 /// Uses the management API as far as this user's tags allow, and a test publish otherwise.

@@ -3,6 +3,7 @@
 mod broker;
 mod clock;
 mod finding;
+mod ordered_policy;
 mod ordering;
 mod pipelines;
 mod policies;

@@ -11,7 +11,9 @@ use acemq::{
 };
 
 use super::{
+    broker::is_older,
     finding::{Finding, Status},
+    ordered_policy::{DISCONNECTED_TIMEOUT, Policy},
     settings::{argument, delivery_limit, rejects_overflow, value},
 };
 use crate::{
@@ -22,18 +24,27 @@ use crate::{
 const CHECK: &str = "ordering";
 /// The argument with which an ordered consumer subscribes.
 const ORDERED: &str = "x-acemq-ordered";
-/// Only a queue's policy with the highest priority applies.
-const POLICY_PRIORITY: &str = "1000";
 
 /// The preset handler timeout. A queue without an acknowledgement for this long is not just slow.
 const STALLED_FOR: Duration = Duration::from_secs(60);
+
+/// Tells each quorum queue which of its consumers' channels have ended. RabbitMQ has no command for
+/// that. The first notice can put a consumer back among the standbys, and the second removes it.
+const REMOVE_DEAD_CONSUMERS: &str = "[ra:process_command(Leader, {down, Channel, noproc}) \
+    || Queue <- rabbit_amqqueue:list_by_type(quorum), Leader <- [amqqueue:get_pid(Queue)], \
+    {ok, {_, Consumers}, _} <- [ra:leader_query(Leader, {rabbit_fifo, query_consumers, []})], \
+    Consumer <- maps:values(Consumers), Channel <- [element(1, Consumer)], \
+    rpc:call(node(Channel), erlang, is_process_alive, [Channel]) =:= false, \
+    _ <- [requeue, remove]], ok.";
 
 /// Checks the queues that have a single active consumer or an ordered one.
 pub(super) async fn check(
     queues: &[&QueueDetails],
     management: &Management,
     version: &str,
+    is_cluster: bool,
 ) -> Vec<Finding> {
+    let awaits_lost_nodes = is_cluster && !is_older(version, [4, 3]);
     let mut findings = Vec::new();
     let all = management.consumers().await.unwrap_or_else(|error| {
         findings.push(Status::Unknown.of(CHECK, error.to_string()));
@@ -52,13 +63,23 @@ pub(super) async fn check(
         }
         checked += 1;
         findings.extend(of_consumers(queue, &consumers, ordered));
-        findings.extend(of_progress(queue, &consumers, management).await);
+        match of_dead_consumer(queue, &consumers, management).await {
+            Some(finding) => findings.push(finding),
+            None => findings.extend(of_progress(queue, &consumers, management).await),
+        }
         // Policy definitions come with the statistics, as does the consumer count.
         if queue.consumers.is_none() && queue.effective_policy.is_empty() {
             findings.push(found(Status::Unknown, queue, "its policies are not reported"));
             continue;
         }
-        findings.extend(of_delivery_limit(queue, &consumers, management.virtual_host(), version));
+        let policy = Policy {
+            queue,
+            vhost: management.virtual_host(),
+            delivery_limit: delivery_limit(queue, version),
+            awaits_lost_node: awaits_lost_nodes && awaits_lost_node(queue),
+        };
+        findings.extend(of_delivery_limit(&policy, &consumers));
+        findings.extend(of_lost_node(&policy));
         findings.extend(of_settings(queue));
     }
     if findings.is_empty() && checked > 0 {
@@ -70,6 +91,28 @@ pub(super) async fn check(
 
 fn found(status: Status, queue: &QueueDetails, text: &str) -> Finding {
     status.of(CHECK, format!("{}: {text}", queue.name)).about(&queue.name)
+}
+
+/// A queue without any consumer is reported by the check of consumers.
+async fn of_dead_consumer(
+    queue: &QueueDetails,
+    consumers: &[&Consumer],
+    management: &Management,
+) -> Option<Finding> {
+    let has_messages = queue.messages_ready.max(queue.messages_unacknowledged) > Some(0);
+    let has_consumers = !consumers.is_empty() || queue.consumers > Some(0);
+    if queue.kind != "quorum" || !has_messages || !has_consumers {
+        return None;
+    }
+    match management.lacks_live_consumer(&queue.name, STALLED_FOR).await {
+        Ok(is_lacking) => is_lacking.then_some(())?,
+        Err(error) => return Some(found(Status::Unknown, queue, &error.to_string())),
+    }
+    let text = "no live consumer gets its messages, because the broker keeps one that has ended";
+    let advice = "replace consumers that set a priority, as the partitions of acemq 0.1.6 and \
+                  earlier do; start any node that is down, then run this once for all queues";
+    let finding = found(Status::Problem, queue, text).advise(advice);
+    Some(finding.command("rabbitmqctl eval", &[REMOVE_DEAD_CONSUMERS]))
 }
 
 /// The broker cannot see a waiting key while it gets the acknowledgements of other keys.
@@ -135,13 +178,9 @@ fn of_consumers(queue: &QueueDetails, consumers: &[&Consumer], ordered: usize) -
     findings
 }
 
-fn of_delivery_limit(
-    queue: &QueueDetails,
-    consumers: &[&Consumer],
-    vhost: &str,
-    version: &str,
-) -> Option<Finding> {
-    let limit = delivery_limit(queue, version)?;
+fn of_delivery_limit(policy: &Policy<'_>, consumers: &[&Consumer]) -> Option<Finding> {
+    let queue = policy.queue;
+    let limit = policy.delivery_limit?;
     let text = format!(
         "delivery-limit={limit} skips a failing key's messages after that many redeliveries"
     );
@@ -159,42 +198,21 @@ fn of_delivery_limit(
             "no policy can raise its x-delivery-limit; move to a queue declared with `Queue::ordered()`",
         ));
     }
-    let mut advice = "lift the limit with this policy".to_owned();
-    if let Some(policy) = &queue.policy {
-        advice += &format!(", which repeats the settings of \"{policy}\" and must outrank it");
-    }
-    if let Some(policy) = &queue.operator_policy {
-        advice += &format!("; a limit in operator policy \"{policy}\" must be removed too");
-    }
-    let mut definition = queue.effective_policy.clone();
-    // RabbitMQ 3 does not read -1 as unlimited.
-    definition.insert("delivery-limit".to_owned(), i32::MAX.into());
-    let definition = header_value(&definition.into()).to_string();
-    let name = format!("ordered-{}", queue.name);
-    let pattern = pattern_of(&queue.name);
-    let arguments = [
-        "-p",
-        vhost,
-        "--apply-to",
-        "queues",
-        "--priority",
-        POLICY_PRIORITY,
-        &name,
-        &pattern,
-        &definition,
-    ];
-    Some(finding.advise(advice).command("rabbitmqctl set_policy", &arguments))
+    Some(policy.suggest(finding, "lift the limit", "limit"))
 }
 
-/// A regular expression for exactly this name. A suggested command shows `…` for a word with a
-/// backslash, so brackets are used where they work.
-fn pattern_of(name: &str) -> String {
-    let escaped = name.chars().map(|c| match c {
-        '^' | '\\' => format!("\\{c}"),
-        _ if ".$*+?()[]{}|".contains(c) => format!("[{c}]"),
-        _ => c.to_string(),
-    });
-    format!("^{}$", String::from_iter(escaped))
+fn awaits_lost_node(queue: &QueueDetails) -> bool {
+    let timeout = value(queue, DISCONNECTED_TIMEOUT).and_then(HeaderValue::as_i64);
+    queue.kind == "quorum" && timeout != Some(0)
+}
+
+fn of_lost_node(policy: &Policy<'_>) -> Option<Finding> {
+    let text = format!(
+        "if its consumer's node is lost, it stands still for the {DISCONNECTED_TIMEOUT}, and can \
+         reorder messages"
+    );
+    let finding = policy.awaits_lost_node.then(|| found(Status::Warning, policy.queue, &text))?;
+    Some(policy.suggest(finding, "set the timeout to 0", "timeout"))
 }
 
 fn of_settings(queue: &QueueDetails) -> Option<Finding> {

@@ -82,13 +82,14 @@ pub(super) async fn check(
                 || names.iter().any(|it| *it == queue.name || owner == Some(it.as_str()))
         });
         findings.extend(retries::check(&selected));
-        if is_cluster(management).await {
+        let is_cluster = is_cluster(management).await;
+        if is_cluster {
             findings.extend(unreplicated(&selected));
         }
         let version = mq.broker_version().unwrap_or_default();
         findings.extend(policies::check(&selected, &version));
         if let Some(management) = management {
-            findings.extend(ordering::check(&selected, management, &version).await);
+            findings.extend(ordering::check(&selected, management, &version, is_cluster).await);
         }
     }
     Ok(findings)
@@ -189,7 +190,8 @@ async fn all(mq: &Client, listed: &[QueueDetails]) -> Result<Vec<Queue>> {
             consumers: queue.consumers,
         }))
     };
-    let queues = listed.iter().filter(|queue| is_checked(queue));
+    let queues =
+        listed.iter().filter(|queue| is_checked(queue) && !marks_partitions(queue, listed));
     let counted: Vec<_> = stream::iter(queues).map(count).buffered(AT_ONCE).try_collect().await?;
     Ok(counted.into_iter().flatten().collect())
 }
@@ -197,6 +199,12 @@ async fn all(mq: &Client, listed: &[QueueDetails]) -> Result<Vec<Queue>> {
 /// Streams and delay queues hold messages without a consumer by design.
 fn is_checked(queue: &QueueDetails) -> bool {
     !(queue.exclusive || queue.kind == "stream" || delay_target(queue).is_some())
+}
+
+/// Whether the queue records the count of existing partitions. It needs no consumer for that.
+fn marks_partitions(queue: &QueueDetails, listed: &[QueueDetails]) -> bool {
+    let Some(name) = queue.name.strip_suffix(".partitions") else { return false };
+    listed.iter().any(|other| other.name.strip_suffix(".p0") == Some(name))
 }
 
 fn consumers(queues: &[&Queue]) -> Vec<Finding> {

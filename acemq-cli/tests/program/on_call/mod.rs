@@ -5,6 +5,7 @@ mod doctor;
 mod incident;
 mod keys;
 mod ordering;
+mod partitions;
 mod pipelines;
 mod previews;
 mod sagas;

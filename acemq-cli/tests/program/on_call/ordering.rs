@@ -87,7 +87,7 @@ async fn stopped_consume_returns_no_message_to_ordered_queue() {
 }
 
 /// Waits until the ordering check reports exactly these texts, and returns its findings.
-async fn reported(site: &Site, queues: &str, texts: &[&str]) -> Vec<Value> {
+pub(super) async fn reported(site: &Site, queues: &str, texts: &[&str]) -> Vec<Value> {
     let mut findings = Vec::new();
     eventually(&format!("doctor reports {texts:?}"), PATIENCE, async || {
         findings = site.command(&format!("doctor {queues} --json")).ended().objects();
