@@ -135,6 +135,11 @@ impl Http {
                 }
                 Err(_) => Err(self.foreign(operation, status)),
             },
+            404 if ErrorBody::of(&body).hides_virtual_host() => {
+                let why = "the user has no access to the virtual host; grant it with \
+                           `rabbitmqctl set_permissions`";
+                Err(self.error(ErrorKind::Refused, operation, why))
+            }
             404 if is_json => Ok(Answer::Missing),
             400 if ErrorBody::of(&body).error == "page_out_of_range" => Ok(Answer::OutOfRange),
             _ => Err(self.refused(operation, status, &ErrorBody::of(&body))),
@@ -299,6 +304,11 @@ struct ErrorBody {
 impl ErrorBody {
     fn of(body: &[u8]) -> Self {
         serde_json::from_slice(body).unwrap_or_default()
+    }
+
+    /// RabbitMQ 4.3 answers 404 for a forbidden virtual host. A missing object has another `error`.
+    fn hides_virtual_host(&self) -> bool {
+        self.error == "not_found" && self.reason == "Not Found"
     }
 
     /// Whether the credentials are valid but lack access. RabbitMQ uses 401 for this instead of

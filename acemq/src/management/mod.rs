@@ -315,7 +315,8 @@ impl Management {
         Ok(self.http.find(&operation, &path, &[]).await?.unwrap_or_default())
     }
 
-    /// Returns all consumers in the virtual host in one request. Empty for a user without access.
+    /// Returns all consumers in the virtual host in one request. A user without access gets none, or
+    /// from RabbitMQ 4.3 an error.
     ///
     /// # Errors
     /// See [`Management`].

@@ -44,8 +44,12 @@ on_both_versions! {
             let error = refused.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
         }
-        // Only consumers that the user may see are listed.
-        assert!(theirs.consumers().await.unwrap().is_empty());
+        let consumers = theirs.consumers().await.map_err(|error| error.kind());
+        match testkit::is_rabbitmq_4_3(&broker.url()).await {
+            true => assert_eq!(consumers, Err(ErrorKind::Refused)),
+            // Only consumers that the user may see are listed.
+            false => assert_eq!(consumers, Ok(Vec::new())),
+        }
         let nowhere = management_of(&broker, "guest:guest", "nowhere").queues().await;
         assert_eq!(nowhere.unwrap_err().kind(), ErrorKind::NotFound);
 
