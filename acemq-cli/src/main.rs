@@ -66,6 +66,8 @@ struct Cli {
 
 const AFTER_HELP: &str = "\
 Examples:
+  acemq console --demo
+  acemq doctor
   acemq publish --queue orders '{\"id\": \"o-1\"}'
   acemq consume orders --count 1
   acemq help consume

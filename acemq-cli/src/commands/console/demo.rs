@@ -83,10 +83,12 @@ impl Demo {
 }
 
 fn order(number: u64) -> Value {
+    // A live order that failed would outdate the snapshots of the dead letters.
+    let is_invalid = number < FIRST_LIVE_ORDER && number.is_multiple_of(41);
     json!({
         "order": number,
         "cents": 995 + number * 37 % 9_000,
-        "currency": if number.is_multiple_of(41) { "EURO" } else { "EUR" },
+        "currency": if is_invalid { "EURO" } else { "EUR" },
         "items": [{ "sku": format!("SKU-{}", 100 + number % 17), "quantity": 1 + number % 3 }],
     })
 }

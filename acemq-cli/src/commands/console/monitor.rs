@@ -19,7 +19,7 @@ use super::{
 use crate::{
     commands::{
         dlq::{DEAD_LETTERS, PARKED, home_of},
-        doctor::{self, Finding},
+        doctor::{self, Finding, Status},
         saga::trouble::{Trouble, by_urgency},
     },
     context::Context,
@@ -126,6 +126,10 @@ impl Monitor<'_> {
         if is_check_due {
             let Console { queue, broker, .. } = arguments;
             doctor::check_connected(mq, management.as_ref(), queue, broker, &mut findings).await;
+            if app.is_demo {
+                // These checks need a management API, which the in-memory broker cannot have.
+                findings.retain(|finding| finding.status != Status::Unknown);
+            }
             app.readings.lock().broker_findings = self.with_config(findings);
         }
         Ok(())

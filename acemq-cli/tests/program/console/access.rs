@@ -50,6 +50,18 @@ async fn console_requires_token_known_host_and_csrf() {
 }
 
 #[tokio::test]
+async fn demo_overview_stays_current_while_orders_arrive() {
+    let console = Console::start(&mut command(&["--demo"])).await;
+    console.until("/", "<code>acemq saga resolve</code>").await;
+    // The second burst of emails follows twenty live orders.
+    console.until("/search?search=receipt-120000", ">handled</span>").await;
+    let overview = console.until("/", "orders.dlq holds 135 messages").await.body;
+    for flaw in ["are out of date", "badge unknown", "`"] {
+        assert!(!overview.contains(flaw), "{flaw}: {overview}");
+    }
+}
+
+#[tokio::test]
 async fn read_only_demo_refuses_every_action() {
     let console = Console::start(&mut command(&["--demo", "--read-only"])).await;
     for (path, text) in [

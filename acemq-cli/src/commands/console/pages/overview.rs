@@ -102,13 +102,25 @@ fn findings(readings: &Readings) -> Markup {
 
 fn finding(finding: &Finding) -> Markup {
     let status = finding.status.label().to_lowercase();
+    // The console has pages for what the CLI's own commands do.
+    let commands = finding.commands.iter().filter(|command| !command.starts_with("acemq "));
     html! {
         li {
             span.badge.(status) { (status) }
             div {
                 span.muted { (finding.check) ": " } (finding.message)
-                @if let Some(advice) = &finding.advice { p.muted { (sentence(advice)) } }
+                @if let Some(advice) = &finding.advice { p.muted { (with_code(&sentence(advice))) } }
+                @for command in commands { pre { code { (command) } } }
             }
+        }
+    }
+}
+
+/// Shows the parts between backticks as code.
+fn with_code(text: &str) -> Markup {
+    html! {
+        @for (index, part) in text.split('`').enumerate() {
+            @if index % 2 == 0 { (part) } @else { code { (part) } }
         }
     }
 }
