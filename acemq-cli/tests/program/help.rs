@@ -1,4 +1,6 @@
-//! Snapshots of every command's help.
+//! A snapshot of every command's help.
+
+use std::collections::HashMap;
 
 use crate::support::{Run as _, acemq};
 
@@ -14,22 +16,38 @@ fn commands(help: &str) -> Vec<String> {
         .collect()
 }
 
-fn keep(path: &[String]) -> usize {
-    let mut command = acemq([]);
-    let ended = command.args(path).arg("--help").ended().done();
-    let help = ended.text();
-    let name = [&["acemq".to_owned()], path].concat().join(" ");
-    insta::assert_snapshot!(name.replace(' ', "-"), help);
-    assert!(help.contains("Example"), "{name} --help has no example");
+/// The name and help of a command and of all below it.
+fn helps(path: &[String]) -> Vec<(String, String)> {
+    let help = acemq([]).args(path).arg("--help").ended().done().text();
     let inner = commands(&help);
-    let kept: usize =
-        inner.iter().map(|inner| keep(&[path, std::slice::from_ref(inner)].concat())).sum();
-    kept + 1
+    let mut all = vec![([&["acemq".to_owned()], path].concat().join(" "), help)];
+    all.extend(inner.into_iter().flat_map(|inner| helps(&[path, &[inner]].concat())));
+    all
 }
 
+/// Splits a help text before each line that is not indented.
+fn sections(help: &str) -> Vec<String> {
+    let lines: Vec<_> = help.split_inclusive('\n').collect();
+    lines.chunk_by(|_, next| next.starts_with([' ', '\n'])).map(<[_]>::concat).collect()
+}
+
+/// A section that several commands share is written out once.
 #[test]
 fn every_command_has_help_with_example() {
-    assert!(keep(&[]) >= 8);
+    let mut snapshot = String::new();
+    let mut first_use = HashMap::new();
+    for (name, help) in helps(&[]) {
+        assert!(help.contains("Example"), "{name} --help has no example");
+        snapshot += &format!("\n$ {name} --help\n");
+        for section in sections(&help) {
+            let first = first_use.entry(section.clone()).or_insert_with(|| name.clone());
+            match section.split_once(":\n").filter(|_| *first != name) {
+                Some((heading, _)) => snapshot += &format!("{heading}: as in {first}\n"),
+                None => snapshot += &section,
+            }
+        }
+    }
+    insta::assert_snapshot!("help", snapshot);
 }
 
 #[test]
