@@ -26,6 +26,8 @@ prepare_nextest() {
 tests_workspace() { [ "$tier" != default ]; }
 
 every_test=(--include-ignored --skip on_demand::)
+# A command that nextest runs under.
+wrapper=()
 
 # Later calls use this build's metadata instead of cargo, whose lock the checks hold.
 build_tests() {
@@ -37,7 +39,8 @@ build_tests() {
 
 # nextest COMMAND PROFILE [OPTION…]
 nextest() {
-    cargo-nextest nextest "$1" --binaries-metadata "$scratch/binaries.json" --profile "${@:2}" -- "${every_test[@]}"
+    "${wrapper[@]}" cargo-nextest nextest "$1" --binaries-metadata "$scratch/binaries.json" \
+        --profile "${@:2}" -- "${every_test[@]}"
 }
 
 # Prints the filter for a name. nextest refuses one that names a binary which does not exist.
@@ -73,6 +76,12 @@ run_default_part() { hide_other_servers && run_profile default; }
 
 run_other_part() {
     run_profile "$tier" -E "not ($(grep -A1 -xF '[profile.default]' .config/nextest.toml | cut -sd"'" -f2))"
+}
+
+# A test that needs a server is an ignored one.
+run_on_current_rabbitmq() {
+    local wrapper=(scripts/rabbitmq-current) every_test=(--ignored --skip on_demand::)
+    run_profile "$tier-current-rabbitmq"
 }
 
 # Runs what cargo test --workspace would, so that a test fails if it needs a server and is not ignored.

@@ -11,6 +11,8 @@ rabbitmq4_port=${ACEMQ_TEST_RABBITMQ4_PORT:-5673}
 rabbitmq4_node=$cache/node-$rabbitmq4_port
 # Its own port mapper, which can be stopped with it.
 rabbitmq4_epmd_port=$((rabbitmq4_port + 21000))
+# More lines of rabbitmq.conf.
+rabbitmq4_config=
 lock=
 
 rabbitmq4_is_installed() {
@@ -37,7 +39,7 @@ start_rabbitmq4() {
     # Fixed limits keep a nearly full disk or a small machine from blocking publishers.
     printf '%s\n' "listeners.tcp.1 = 127.0.0.1:$rabbitmq4_port" 'log.console = false' \
         'disk_free_limit.absolute = 1MB' 'total_memory_available_override_value = 4GB' \
-        >"$home/rabbitmq.conf"
+        "$rabbitmq4_config" >"$home/rabbitmq.conf"
     echo '[].' >"$home/plugins"
     # `detached` makes the start script exec the server.
     (

@@ -23,6 +23,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
+      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: .ci/run
       - run: scripts/supply-chain advisories

@@ -34,6 +34,7 @@ jobs:
           fetch-depth: 0
       - name: Free disk space for the builds
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       # The cluster tests create namespaces, which needs root.
       - run: sudo env PATH="$PATH" RUSTUP_HOME="$(rustup show home)" RUSTUP_TOOLCHAIN="$RUSTUP_TOOLCHAIN" ${{ matrix.command }}

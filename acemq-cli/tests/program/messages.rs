@@ -367,7 +367,9 @@ connection.close()
         assert!(text.contains("text=a") && text.contains("ff fe"), "{text}");
         let mut messages = broker.acemq(["consume", queue, "--json"]).ended().done().objects();
         // The broker adds this header when a message is requeued.
-        messages[0]["headers"].as_object_mut().unwrap().remove("x-delivery-count");
+        let is_4_3 = testkit::is_rabbitmq_4_3(broker.url()).await;
+        let count = if is_4_3 { "x-acquired-count" } else { "x-delivery-count" };
+        messages[0]["headers"].as_object_mut().unwrap().remove(count);
         assert_eq!(messages[0]["id"], "m-1");
         assert_eq!(messages[0]["body"], json!({ "id": 1 }));
         assert_eq!(

@@ -34,7 +34,8 @@ impl Queue {
     }
 
     /// Limits the total body size of ready messages, in bytes. With
-    /// [`max_length`](Self::max_length), the first limit reached applies.
+    /// [`max_length`](Self::max_length), the first limit reached applies. From RabbitMQ 4.3, a
+    /// quorum queue counts headers too.
     pub fn max_length_bytes(self, bytes: u64) -> Self {
         self.argument("x-max-length-bytes", whole(bytes))
     }

@@ -5,10 +5,13 @@
 use std::{
     panic::{AssertUnwindSafe, resume_unwind},
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use acemq::testing::MemoryBroker;
 use futures_util::{FutureExt as _, future::LocalBoxFuture};
+
+const CLEAN_UP: Duration = Duration::from_secs(30);
 
 /// A broker under test.
 #[derive(Clone, Debug)]
@@ -97,7 +100,9 @@ impl Broker {
         if self.memory.is_none() && !(queues.is_empty() && exchanges.is_empty()) {
             let mq = acemq::connect(&*self.url).await.unwrap();
             for queue in queues {
-                mq.delete_queue(&queue).await.unwrap();
+                // RabbitMQ 4.3 keeps an exclusive queue for a moment after its connection has closed.
+                let is_deleted = async || mq.delete_queue(&queue).await.is_ok();
+                testkit::eventually(&format!("{queue} is deleted"), CLEAN_UP, is_deleted).await;
             }
             for exchange in exchanges {
                 mq.delete_exchange(&exchange).await.unwrap();

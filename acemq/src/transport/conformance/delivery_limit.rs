@@ -6,6 +6,7 @@ use super::{conformance, fixture::*};
 use crate::envelope::HeaderValue;
 
 conformance!(
+    nack_counts_as_delivery_before_4_3,
     zero_delivery_limit_allows_one_delivery,
     negative_delivery_limit_is_unlimited_from_v4,
     quorum_queue_dead_letters_at_delivery_limit,
@@ -32,6 +33,27 @@ fn unlimited(fixture: &Fixture) -> Option<i32> {
     (fixture.version >= 4).then_some(-1)
 }
 
+/// Requeues a delivery so that it counts against the limit, and returns the channel for the next.
+async fn requeue(fixture: &Fixture, queue: &str, channel: Channel, tag: u64) -> Channel {
+    if !fixture.is_4_3() {
+        channel.settler().nack(tag, true);
+        return channel;
+    }
+    channel.close().await.unwrap();
+    fixture.consume(queue, 1).await
+}
+
+async fn nack_counts_as_delivery_before_4_3(fixture: Arc<Fixture>) {
+    let queue = limited(&fixture, Some(0)).await;
+    fixture.send(&queue, "nacked").await;
+    fixture.send(&queue, "next").await;
+    let mut channel = fixture.consume(&queue, 1).await;
+    let held = delivery(&mut channel).await;
+    channel.settler().nack(held.tag, true);
+    let expected = if fixture.is_4_3() { "nacked" } else { "next" };
+    assert_eq!(delivery(&mut channel).await.body, expected);
+}
+
 /// Requeues a message on every delivery and counts the deliveries, up to 25.
 async fn deliveries(fixture: &Fixture, limit: Option<i32>) -> usize {
     let queue = limited(fixture, limit).await;
@@ -39,15 +61,15 @@ async fn deliveries(fixture: &Fixture, limit: Option<i32>) -> usize {
     let mut channel = fixture.consume(&queue, 1).await;
     for count in 0..25 {
         let Ok(delivery) = timeout(MOMENT, delivery(&mut channel)).await else { return count };
-        channel.settler().nack(delivery.tag, true);
+        channel = requeue(fixture, &queue, channel, delivery.tag).await;
     }
     25
 }
 
 async fn requeue_position_depends_on_delivery_limit(fixture: Arc<Fixture>) {
-    for (limit, expected) in
-        [(Some(5), ["0", "1", "2", "3"]), (unlimited(&fixture), ["1", "2", "3", "0"])]
-    {
+    let in_place = ["0", "1", "2", "3"];
+    let without_limit = if fixture.is_4_3() { in_place } else { ["1", "2", "3", "0"] };
+    for (limit, expected) in [(Some(5), in_place), (unlimited(&fixture), without_limit)] {
         let queue = limited(&fixture, limit).await;
         for number in 0..4 {
             fixture.send(&queue, &number.to_string()).await;
@@ -94,7 +116,7 @@ async fn quorum_queue_dead_letters_at_delivery_limit(fixture: Arc<Fixture>) {
         let count = delivery.properties.headers.get("x-delivery-count");
         assert_eq!(count.and_then(HeaderValue::as_i64).unwrap_or(0), returned);
         assert_eq!(delivery.redelivered, returned > 0);
-        channel.settler().nack(delivery.tag, true);
+        channel = requeue(&fixture, &queue, channel, delivery.tag).await;
     }
     fixture.until_ready(&dead, 1).await;
     let letter = fixture.drain(&dead).await.remove(0);

@@ -42,6 +42,12 @@ impl Fixture {
         Self { transport, version, link, queues: Mutex::default(), exchanges: Mutex::default() }
     }
 
+    /// Whether the broker is RabbitMQ 4.3 or later. The in-memory broker emulates 4.2.
+    pub(super) fn is_4_3(&self) -> bool {
+        let numbers = self.link.version().unwrap_or_default().split('.');
+        numbers.map_while(|number| number.parse::<u32>().ok()).ge([4, 3])
+    }
+
     /// Another connection to the same broker.
     pub(super) async fn another_link(&self) -> Arc<dyn Link> {
         dial(&*self.transport, true, None).await

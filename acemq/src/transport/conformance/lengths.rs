@@ -11,7 +11,7 @@ conformance!(
     reject_publish_overflow_nacks_publishes,
     reject_publish_dlx_dead_letters_overflow,
     message_over_max_length_bytes_is_dead_lettered,
-    max_length_bytes_counts_only_bodies,
+    max_length_bytes_counts_headers_only_in_quorum_queues_from_4_3,
     rejection_by_one_queue_does_not_affect_others,
     zero_max_length_still_feeds_waiting_consumer,
     max_length_bytes_supports_reject_publish,
@@ -141,14 +141,17 @@ async fn reject_publish_dlx_dead_letters_overflow(fixture: Arc<Fixture>) {
     assert_eq!(bodies(&fixture.take(&dead, 2).await), ["0", "1"]);
 }
 
-async fn max_length_bytes_counts_only_bodies(fixture: Arc<Fixture>) {
+async fn max_length_bytes_counts_headers_only_in_quorum_queues_from_4_3(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
         let limit = [("x-max-length-bytes", 10.into())];
         let (queue, dead) = limited(&fixture, queue_type, limit).await;
-        // Headers do not count.
         for body in ["aaaa", "bbbb", "cccc", "dd", "ee"] {
             let sent = with_header(message("", &queue, body), "header", "x".repeat(100));
             fixture.publish(sent).await.unwrap();
+        }
+        if fixture.is_4_3() && queue_type == "quorum" {
+            assert_eq!(bodies(&fixture.take(&dead, 5).await), ["aaaa", "bbbb", "cccc", "dd", "ee"]);
+            continue;
         }
         assert_eq!(bodies(&fixture.take(&queue, 3).await), ["cccc", "dd", "ee"]);
         assert_eq!(bodies(&fixture.take(&dead, 2).await), ["aaaa", "bbbb"]);
@@ -157,10 +160,11 @@ async fn max_length_bytes_counts_only_bodies(fixture: Arc<Fixture>) {
 
 async fn max_length_bytes_supports_reject_publish(fixture: Arc<Fixture>) {
     for (queue_type, taken) in [("classic", 2), ("quorum", 3)] {
-        let limits = [("x-max-length-bytes", 10.into()), ("x-overflow", REJECT.into())];
+        // At these sizes, it does not matter whether the properties count.
+        let limits = [("x-max-length-bytes", 10_000.into()), ("x-overflow", REJECT.into())];
         let (queue, _) = limited(&fixture, queue_type, limits).await;
         for number in 0..5 {
-            let is_taken = accepts(&fixture, &queue, "four").await;
+            let is_taken = accepts(&fixture, &queue, &"four".repeat(1_000)).await;
             assert_eq!(is_taken, number < taken, "{number} at a {queue_type} queue");
         }
         fixture.until_ready(&queue, taken).await;
@@ -192,12 +196,15 @@ async fn message_over_max_length_bytes_is_dead_lettered(fixture: Arc<Fixture>) {
 
 async fn lower_of_length_and_bytes_limits_applies(fixture: Arc<Fixture>) {
     for queue_type in QUEUE_TYPES {
-        for (messages, bytes) in [(2, 1_000), (1_000, 2)] {
+        for (messages, bytes) in [(2, 100_000), (1_000, 2_900)] {
             let limits = [("x-max-length", messages.into()), ("x-max-length-bytes", bytes.into())];
             let (queue, dead) = limited(&fixture, queue_type, limits).await;
-            fill(&fixture, &queue, 3).await;
-            assert_eq!(bodies(&fixture.take(&queue, 2).await), ["1", "2"]);
-            assert_eq!(bodies(&fixture.take(&dead, 1).await), ["0"]);
+            let sent = ["0", "1", "2"].map(|digit| digit.repeat(1_000));
+            for body in &sent {
+                fixture.send(&queue, body).await;
+            }
+            assert_eq!(bodies(&fixture.take(&queue, 2).await), sent[1..]);
+            assert_eq!(bodies(&fixture.take(&dead, 1).await), sent[..1]);
         }
     }
 }

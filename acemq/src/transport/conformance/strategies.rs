@@ -4,7 +4,7 @@ use super::{conformance, fixture::*};
 use crate::{envelope::HeaderValue, error::ErrorKind};
 
 conformance!(
-    pending_dead_letter_takes_room_and_survives_purge,
+    pending_dead_letter_takes_room_and_survives_purge_before_4_3,
     at_least_once_dead_letter_has_same_headers,
     at_least_once_strategy_requires_quorum_queue,
     drop_head_disables_at_least_once_dead_lettering,
@@ -60,7 +60,7 @@ async fn at_least_once_dead_letter_has_same_headers(fixture: Arc<Fixture>) {
     assert_eq!(letter.properties.headers["x-first-death-reason"].as_str(), Some("expired"));
 }
 
-async fn pending_dead_letter_takes_room_and_survives_purge(fixture: Arc<Fixture>) {
+async fn pending_dead_letter_takes_room_and_survives_purge_before_4_3(fixture: Arc<Fixture>) {
     let nowhere = testkit::unique("nowhere");
     // The dead letter cannot be delivered: its queue is missing or full.
     let full = fixture
@@ -74,12 +74,13 @@ async fn pending_dead_letter_takes_room_and_survives_purge(fixture: Arc<Fixture>
         tokio::time::sleep(Duration::from_millis(300)).await;
         assert_eq!(room(&fixture, &queue).await, LIMIT, "it takes room");
         assert_eq!(fixture.ready(&queue).await, LIMIT, "it is not among those that are ready");
-        assert_eq!(fixture.link.purge_queue(&queue).await.unwrap(), LIMIT);
+        let purged = LIMIT + u64::from(fixture.is_4_3());
+        assert_eq!(fixture.link.purge_queue(&queue).await.unwrap(), purged);
         testkit::eventually("there is room again", DEADLINE, async || {
             !is_rejected(&fixture.publish(message("", &queue, "")).await)
         })
         .await;
-        assert_eq!(1 + room(&fixture, &queue).await, LIMIT, "it was not purged");
+        assert_eq!(1 + room(&fixture, &queue).await, purged, "only what was purged makes room");
     }
 }
 

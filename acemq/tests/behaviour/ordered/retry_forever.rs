@@ -183,7 +183,7 @@ async fn zero_delay_and_then_skip_are_config_errors() {
 
 mod soak {
     use super::*;
-    use crate::consumer::slow::ack_timeout::impatient;
+    use crate::consumer::slow::ack_timeout::{impatient, pass_consumer_timeout};
 
     #[tokio::test]
     #[ignore = "soak; needs RabbitMQ"]
@@ -199,7 +199,12 @@ mod soak {
             replicas.push(builder.start(move |it| state.clone().handle(it)).await.unwrap());
         }
         let losses = || replicas.iter().map(|it| it.counters().losses).sum::<u64>();
-        eventually("25 timeouts have passed", 6 * SOON, async || losses() >= 25).await;
+        if testkit::is_rabbitmq_4_3(&node.url()).await {
+            pass_consumer_timeout(&node).await;
+            assert_eq!(losses(), 0, "an ordered consumer raises its timeout");
+        } else {
+            eventually("25 timeouts have passed", 6 * SOON, async || losses() >= 25).await;
+        }
         service.fixed.store(true, Ordering::SeqCst);
         let is_done = async || service.log.numbers("2").contains(&4);
         eventually("the last is handled", SOON, is_done).await;

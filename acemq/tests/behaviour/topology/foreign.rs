@@ -9,11 +9,27 @@ use crate::{
     on_every_broker, on_every_rabbitmq,
 };
 
+/// Whether the broker refuses transient queues, as only RabbitMQ 4.3 or later may. Debian's build of it
+/// permits them.
+async fn refuses_transient_queues(broker: &crate::support::Broker) -> bool {
+    let queue = Queue::new(broker.name("probe")).transient();
+    let Err(error) = broker.client().await.declare_queue(&queue).await else { return false };
+    assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
+    assert!(testkit::is_rabbitmq_4_3(&broker.url).await, "{error}");
+    true
+}
+
 on_every_rabbitmq! {
     async fn transient_queue_matches_lapin_default(broker: Broker) {
         let mq = broker.client().await;
         let lapin = Connection::connect(&broker.url, ConnectionProperties::default()).await.unwrap();
         let channel = lapin.create_channel().await.unwrap();
+        if refuses_transient_queues(&broker).await {
+            let name = (*broker.name("jobs")).into();
+            let declare = channel.queue_declare(name, Default::default(), FieldTable::default());
+            assert!(declare.await.is_err(), "only acemq is refused");
+            return;
+        }
         let cases = [(false, false), (false, true), (true, false), (true, true)];
         for (auto_delete, is_lapin_first) in cases {
             let name = broker.name("jobs");
@@ -40,7 +56,10 @@ on_every_broker! {
     async fn consumer_redeclares_lost_transient_queue(broker: Broker) {
         let mq = broker.client().await;
         let name = broker.name("jobs");
-        let topology = Topology::from(Queue::new(&name).transient());
+        let topology = Topology::from(match refuses_transient_queues(&broker).await {
+            true => Queue::new(&name).auto_delete(),
+            false => Queue::new(&name).transient(),
+        });
         mq.declare(&topology.bind(&name, "amq.direct", &name)).await.unwrap();
         let (record, mut seen) = recorder::<u32>();
         let _consumer = mq.consumer(&name).start(record).await.unwrap();

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use acemq::{Message, RetryPolicy};
+use acemq::{HandlerError, Message, RetryPolicy};
 use testkit::{BrokerOptions, BrokerVersion, Node};
 
 use super::{
@@ -25,15 +25,31 @@ pub(crate) async fn impatient(version: BrokerVersion) -> Node {
 
 /// Whether the text reports the consumer timeout and its fix.
 pub(crate) fn mentions_consumer_timeout(text: &str) -> bool {
-    ["timed out", "consumer_timeout", "handler_timeout", "prefetch"]
-        .iter()
-        .all(|part| text.contains(part))
+    ["timed out", "a delivery exceeded"].iter().any(|cause| text.contains(cause))
+        && ["consumer_timeout", "handler_timeout", "prefetch"]
+            .iter()
+            .all(|part| text.contains(part))
+}
+
+/// Waits until the broker has timed out a delivery to an ordinary consumer, so that any earlier
+/// delivery has had the time for that too.
+pub(crate) async fn pass_consumer_timeout(broker: &Node) {
+    let fixture = Fixture::new(&Broker::rabbitmq(broker.url())).await;
+    let hang = |_: Message<String>| std::future::pending::<Result<(), HandlerError>>();
+    let consumer = fixture.mq.consumer(&*fixture.queue).start(hang).await.unwrap();
+    fixture.send("slow").await;
+    wait_for_resubscribe(&consumer, 2).await;
 }
 
 async fn outlives_the_ack_timeout(version: BrokerVersion) {
     let broker = impatient(version).await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let fixture = Fixture::new(&Broker::rabbitmq(broker.url())).await;
+    if testkit::is_rabbitmq_4_3(&broker.url()).await {
+        // It does not state its timeout, so acemq assumes at least the supported minimum.
+        let policy = r#"{"consumer-timeout": 60000}"#;
+        broker.ctl(&["set_policy", &fixture.queue, &format!("^{}$", fixture.queue), policy]).await;
+    }
     let (record, mut seen) = recorder::<String>();
     let handler = move |message: Message<String>| {
         let hangs = message.payload() == "slow";
@@ -66,6 +82,7 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
 
     // Each timeout cancels the handler and uses one attempt.
     wait_for_resubscribe(&consumer, 1).await;
+    wait_for_resubscribe(&consumer, 2).await;
     fixture.eventually_ready(&fixture.dead_letters(), 1).await;
     settled(&consumer, 30).await;
     let dead = fixture.take(&fixture.dead_letters()).await;

@@ -13,7 +13,7 @@ use super::{Log, handled_up_to, same, take};
 use crate::{
     consumer::{
         fixture::{SOON, recorder},
-        slow::ack_timeout::{impatient, mentions_consumer_timeout},
+        slow::ack_timeout::{impatient, mentions_consumer_timeout, pass_consumer_timeout},
     },
     on_every_rabbitmq,
     support::Broker,
@@ -95,8 +95,13 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
     };
     let reader = log.reader().from(StreamOffset::First);
     let consumer = reader.start(handler).await.unwrap();
-    // The channel is lost repeatedly while the same handler keeps running.
-    wait_for_stream_resubscribe(&consumer, 2).await;
+    if testkit::is_rabbitmq_4_3(&server.url()).await {
+        pass_consumer_timeout(&server).await;
+        assert_eq!(consumer.counters().losses, 0, "a stream has no timeout");
+    } else {
+        // The channel is lost repeatedly while the same handler keeps running.
+        wait_for_stream_resubscribe(&consumer, 2).await;
+    }
     gate.add_permits(1);
     handled_up_to(&consumer, 4).await;
     log.write(5..8).await;
