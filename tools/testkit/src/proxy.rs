@@ -1,5 +1,6 @@
 //! A TCP proxy that injects network faults.
 
+mod publishes;
 mod relay;
 
 use std::net::SocketAddr;
@@ -12,6 +13,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use url::Url;
 
+use self::publishes::Publishes;
 use self::relay::{Faults, Network, relay};
 use crate::ports::Port;
 
@@ -34,6 +36,7 @@ pub struct Proxy {
     faults: Arc<watch::Sender<Faults>>,
     under_way: Arc<AtomicUsize>,
     requests: Arc<AtomicUsize>,
+    publishes: Arc<Publishes>,
     listening: Option<Listening>,
 }
 
@@ -53,6 +56,7 @@ impl Proxy {
             faults: Arc::new(watch::Sender::new(Faults::default())),
             under_way: Arc::default(),
             requests: Arc::default(),
+            publishes: Arc::default(),
             listening: None,
         };
         proxy.restore().await;
@@ -125,6 +129,17 @@ impl Proxy {
         self.faults.send_modify(|faults| faults.rate = bytes_per_second);
     }
 
+    /// Limits the messages that AMQP clients without TLS publish, over all connections together.
+    /// Other frames wait behind them, as under a broker's flow control. Zero disables the limit.
+    pub fn limit_publishes(&self, per_second: u32) {
+        self.faults.send_modify(|faults| faults.publish_rate = per_second);
+    }
+
+    /// The number of messages that AMQP clients without TLS have published through the proxy.
+    pub fn publishes(&self) -> usize {
+        self.publishes.count()
+    }
+
     /// Discards traffic in that direction until [`restore`](Self::restore). A connection that has
     /// lost bytes never recovers, as when a firewall has dropped its state.
     pub fn lose(&self, direction: Direction) {
@@ -149,7 +164,7 @@ impl Proxy {
     }
 
     /// Undoes [`cut`](Self::cut), [`stall`](Self::stall), [`lose`](Self::lose) and a pending
-    /// [`truncate`](Self::truncate). Latency and bandwidth limits remain.
+    /// [`truncate`](Self::truncate). Latency and rate limits remain.
     pub async fn restore(&mut self) {
         self.faults.send_modify(Faults::restore);
         if self.listening.is_some() {
@@ -168,6 +183,7 @@ impl Proxy {
             faults: Arc::clone(&self.faults),
             under_way: Arc::clone(&self.under_way),
             requests: Arc::clone(&self.requests),
+            publishes: Arc::clone(&self.publishes),
         };
         let task = tokio::spawn(accept(listener, self.target.subscribe(), network, stopped));
         self.listening = Some(Listening { _stop: stop, task });

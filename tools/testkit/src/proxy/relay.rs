@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Direction;
+use super::publishes::{Frames, Publishes};
 
 /// The active network faults.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,6 +20,8 @@ pub(super) struct Faults {
     pub(super) delay: Duration,
     /// Bytes per second; zero is unlimited.
     pub(super) rate: usize,
+    /// Messages per second; zero is unlimited.
+    pub(super) publish_rate: u32,
     /// How often all connections were reset.
     pub(super) resets: usize,
     ways: [Way; 2],
@@ -58,6 +61,7 @@ pub(super) struct Network {
     pub(super) faults: Arc<watch::Sender<Faults>>,
     pub(super) under_way: Arc<AtomicUsize>,
     pub(super) requests: Arc<AtomicUsize>,
+    pub(super) publishes: Arc<Publishes>,
 }
 
 /// Bytes in flight, and when they were sent.
@@ -128,7 +132,7 @@ async fn one_way(
         take(from, sender, direction, network).await;
         Ok(())
     };
-    tokio::try_join!(taken, deliver(receiver, to, direction, &network.faults)).map(|_| ())
+    tokio::try_join!(taken, deliver(receiver, to, direction, network)).map(|_| ())
 }
 
 async fn take(
@@ -161,9 +165,10 @@ async fn deliver(
     mut chunks: mpsc::Receiver<Chunk>,
     to: &mut WriteHalf<'_>,
     direction: Direction,
-    network: &watch::Sender<Faults>,
+    network: &Network,
 ) -> Result<(), Over> {
-    let mut faults = network.subscribe();
+    let mut faults = network.faults.subscribe();
+    let mut frames = Frames::new();
     let ends = faults.borrow().way(direction).ends;
     let (mut ended, mut lost, mut left) = (false, false, None);
     loop {
@@ -184,10 +189,14 @@ async fn deliver(
         if lost || ended {
             continue;
         }
-        left = left.or_else(|| truncation(network, direction));
+        left = left.or_else(|| truncation(&network.faults, direction));
         let whole = left.is_none_or(|left| left > bytes.len());
         let bytes = &bytes[..left.unwrap_or(bytes.len()).min(bytes.len())];
-        if write(bytes, to, &faults).await.is_err() {
+        let messages = match direction {
+            Direction::ToServer => frames.find_messages(bytes),
+            Direction::ToClient => Vec::new(),
+        };
+        if write_messages(bytes, &messages, to, network).await.is_err() {
             return Ok(());
         }
         if !whole {
@@ -220,11 +229,30 @@ fn truncation(network: &watch::Sender<Faults>, direction: Direction) -> Option<u
     bytes
 }
 
+/// Writes within the limit on publishes, which pauses at each offset in `messages`.
+async fn write_messages(
+    bytes: &[u8],
+    messages: &[usize],
+    to: &mut WriteHalf<'_>,
+    network: &Network,
+) -> std::io::Result<()> {
+    let mut written = 0;
+    for &offset in messages {
+        let rate = network.faults.borrow().publish_rate;
+        if rate > 0 {
+            write(&bytes[written..offset], to, &network.faults).await?;
+            written = offset;
+        }
+        network.publishes.admit(rate).await;
+    }
+    write(&bytes[written..], to, &network.faults).await
+}
+
 /// Writes within the bandwidth limit.
 async fn write(
     mut bytes: &[u8],
     to: &mut WriteHalf<'_>,
-    faults: &watch::Receiver<Faults>,
+    faults: &watch::Sender<Faults>,
 ) -> std::io::Result<()> {
     while !bytes.is_empty() {
         let rate = faults.borrow().rate;

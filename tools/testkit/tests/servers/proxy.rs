@@ -99,6 +99,28 @@ async fn slow_limits_bytes_per_second() {
 }
 
 #[tokio::test]
+async fn publish_limit_is_shared_and_counts_split_frames() {
+    let proxy = in_front_of_an_echo().await;
+    proxy.limit_publishes(20);
+    // A method, a content header and a body, whose payloads look like the type of a content header.
+    let message = [1, 2, 3].map(|kind| [kind, 0, 1, 0, 0, 0, 1, 2, 0xCE]).concat();
+    let sent = [b"AMQP\0\0\x09\x01".to_vec(), message.repeat(3)].concat();
+    let publish = async |piece_bytes| {
+        let mut stream = TcpStream::connect(proxy.address()).await.unwrap();
+        for piece in sent.chunks(piece_bytes) {
+            let mut echoed = vec![0; piece.len()];
+            stream.write_all(piece).await.unwrap();
+            stream.read_exact(&mut echoed).await.unwrap();
+            assert_eq!(echoed, piece);
+        }
+    };
+    let start = Instant::now();
+    tokio::join!(publish(5), publish(sent.len()));
+    assert_eq!(proxy.publishes(), 6);
+    assert!(start.elapsed() >= Duration::from_millis(250));
+}
+
+#[tokio::test]
 async fn lose_drops_one_direction_only() {
     for direction in [Direction::ToServer, Direction::ToClient] {
         let (mut proxy, mut client, mut server) = a_pair().await;
