@@ -1,5 +1,8 @@
 //! Runs the saga store suite on every database.
 
+#[cfg(feature = "_postgres")]
+pub(crate) mod step_endings;
+
 #[cfg(feature = "_mysql")]
 #[path = "."]
 mod mariadb {

@@ -92,13 +92,15 @@ async fn message_duplicate_batch_add_and_step_keep_their_round_trips() {
         let steps = Sagas::new(net.pool.clone());
         let new = NewSaga::new(format!("s/{ping}"), "s", "x", "{}");
         let held = sagas.insert(&new, SOON).await.unwrap().unwrap();
-        let step = async || {
-            let (mut transaction, hold) = steps.open().await.unwrap();
-            execute(&mut transaction, EFFECT).await.unwrap();
-            let write = SagaWrite::new(SagaStatus::Running, "{}", SagaNext::Keep(SOON));
-            assert!(steps.commit(hold, transaction, &held.claim, &write).await.unwrap());
-        };
-        assert_eq!(net.count(step).await.0, ping + 5);
+        for statement in [EFFECT, "SELECT 1"] {
+            let step = async || {
+                let (mut transaction, hold) = steps.open().await.unwrap();
+                execute(&mut transaction, statement).await.unwrap();
+                let write = SagaWrite::new(SagaStatus::Running, "{}", SagaNext::Keep(SOON));
+                assert!(steps.commit(hold, transaction, &held.claim, &write).await.unwrap());
+            };
+            assert_eq!(net.count(step).await.0, ping + 4, "{statement}");
+        }
     }
 }
 

@@ -32,7 +32,9 @@ macro_rules! tests_of {
             read_only_connection_is_replaced,
             stores_share_limit_of_one_pool,
             cancelled_begin_leaves_no_transaction,
-            step_can_choose_isolation_level
+            step_can_choose_isolation_level,
+            progress_commits_only_in_open_transaction,
+            progress_commits_only_in_open_transaction_behind_pgbouncer
         }
 
         mod soak {

@@ -13,6 +13,7 @@ use testkit::{PgBouncer, eventually};
 use tokio::time::timeout;
 
 use super::{Client, POOL_SIZE};
+use crate::saga::step_endings;
 
 pub(super) const SOON: Duration = Duration::from_secs(60);
 
@@ -42,8 +43,7 @@ pub(super) async fn conforms<C: Client>(url: &str) {
 }
 
 pub(super) async fn conforms_behind_pgbouncer<C: Client>(url: &str) {
-    let settings = [C::POOL_MODE, "ignore_startup_parameters = extra_float_digits"];
-    let pooler = PgBouncer::in_front_of(url, &settings).await;
+    let pooler = pooler::<C>(url).await;
     conforms::<C>(&pooler.url()).await;
 }
 
@@ -146,6 +146,28 @@ pub(super) async fn step_can_choose_isolation_level<C: Client>(url: &str) {
     let is_limited =
         "SELECT 1 / (current_setting('idle_in_transaction_session_timeout') = '65s')::int";
     C::execute(&mut tx, is_limited).await.unwrap();
+}
+
+pub(super) async fn progress_commits_only_in_open_transaction<C: Client>(url: &str) {
+    check_step_endings::<C>(url, url).await;
+}
+
+pub(super) async fn progress_commits_only_in_open_transaction_behind_pgbouncer<C: Client>(
+    url: &str,
+) {
+    check_step_endings::<C>(url, &pooler::<C>(url).await.url()).await;
+}
+
+async fn check_step_endings<C: Client>(direct: &str, url: &str) {
+    let store = PostgresSagaStore::new(driver::connect(url).await.unwrap());
+    let store = store.driver(C::connect(url).await.unwrap());
+    let execute = async |tx: &mut Tx<C>, sql: &'static str| _ = C::execute(tx, sql).await;
+    step_endings::check(direct, &store, execute).await;
+}
+
+async fn pooler<C: Client>(url: &str) -> PgBouncer {
+    let settings = [C::POOL_MODE, "ignore_startup_parameters = extra_float_digits"];
+    PgBouncer::in_front_of(url, &settings).await
 }
 
 async fn sessions(pool: &sqlx::PgPool, condition: &str) -> i64 {
