@@ -26,4 +26,5 @@ mod load;
 mod network;
 mod node;
 mod queues;
+mod slow_broker;
 mod totals;

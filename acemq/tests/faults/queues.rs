@@ -26,7 +26,7 @@ const STOP: &str = "{dictionary, Entries} = process_info(Process, dictionary),
     proc_lib:stop(hd(proplists:get_value('$ancestors', Entries)), shutdown, infinity)";
 
 /// Evaluates Erlang in the node, with `Process` bound to the classic queue's process.
-async fn do_to(broker: &Node, queue: &str, erlang: &str) {
+pub(crate) async fn do_to(broker: &Node, queue: &str, erlang: &str) {
     let code = format!(
         r#"{{ok, Queue}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, <<"{queue}">>)),
         Process = amqqueue:get_pid(Queue), {erlang}."#

@@ -121,3 +121,30 @@ async fn sql_notify_wakes_relay_before_poll() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
+async fn confirm_timeout_from_flag_or_file_bounds_silence() {
+    on_every_broker("relay", async |broker: Arc<Broker>| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "[relay]\nconfirm-timeout = '300ms'").unwrap();
+        for (flag, timeout) in [(None, "300ms"), (Some("--confirm-timeout=200ms"), "200ms")] {
+            let database = Database::sqlite();
+            database.with_table().await;
+            let mut proxy = Proxy::in_front_of(broker.url()).await;
+            let config = file.path().to_str().unwrap();
+            let mut command = relay(&broker, &database, ["--poll", "50ms", "--config", config]);
+            command.args(flag).env("ACEMQ_URL", proxy.url_for(broker.url()));
+            let mut running = command.spawn().unwrap();
+            until(&mut running, "active");
+            proxy.stall();
+            database.add(&broker.queue, 1).await;
+            let failing = until(&mut running, "failing").to_string();
+            proxy.restore().await;
+            running.signal("TERM");
+            running.finish().done();
+            assert!(failing.contains(&format!("no confirm within {timeout}")), "{failing}");
+        }
+    })
+    .await;
+}

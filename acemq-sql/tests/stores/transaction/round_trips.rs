@@ -92,6 +92,8 @@ async fn message_duplicate_batch_add_and_step_keep_their_round_trips() {
         let steps = Sagas::new(net.pool.clone());
         let new = NewSaga::new(format!("s/{ping}"), "s", "x", "{}");
         let held = sagas.insert(&new, SOON).await.unwrap().unwrap();
+        // On PostgreSQL, the write also checks that the transaction is open.
+        let check = usize::from(<Db as sqlx::Database>::NAME != "PostgreSQL");
         for statement in [EFFECT, "SELECT 1"] {
             let step = async || {
                 let (mut transaction, hold) = steps.open().await.unwrap();
@@ -99,7 +101,7 @@ async fn message_duplicate_batch_add_and_step_keep_their_round_trips() {
                 let write = SagaWrite::new(SagaStatus::Running, "{}", SagaNext::Keep(SOON));
                 assert!(steps.commit(hold, transaction, &held.claim, &write).await.unwrap());
             };
-            assert_eq!(net.count(step).await.0, ping + 4, "{statement}");
+            assert_eq!(net.count(step).await.0, ping + check + 4, "{statement}");
         }
     }
 }

@@ -31,6 +31,29 @@ async fn lease_is_renewed_during_slow_batch() {
     relay.close().await.unwrap();
 }
 
+// promise: OB-24
+#[tokio::test(start_paused = true)]
+async fn unmarked_batch_keeps_lease_during_next_slow_batch() {
+    let broker = MemoryBroker::new();
+    let mq = connected(&broker).await;
+    let outbox = Faulty::new();
+    outbox.inner.add(&record("orders"));
+    outbox.inner.add(&record("orders"));
+    outbox.faults.marks_that_fail.store(1, Ordering::SeqCst);
+    outbox.faults.claim_millis.store(100, Ordering::SeqCst);
+    let lease = Duration::from_secs(3);
+    broker.block("low on memory");
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).batch(1).lease(lease).start();
+    // Only the first batch gets through, during the second claim.
+    sleep(Duration::from_millis(130)).await;
+    broker.unblock();
+    sleep(Duration::from_millis(30)).await;
+    broker.block("low on memory");
+    sleep(3 * lease).await;
+    assert_eq!((relay.published(), pending(&outbox).await), (1, 2));
+    assert!(outbox.inner.claim_batch(10, lease).await.unwrap().is_empty());
+}
+
 #[tokio::test(start_paused = true)]
 async fn relay_with_lost_claim_does_not_undo_successor() {
     let slow_broker = MemoryBroker::new();

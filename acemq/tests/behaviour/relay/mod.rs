@@ -13,4 +13,5 @@ mod ordering;
 mod ordering_keys;
 mod pipelining;
 mod relaying;
+mod slow_claims;
 mod wire;

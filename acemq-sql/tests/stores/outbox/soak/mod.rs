@@ -2,3 +2,5 @@
 
 #[cfg(feature = "_postgres")]
 mod servers;
+#[cfg(feature = "_postgres")]
+mod slow_database;

@@ -1,0 +1,198 @@
+//! Relays wait for a slow broker, and report a silent one.
+
+use std::time::{Duration, Instant};
+
+use acemq::{
+    Client, ErrorKind, MemoryOutboxStore, OutboxRelay, OutboxStore as _, Queue, RelayOrder,
+    RelayState,
+};
+use testkit::{BrokerVersion::V4, eventually};
+use tokio::time::{sleep, timeout};
+
+use super::{BACKLOG_SECONDS, SlowBroker};
+use crate::{
+    node::{SOON, shared},
+    queues::do_to,
+};
+
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+/// The default batch of the in-memory store.
+const BATCH: u32 = 100;
+const RATE: u32 = BATCH / BACKLOG_SECONDS;
+
+/// Numbered records for `queue`.
+async fn outbox_with(mq: &Client, queue: &str, records: u32) -> MemoryOutboxStore {
+    let outbox = MemoryOutboxStore::new();
+    let publisher = mq.publisher::<u32>("", queue);
+    for number in 0..records {
+        let record = publisher.record(&number).ordering_key(key_of(number).to_string());
+        outbox.add(&record.await.unwrap());
+    }
+    outbox
+}
+
+/// Some keys repeat within a batch, and most of the batch is still in flight at once.
+fn key_of(number: u32) -> u32 {
+    number % 95
+}
+
+async fn drained(outbox: &MemoryOutboxStore) {
+    let is_empty = async || outbox.pending_count().await.unwrap() == 0;
+    eventually("all records are marked", 3 * SOON, is_empty).await;
+}
+
+async fn reports_missing_confirm(relay: &OutboxRelay) {
+    let mut states = relay.states();
+    let failing = states.wait_for(|state| matches!(state, RelayState::Failing { .. }));
+    let state = timeout(SOON, failing).await.expect("the relay fails").unwrap().clone();
+    assert!(format!("{state:?}").contains("no confirm within 10s"), "{state:?}");
+}
+
+async fn three_relays_send_each_record_once(records: u32, per_second: u32) {
+    let broker = SlowBroker::start(V4).await;
+    let outbox = outbox_with(&broker.direct, "orders", records).await;
+    let clients = [broker.client().await, broker.client().await, broker.client().await];
+    broker.proxy.limit_publishes(per_second);
+    let _relays = clients.each_ref().map(|mq| OutboxRelay::builder(mq, outbox.clone()).start());
+    drained(&outbox).await;
+    assert_eq!(broker.publishes_of(&clients).await, records as usize);
+}
+
+// promises: OB-24, OB-38
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
+async fn batches_outlasting_confirm_timeout_are_sent_once() {
+    three_relays_send_each_record_once(3 * BATCH, 3 * RATE).await;
+}
+
+// promise: OB-38
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
+async fn ordered_relay_waiting_for_confirms_or_capacity_keeps_order() {
+    let relay_with = async |capacity| {
+        let broker = SlowBroker::start(V4).await;
+        let outbox = outbox_with(&broker.direct, "orders", BATCH).await;
+        let mq = acemq::connect(&*broker.url).max_outstanding_publishes(capacity).await.unwrap();
+        broker.proxy.limit_publishes(RATE);
+        let relay = OutboxRelay::builder(&mq, outbox).order(RelayOrder::PerOrderingKey).build();
+        relay.drain().await.map_err(|error| error.to_string())?;
+
+        eventually("all are counted", SOON, async || broker.depth("orders").await >= BATCH.into())
+            .await;
+        let messages = broker.direct.peek("orders").limit(1_000).messages().await.unwrap();
+        let mut numbers: Vec<u32> =
+            messages.iter().map(|it| serde_json::from_slice(it.body()).unwrap()).collect();
+        numbers.sort_by_key(|number| key_of(*number));
+        Ok::<_, String>(numbers)
+    };
+    let mut expected = Vec::from_iter(0..BATCH);
+    expected.sort_by_key(|number| key_of(*number));
+    let relayed = tokio::join!(Box::pin(relay_with(1_000)), Box::pin(relay_with(5)));
+    assert_eq!(relayed, (Ok(expected.clone()), Ok(expected)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
+async fn drain_timeout_ends_slow_batch_and_marks_confirmed_records() {
+    for order in [RelayOrder::Relaxed, RelayOrder::PerOrderingKey] {
+        let broker = SlowBroker::start(V4).await;
+        let outbox = outbox_with(&broker.direct, "orders", BATCH).await;
+        let mq = acemq::connect(&*broker.url).drain_timeout(Duration::from_secs(2)).await.unwrap();
+        broker.proxy.limit_publishes(2);
+        let relay = OutboxRelay::builder(&mq, outbox.clone()).order(order).start();
+        eventually("records arrive", SOON, async || broker.depth("orders").await > 1).await;
+        assert_eq!(relay.close().await.unwrap_err().kind(), ErrorKind::Timeout);
+        let marked = u64::from(BATCH) - outbox.pending_count().await.unwrap();
+        assert!((1..=broker.proxy.publishes() as u64).contains(&marked), "{order:?}: {marked}");
+        assert_eq!(relay.published(), marked);
+    }
+}
+
+/// Returns the time until a relay reports a suspended queue, while another one keeps confirming.
+async fn time_to_report_dead_queue() -> Duration {
+    let node = &shared(V4).await;
+    let mq = acemq::connect(node.url()).await.unwrap();
+    let [dead, live] = ["dead", "live"].map(testkit::unique);
+    for queue in [&dead, &live] {
+        mq.declare_queue(&Queue::new(&**queue).classic()).await.unwrap();
+    }
+    let outbox = outbox_with(&mq, &dead, 1).await;
+    do_to(node, &dead, "sys:suspend(Process)").await;
+    let started = Instant::now();
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+    let traffic = async {
+        while mq.send_to_queue(&live, &0).await.is_ok() {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::select! {
+        () = reports_missing_confirm(&relay) => {}
+        () = traffic => panic!("the live queue stopped confirming"),
+    }
+    let took = started.elapsed();
+    do_to(node, &dead, "sys:resume(Process)").await;
+    drained(&outbox).await;
+    mq.close().await.unwrap();
+    took
+}
+
+// promise: OB-38
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
+async fn live_queue_does_not_hide_dead_queue() {
+    assert!(time_to_report_dead_queue().await >= CONFIRM_TIMEOUT);
+}
+
+mod soak {
+    use super::*;
+
+    const REPORTED_WITHIN: Duration = Duration::from_secs(12);
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn batches_outlasting_lease_are_sent_once() {
+        // The relay with the small batch is soon idle, and would claim whatever expires.
+        three_relays_send_each_record_once(2 * BATCH + 10, 3).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn dead_queue_is_reported_in_time() {
+        let took = time_to_report_dead_queue().await;
+        assert!(took < REPORTED_WITHIN, "{took:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn freeze_within_slow_batch_is_reported_in_time_and_repeats_it_once() {
+        let mut broker = SlowBroker::start(V4).await;
+        let outbox = outbox_with(&broker.direct, "orders", 2 * BATCH).await;
+        let mq = broker.client().await;
+        broker.proxy.limit_publishes(RATE);
+        let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+        eventually("records arrive", SOON, async || broker.depth("orders").await > 10).await;
+
+        broker.proxy.stall();
+        timeout(REPORTED_WITHIN, reports_missing_confirm(&relay)).await.expect("a report in time");
+        broker.proxy.restore().await;
+        drained(&outbox).await;
+        let publishes = broker.publishes_of(&[mq]).await;
+        assert!(publishes <= 3 * BATCH as usize, "{publishes}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn large_records_on_narrow_link_are_sent_once() {
+        let broker = SlowBroker::start(V4).await;
+        let mq = broker.client().await;
+        let outbox = MemoryOutboxStore::new();
+        let orders = mq.publisher::<String>("", "orders");
+        for _ in 0..BATCH {
+            outbox.add(&orders.record(&"x".repeat(50_000)).await.unwrap());
+        }
+        broker.proxy.slow(125_000);
+        let _relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+        drained(&outbox).await;
+        assert_eq!(broker.publishes_of(&[mq]).await, BATCH as usize);
+    }
+}
