@@ -234,6 +234,9 @@ impl Connect {
 
     /// Sets how long a publish waits for its confirm. The same timeout applies separately to
     /// waiting for capacity and for a reconnect. Default 10 seconds.
+    ///
+    /// For outbox records, replies, and retried, dead-lettered, forwarded or replayed messages, it
+    /// restarts whenever the broker confirms an earlier message. A slow broker thus gets them once.
     pub fn confirm_timeout(mut self, timeout: Duration) -> Self {
         self.options.confirm_timeout = timeout.min(MAX_TIMEOUT);
         self

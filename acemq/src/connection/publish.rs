@@ -2,12 +2,15 @@
 //!
 //! The stages are: acquire a permit, get a link, wait while it is blocked, write, and wait for the
 //! confirm. Each wait is boxed, so that a message which meets none does not reserve room for it.
+//!
+//! A message that times out is still written, so resending it only lengthens a slow broker's backlog.
+//! The library's own messages therefore keep waiting while the broker confirms those ahead of them.
 
 use std::{fmt, pin::pin, sync::Arc, time::Duration};
 
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
-    time::{Instant, sleep_until, timeout, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::Client;
@@ -82,7 +85,7 @@ impl Client {
 
     async fn acquire_permit(
         &self,
-        message: &Outgoing,
+        message: &Arc<Outgoing>,
         bound: Duration,
         blocked: &mut BlockedDeadline,
     ) -> Result<OwnedSemaphorePermit> {
@@ -95,7 +98,7 @@ impl Client {
     /// A blocked connection returns no permits, so `blocked` applies then instead of `bound`.
     async fn wait_for_permit(
         &self,
-        message: &Outgoing,
+        message: &Arc<Outgoing>,
         bound: Duration,
         blocked: &mut BlockedDeadline,
     ) -> Result<OwnedSemaphorePermit> {
@@ -103,6 +106,7 @@ impl Client {
         let blocked_link = || self.0.publishing.current().filter(|link| link.is_blocked());
         // A single future keeps this message's place in the semaphore's queue.
         let mut acquire = pin!(Arc::clone(&self.0.permits).acquire_owned());
+        let mut extended = None;
         let acquired = loop {
             if let Some(link) = blocked_link() {
                 tokio::select! {
@@ -111,8 +115,17 @@ impl Client {
                     unblocked = self.wait_while_blocked(&*link, blocked, message) => unblocked?,
                 }
             }
-            let acquired = timeout(bound, &mut acquire).await;
-            if acquired.is_ok() || blocked_link().is_none() {
+            let deadline = extended.take().unwrap_or_else(|| Instant::now() + bound);
+            let acquired = timeout_at(deadline, &mut acquire).await;
+            if acquired.is_ok() {
+                break acquired;
+            }
+            if blocked_link().is_some() {
+                continue;
+            }
+            let link = self.0.publishing.current();
+            extended = link.and_then(|link| blocked.sender.extension(&*link, message, bound));
+            if extended.is_none() {
                 break acquired;
             }
         };
@@ -197,12 +210,14 @@ impl PendingConfirm {
         let confirm_timeout = client.options().confirm_timeout;
         let mut states = link.state();
         let mut restarted = false;
+        let mut extended = None;
         loop {
+            let confirm_by = extended.take().unwrap_or_else(|| Instant::now() + confirm_timeout);
             let (blocked_reason, bound) = match &*states.borrow_and_update() {
                 LinkState::Blocked { reason, since } => {
                     (Some(reason.clone()), blocked.until(*since))
                 }
-                LinkState::Open | LinkState::Ended(_) => (None, Instant::now() + confirm_timeout),
+                LinkState::Open | LinkState::Ended(_) => (None, confirm_by),
             };
             tokio::select! {
                 biased;
@@ -214,6 +229,12 @@ impl PendingConfirm {
                 }
                 Ok(()) = states.changed() => {}
                 () = sleep_until(bound) => {
+                    if blocked_reason.is_none() {
+                        extended = blocked.sender.extension(&**link, message, confirm_timeout);
+                    }
+                    if extended.is_some() {
+                        continue;
+                    }
                     // A stalled runtime may have kept the message from being sent.
                     if !restarted && bound.elapsed() > stall::LATE {
                         restarted = true;
@@ -231,12 +252,39 @@ impl PendingConfirm {
     }
 }
 
+/// Who handles a message's timeout.
+#[derive(Clone, Copy, Default)]
+enum Sender {
+    /// The application, which gets the error.
+    User,
+    /// The library, which sends the message again.
+    #[default]
+    Library,
+}
+
+impl Sender {
+    /// A new deadline for a message whose `timeout` has expired while it was waiting its turn. Only
+    /// so many messages are ahead of it, which bounds the wait.
+    fn extension(
+        self,
+        link: &dyn Link,
+        message: &Arc<Outgoing>,
+        timeout: Duration,
+    ) -> Option<Instant> {
+        let deadline = match self {
+            Self::User => return None,
+            Self::Library => link.last_confirm_ahead_of(message)? + timeout,
+        };
+        (deadline > Instant::now()).then_some(deadline)
+    }
+}
+
 /// The time that a sequence of messages may wait. After one has failed, the following ones do not
 /// wait until one succeeds, so that their timeouts do not add up.
 #[derive(Default)]
 pub(crate) struct WaitBudget {
     is_exhausted: bool,
-    is_user: bool,
+    sender: Sender,
 }
 
 impl WaitBudget {
@@ -244,7 +292,7 @@ impl WaitBudget {
     /// not pile up during a long alarm. The library's own messages each get the full timeout,
     /// because failing them sooner would use up the delivery limit of their originals.
     pub(crate) fn user() -> Self {
-        Self { is_exhausted: false, is_user: true }
+        Self { is_exhausted: false, sender: Sender::User }
     }
 
     fn allow(&self, timeout: Duration) -> Duration {
@@ -252,25 +300,24 @@ impl WaitBudget {
     }
 
     fn blocked_deadline(&self, blocked_timeout: Duration) -> BlockedDeadline {
-        BlockedDeadline {
-            timeout: self.allow(blocked_timeout),
-            from_block_start: self.is_user,
-            until: None,
-        }
+        BlockedDeadline { timeout: self.allow(blocked_timeout), sender: self.sender, until: None }
     }
 }
 
 /// Limits the total time that one message waits for a blocked connection.
 struct BlockedDeadline {
     timeout: Duration,
-    from_block_start: bool,
+    sender: Sender,
     until: Option<Instant>,
 }
 
 impl BlockedDeadline {
     /// The first block that the message meets fixes the deadline.
     fn until(&mut self, blocked_since: Instant) -> Instant {
-        let start = if self.from_block_start { blocked_since } else { Instant::now() };
+        let start = match self.sender {
+            Sender::User => blocked_since,
+            Sender::Library => Instant::now(),
+        };
         // Failing without a wait would let a caller's retry loop starve the connection's task.
         let earliest = Instant::now() + self.timeout.min(Duration::from_millis(10));
         *self.until.get_or_insert_with(|| earliest.max(start + self.timeout))

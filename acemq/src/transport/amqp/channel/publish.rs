@@ -10,7 +10,10 @@ mod state;
 
 use std::sync::{Arc, MutexGuard};
 
-use tokio::{sync::oneshot, time::timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 
 use self::{
     direct_reply::Listener,
@@ -20,7 +23,7 @@ use super::declare;
 use crate::{
     error::Result,
     transport::{
-        LinkState, Publish, PublishFailure, ReplyStream,
+        LinkState, Outgoing, Publish, PublishFailure, ReplyStream,
         amqp::{
             connection::{handle::Connection, ids::ChannelId, registry::Channel},
             error,
@@ -69,6 +72,10 @@ impl PublishChannel {
                 publish.answer.complete(Err(PublishFailure::Refused(error)));
             }
         }
+    }
+
+    pub(crate) fn last_confirm_ahead_of(&self, message: &Arc<Outgoing>) -> Option<Instant> {
+        self.lock().last_confirm_ahead_of(message)
     }
 
     /// Starts consuming direct replies.

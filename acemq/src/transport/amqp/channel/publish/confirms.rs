@@ -3,9 +3,11 @@
 //! RabbitMQ sends returns in publish order, each before its confirm. A return therefore belongs to
 //! the oldest matching publish that has none yet.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, mem, sync::Arc};
 
-use crate::transport::{ConfirmSender, Publish, PublishFailure};
+use tokio::time::Instant;
+
+use crate::transport::{ConfirmSender, Outgoing, Publish, PublishFailure};
 
 pub(super) type Settled = (ConfirmSender, Result<(), PublishFailure>);
 
@@ -17,17 +19,21 @@ pub(super) struct ConfirmWindow {
     first: u64,
     /// Tags from this one on have not been handed to the socket.
     unwritten: u64,
+    /// The last confirm of a publish that precedes all entries.
+    advanced_at: Option<Instant>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct WindowEntry {
     publish: Option<Publish>,
     returned: Option<Box<PublishFailure>>,
+    /// Set in an empty entry.
+    confirmed_at: Option<Instant>,
 }
 
 impl Default for ConfirmWindow {
     fn default() -> Self {
-        Self { entries: VecDeque::new(), first: 1, unwritten: 1 }
+        Self { entries: VecDeque::new(), first: 1, unwritten: 1, advanced_at: None }
     }
 }
 
@@ -37,7 +43,7 @@ impl ConfirmWindow {
     }
 
     pub(super) fn push(&mut self, publish: Publish) {
-        self.entries.push_back(WindowEntry { publish: Some(publish), returned: None });
+        self.entries.push_back(WindowEntry { publish: Some(publish), ..WindowEntry::default() });
     }
 
     /// Marks all entries as written to the socket.
@@ -74,30 +80,43 @@ impl ConfirmWindow {
     ) {
         // Tag 0 covers all outstanding publishes.
         let tag = if tag == 0 && multiple { u64::MAX } else { tag };
+        let now = Some(Instant::now());
         if multiple {
             while self.first <= tag
                 && let Some(entry) = self.entries.pop_front()
             {
                 self.first += 1;
+                self.advanced_at = now;
                 settled.extend(entry.settled(acked));
             }
             return;
         }
         let index = tag.checked_sub(self.first).and_then(|index| usize::try_from(index).ok());
         let Some(entry) = index.and_then(|index| self.entries.get_mut(index)) else { return };
-        settled.extend(
-            WindowEntry { publish: entry.publish.take(), returned: entry.returned.take() }
-                .settled(acked),
-        );
+        settled.extend(mem::take(entry).settled(acked));
+        entry.confirmed_at = now;
         while self.entries.front().is_some_and(|entry| entry.publish.is_none()) {
             self.entries.pop_front();
             self.first += 1;
+            self.advanced_at = now;
         }
+    }
+
+    /// When a publish ahead of `message` was last confirmed. All are ahead of a message that is not
+    /// in the window yet.
+    pub(super) fn last_confirm_ahead_of(&self, message: &Arc<Outgoing>) -> Option<Instant> {
+        let is_other = |publish: &Publish| !Arc::ptr_eq(&publish.message, message);
+        let ahead =
+            self.entries.iter().take_while(|entry| entry.publish.as_ref().is_none_or(is_other));
+        ahead.filter_map(|entry| entry.confirmed_at).chain(self.advanced_at).max()
     }
 
     /// Removes all unconfirmed publishes in order and restarts the tags.
     pub(super) fn take(&mut self) -> Vec<Publish> {
-        let Self { entries, first, unwritten } = std::mem::take(self);
+        let Self { entries, first, unwritten, advanced_at } = mem::take(self);
+        // These publishes are written again, which puts them behind every confirmed one.
+        self.advanced_at =
+            entries.iter().filter_map(|entry| entry.confirmed_at).chain(advanced_at).max();
         (first..)
             .zip(entries)
             .filter_map(|(tag, entry)| {
@@ -122,13 +141,13 @@ impl WindowEntry {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::time::Duration;
 
     use bytes::Bytes;
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::{envelope::Headers, transport::Outgoing};
+    use crate::envelope::Headers;
 
     type Verdicts = Vec<oneshot::Receiver<Result<(), PublishFailure>>>;
 
@@ -201,6 +220,31 @@ mod tests {
         window.returned(("a", "", "key"), unroutable());
         confirm(&mut window, 4, true, true);
         assert_eq!(seen(&mut verdicts), "uuu+");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_confirms_of_earlier_publishes_count_as_progress() {
+        let (mut window, _verdicts) = window(&["1", "2", "3", "4", "5"]);
+        let message =
+            |index: usize| Arc::clone(&window.entries[index].publish.as_ref().unwrap().message);
+        let (second, fourth) = (message(1), message(3));
+        let unwritten = Arc::new(Outgoing::clone(&second));
+        let start = Instant::now();
+        let progress = |window: &ConfirmWindow| {
+            [&second, &fourth, &unwritten]
+                .map(|message| Some((window.last_confirm_ahead_of(message)? - start).as_secs()))
+        };
+        for (tag, multiple, seconds) in [
+            (3, false, [None, Some(1), Some(1)]),
+            (1, true, [Some(2), Some(2), Some(2)]),
+            (5, false, [Some(2), Some(2), Some(3)]),
+        ] {
+            tokio::time::advance(Duration::from_secs(1)).await;
+            confirm(&mut window, tag, multiple, true);
+            assert_eq!(progress(&window), seconds, "after tag {tag}");
+        }
+        window.take();
+        assert_eq!(progress(&window), [Some(3); 3]);
     }
 
     #[test]

@@ -9,9 +9,9 @@
 //! unconfirmed messages are republished one at a time, and only the one that closes the channel
 //! again fails.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     confirms::{ConfirmWindow, Settled},
@@ -21,7 +21,7 @@ use super::{
 use crate::{
     error::{Error, ErrorKind, Result},
     transport::{
-        ConsumeEnd, Properties, Publish, PublishFailure,
+        ConsumeEnd, Outgoing, Properties, Publish, PublishFailure,
         amqp::{
             error,
             frame::{buffer::WriteBuffer, decode::Method, encode},
@@ -141,6 +141,10 @@ impl State {
         self.announced = false;
         self.window.written();
         out.append(&mut self.out);
+    }
+
+    pub(super) fn last_confirm_ahead_of(&self, message: &Arc<Outgoing>) -> Option<Instant> {
+        self.window.last_confirm_ahead_of(message)
     }
 
     /// Keeps an emptied [`Effects::settled`] for the next confirm.
