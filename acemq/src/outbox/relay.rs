@@ -195,8 +195,7 @@ impl OutboxRelay {
         }
         self.relay.status.set_state(RelayState::Starting);
         let (relay, ended) = (Arc::clone(&self.relay), Arc::clone(&self.relay));
-        // A batch that outlasts the deadline is published again when its lease expires.
-        let task = async move { relay.lifecycle.until_deadline(task::run(&relay)).await };
+        let task = async move { task::run(&relay).await };
         self.relay.lifecycle.spawn(task, move || ended.status.set_state(RelayState::Stopped));
     }
 

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::{FutureExt as _, future::join_all};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until},
@@ -28,6 +28,9 @@ use crate::{
     },
     runtime::renew_periodically,
 };
+
+/// Takes each outcome as soon as it is known, because a slow batch may be cancelled halfway.
+type Report<'a> = &'a (dyn Fn(RecordOutcome) + Sync);
 
 /// The records of one claim, oldest first.
 pub(super) struct Batch {
@@ -83,21 +86,22 @@ impl Batch {
         client: &Client,
         store: &dyn ErasedOutboxStore,
         lock: Option<&RelayLock>,
-    ) -> Vec<RecordOutcome> {
+        report: Report<'_>,
+    ) {
         let claims = self.claims();
         let lease = BatchLease::new(self.claimed_at, self.request.lease);
         let publishing = async {
             match lock {
                 Some(lock) => {
-                    let publisher = OrderedPublisher { client, lock, lease: &lease };
-                    publisher.publish(self.records, self.request.order).await
+                    let publisher = OrderedPublisher { client, lock, lease: &lease, report };
+                    publisher.publish(self.records, self.request.order).await;
                 }
-                None => publish_pipelined(client, self.records).await,
+                None => publish_pipelined(client, self.records, report).await,
             }
         };
         tokio::select! {
             biased;
-            outcomes = publishing => outcomes,
+            () = publishing => {}
             never = lease.keep_renewing(store, &claims) => match never {},
         }
     }
@@ -148,15 +152,15 @@ impl BatchLease {
     }
 }
 
-async fn publish_pipelined(client: &Client, records: Vec<ClaimedRecord>) -> Vec<RecordOutcome> {
+async fn publish_pipelined(client: &Client, records: Vec<ClaimedRecord>, report: Report<'_>) {
     let mut confirms = ConfirmQueue::new();
     let mut budget = WaitBudget::default();
     for record in records {
         let send = PendingRecord::send(client, record, &mut budget);
         let pending = confirms.poll_during(send).await;
-        confirms.push(pending.outcome());
+        confirms.push(pending.outcome().map(report));
     }
-    confirms.finish().await
+    confirms.finish().await;
 }
 
 /// Publishes in order for as long as both the leader lock and the lease are held.
@@ -167,14 +171,11 @@ struct OrderedPublisher<'a> {
     client: &'a Client,
     lock: &'a RelayLock,
     lease: &'a BatchLease,
+    report: Report<'a>,
 }
 
 impl OrderedPublisher<'_> {
-    async fn publish(
-        &self,
-        mut records: Vec<ClaimedRecord>,
-        order: RelayOrder,
-    ) -> Vec<RecordOutcome> {
+    async fn publish(&self, mut records: Vec<ClaimedRecord>, order: RelayOrder) {
         if order == RelayOrder::Strict {
             return self.publish_sequence(records).await;
         }
@@ -182,24 +183,22 @@ impl OrderedPublisher<'_> {
         // store knows the key, and its next claim holds back only that one.
         let is_readable = |record: &ClaimedRecord| record.content().is_ok();
         let head = records.iter().take_while(|record| is_readable(record)).count();
-        let skipped: Vec<_> = records
+        records
             .extract_if(head.., |record| is_readable(record))
             .map(|record| RecordOutcome::Skipped(record.claim().clone()))
-            .collect();
+            .for_each(self.report);
 
         let sequences = sequences(records, order).into_iter();
-        let outcomes = join_all(sequences.map(|sequence| self.publish_sequence(sequence))).await;
-        outcomes.into_iter().flatten().chain(skipped).collect()
+        join_all(sequences.map(|sequence| self.publish_sequence(sequence))).await;
     }
 
     /// Publishes one record at a time, and skips the rest after a failure.
-    async fn publish_sequence(&self, sequence: Vec<ClaimedRecord>) -> Vec<RecordOutcome> {
-        let mut outcomes = Vec::with_capacity(sequence.len());
+    async fn publish_sequence(&self, sequence: Vec<ClaimedRecord>) {
         let mut is_blocked = false;
         for record in sequence {
             let claim = record.claim().clone();
             if is_blocked || self.lock.is_lost() || self.lease.is_expired() {
-                outcomes.push(RecordOutcome::Skipped(claim));
+                (self.report)(RecordOutcome::Skipped(claim));
                 continue;
             }
             let publish = async {
@@ -214,9 +213,8 @@ impl OrderedPublisher<'_> {
                 }
             };
             is_blocked = !outcome.is_published();
-            outcomes.push(outcome);
+            (self.report)(outcome);
         }
-        outcomes
     }
 }
 

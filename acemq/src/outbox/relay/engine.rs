@@ -25,7 +25,7 @@ use crate::{
         store::ClaimRequest,
     },
     runtime::{Component, ComponentKind, Lifecycle, Report},
-    util::BoxFuture,
+    util::{BoxFuture, sync::Mutex},
 };
 
 const DEFAULT_BATCH: usize = 100;
@@ -183,11 +183,15 @@ impl Relay {
 
     /// Publishes a batch and queues its marks.
     pub(super) async fn publish(&self, batch: Batch, lock: Option<&RelayLock>) -> BatchSummary {
-        let summary = self.record_outcomes(batch.publish(&self.client, &*self.store, lock).await);
-        let add = |total: &AtomicU64, count| total.fetch_add(count as u64, Ordering::Relaxed);
-        add(&self.status.published, summary.published);
-        add(&self.status.failed, summary.failed);
-        summary
+        let outcomes = Outcomes { relay: self, known: Mutex::default() };
+        let report = |outcome| outcomes.known.lock().push(outcome);
+        tokio::select! {
+            biased;
+            () = batch.publish(&self.client, &*self.store, lock, &report) => {}
+            // If marking the previous batch fails, the next attempt only follows this batch.
+            never = self.marks.keep_renewing(&*self.store) => match never {},
+        }
+        self.record_outcomes(outcomes.take())
     }
 
     fn record_outcomes(&self, outcomes: Vec<RecordOutcome>) -> BatchSummary {
@@ -223,6 +227,9 @@ impl Relay {
         self.marks.add(Mark::Published(published));
         self.marks.add(Mark::Failed(failed));
         self.marks.add(Mark::Released(released));
+        let add = |total: &AtomicU64, count| total.fetch_add(count as u64, Ordering::Relaxed);
+        add(&self.status.published, summary.published);
+        add(&self.status.failed, summary.failed);
         summary
     }
 
@@ -293,6 +300,26 @@ impl Component for Relay {
 
     fn in_flight(&self) -> Option<String> {
         self.status.is_running().then(|| format!("the outbox relay \"{}\"", self.settings.name))
+    }
+}
+
+/// The outcomes of a batch in flight. If it is cancelled, its confirmed records still get their marks.
+struct Outcomes<'a> {
+    relay: &'a Relay,
+    known: Mutex<Vec<RecordOutcome>>,
+}
+
+impl Outcomes<'_> {
+    fn take(&self) -> Vec<RecordOutcome> {
+        std::mem::take(&mut *self.known.lock())
+    }
+}
+
+impl Drop for Outcomes<'_> {
+    fn drop(&mut self) {
+        let mut confirmed = self.take();
+        confirmed.retain(RecordOutcome::is_published);
+        self.relay.record_outcomes(confirmed);
     }
 }
 

@@ -103,7 +103,8 @@ impl PendingMarks {
         first_error.map_or(Ok(()), Err)
     }
 
-    async fn keep_renewing(&self, store: &dyn ErasedOutboxStore) -> Infallible {
+    /// Renews the leases of the published records that are not marked yet.
+    pub(super) async fn keep_renewing(&self, store: &dyn ErasedOutboxStore) -> Infallible {
         let renew = || async {
             let entries = self.entries.lock().clone();
             for entry in entries {

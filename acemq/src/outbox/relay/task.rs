@@ -3,7 +3,7 @@
 use std::{panic::AssertUnwindSafe, sync::atomic::Ordering, time::Duration};
 
 use futures_util::FutureExt;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     batch::Batch,
@@ -17,7 +17,7 @@ use crate::{
     connection::ConnectionState,
     error::{Error, ErrorKind, Result},
     outbox::lock::RelayLock,
-    runtime::store_call,
+    runtime::{GRACE, store_call},
 };
 
 /// The first poll delay after a record is armed. It doubles up to the configured interval.
@@ -32,8 +32,17 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Caps the backoff after a store error, to recover quickly from a database failover.
 const MAX_STORE_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Runs the relay, its store's listener and its gauges until the relay closes.
+/// Runs the relay until it has closed, or until its shutdown deadline.
 pub(super) async fn run(relay: &Relay) {
+    relay.lifecycle.until_deadline(run_until_closed(relay)).await;
+    if relay.is_publishing.load(Ordering::SeqCst) {
+        // The deadline has cut off a batch. Its unmarked records are published again after their lease.
+        let _ = timeout(GRACE, relay.write_marks()).await;
+    }
+}
+
+/// Runs the relay, its store's listener and its gauges.
+async fn run_until_closed(relay: &Relay) {
     let listening = async {
         // The relay keeps polling if the listener returns or panics.
         let _ = AssertUnwindSafe(relay.store.listen()).catch_unwind().await;
