@@ -108,8 +108,8 @@ impl Relay {
             signal: store.signal(),
             store,
             marks: PendingMarks::new(settings.lease),
+            status: Status::new(settings.lease),
             settings,
-            status: Status::new(),
             lifecycle: Lifecycle::default(),
             is_publishing: AtomicBool::new(false),
             on_error,
@@ -154,7 +154,16 @@ impl Relay {
     }
 
     pub(super) async fn claim(&self, request: ClaimRequest) -> Result<Batch> {
-        let batch = Batch::claim(&*self.store, request).await?;
+        let started_at = Instant::now();
+        let claimed = Batch::claim(&*self.store, request).await;
+        if started_at.elapsed() >= request.lease && !claimed.as_ref().is_ok_and(Batch::is_empty) {
+            self.status.slow_claim.raise(format!(
+                "a claim outlasted its lease of {:?}; if the database is slow, set a smaller batch \
+                 or a longer lease",
+                request.lease
+            ));
+        }
+        let batch = claimed?;
         if let Some(signal) = &self.signal {
             batch.ids().for_each(|id| signal.disarm(id));
         }
@@ -222,6 +231,7 @@ impl Relay {
         }
         if !published.is_empty() {
             self.status.refusal.clear();
+            self.status.slow_claim.clear();
         }
         let summary = BatchSummary { published: published.len(), failed: failed.len(), outage };
         self.marks.add(Mark::Published(published));

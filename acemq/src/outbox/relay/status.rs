@@ -20,6 +20,9 @@ const MAX_HEALTHY_LAG: Duration = Duration::from_secs(60);
 /// Longer than the retry delays of a record with the default number of attempts.
 const REFUSAL_REPORTED_FOR: Duration = Duration::from_secs(300);
 
+/// Replicas take turns at the records, and each slow claim takes a lease.
+const SLOW_CLAIM_REPORTED_LEASES: u32 = 5;
+
 /// Health reports count stuck records up to this number.
 pub(super) const MAX_STUCK: usize = 100;
 
@@ -57,10 +60,13 @@ pub(super) struct Status {
     stuck: Mutex<Option<String>>,
     /// A record that has failed again, unless another was published since.
     pub(super) refusal: RecentFault,
+    /// A claim that outlasted its lease, unless a record was published since. An empty claim does not
+    /// end it, because the records may be held by that claim, or by another relay's slow one.
+    pub(super) slow_claim: RecentFault,
 }
 
 impl Status {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(lease: Duration) -> Self {
         Self {
             state: watch::Sender::new(RelayState::Stopped),
             published: AtomicU64::new(0),
@@ -68,6 +74,7 @@ impl Status {
             lag_millis: AtomicU64::new(0),
             stuck: Mutex::default(),
             refusal: RecentFault::lasting(REFUSAL_REPORTED_FOR),
+            slow_claim: RecentFault::lasting(lease.saturating_mul(SLOW_CLAIM_REPORTED_LEASES)),
         }
     }
 
@@ -124,7 +131,11 @@ impl Status {
             }
             RelayState::Active | RelayState::Starting => {
                 let stuck = self.stuck.lock().clone().map(Condition::Degraded);
-                stuck.or_else(|| self.refusal.condition()).unwrap_or(Condition::Up(None))
+                self.slow_claim
+                    .condition()
+                    .or(stuck)
+                    .or_else(|| self.refusal.condition())
+                    .unwrap_or(Condition::Up(None))
             }
         })
     }
