@@ -55,6 +55,8 @@ pub(crate) struct RelayConfig {
     pub(crate) max_attempts: Option<u32>,
     #[serde(deserialize_with = "duration")]
     pub(crate) purge_age: Option<Duration>,
+    #[serde(deserialize_with = "confirm_timeout_in_file")]
+    pub(crate) confirm_timeout: Option<Duration>,
     #[serde(deserialize_with = "duration")]
     pub(crate) drain_timeout: Option<Duration>,
     pub(crate) notify: bool,
@@ -124,6 +126,20 @@ impl OutboxConfig {
             .help("set only one of database, database-file and database-env in [[relay.outbox]]")),
         }
     }
+}
+
+/// Refuses zero, with which a relay would resend every record without end.
+pub(crate) fn confirm_timeout(text: &str) -> std::result::Result<Duration, String> {
+    match crate::duration::parse(text)? {
+        Duration::ZERO => Err("must be longer than 0s".to_owned()),
+        timeout => Ok(timeout),
+    }
+}
+
+fn confirm_timeout_in_file<'de, D: Deserializer<'de>>(
+    from: D,
+) -> std::result::Result<Option<Duration>, D::Error> {
+    confirm_timeout(&String::deserialize(from)?).map(Some).map_err(D::Error::custom)
 }
 
 pub(crate) fn batch(text: &str) -> std::result::Result<usize, String> {

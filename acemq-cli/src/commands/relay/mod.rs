@@ -86,7 +86,7 @@ impl Relay {
             }
             Ok::<_, Failure>(outboxes)
         };
-        let connecting = connect(&self.broker, settings.drain_timeout, wait, context, &log);
+        let connecting = connect(&self.broker, &settings, wait, context, &log);
         // Connect concurrently, since both are mostly handshakes. If both fail, the database's
         // error is always the one reported.
         let (outboxes, client) = tokio::try_join!(opening, async { Ok(connecting.await) })?;
@@ -136,17 +136,20 @@ impl Relay {
 
 async fn connect(
     broker: &BrokerArguments,
-    drain_timeout: Option<Duration>,
+    relay: &RelaySettings,
     wait: bool,
     context: &Context,
     log: &Log,
 ) -> Result<Client> {
     let settings = || {
-        let settings = broker.settings(context)?;
-        Ok::<_, Failure>(match drain_timeout {
-            Some(bound) => settings.drain_timeout(bound),
-            None => settings,
-        })
+        let mut settings = broker.settings(context)?;
+        if let Some(timeout) = relay.confirm_timeout {
+            settings = settings.confirm_timeout(timeout);
+        }
+        if let Some(timeout) = relay.drain_timeout {
+            settings = settings.drain_timeout(timeout);
+        }
+        Ok::<_, Failure>(settings)
     };
     match settings()?.await {
         Ok(client) => Ok(client),

@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::config::{
     Config,
-    relay::{Order, address, batch},
+    relay::{Order, address, batch, confirm_timeout},
 };
 
 // Unset values use the library's defaults.
@@ -38,6 +38,9 @@ pub(crate) struct RelaySettings {
     /// Delete records published longer ago than this [default: keep all]
     #[arg(long, value_name = "DURATION", env = "ACEMQ_RELAY_PURGE_AGE", hide_env_values = true, value_parser = crate::duration::parse)]
     pub(crate) purge_age: Option<Duration>,
+    /// How long the broker may confirm nothing before records are sent again [default: 10s]
+    #[arg(long, value_name = "DURATION", env = "ACEMQ_RELAY_CONFIRM_TIMEOUT", hide_env_values = true, value_parser = confirm_timeout)]
+    pub(crate) confirm_timeout: Option<Duration>,
     /// Time allowed for in-flight records at shutdown [default: 20s]
     #[arg(long, value_name = "DURATION", env = "ACEMQ_RELAY_DRAIN_TIMEOUT", hide_env_values = true, value_parser = crate::duration::parse)]
     pub(crate) drain_timeout: Option<Duration>,
@@ -61,6 +64,7 @@ impl RelaySettings {
             lease: self.lease.or(file.lease),
             max_attempts: self.max_attempts.or(file.max_attempts),
             purge_age: self.purge_age.or(file.purge_age),
+            confirm_timeout: self.confirm_timeout.or(file.confirm_timeout),
             drain_timeout: self.drain_timeout.or(file.drain_timeout),
             notify: self.notify || file.notify,
             listen: self.listen.or(file.listen),

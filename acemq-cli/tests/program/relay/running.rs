@@ -7,7 +7,7 @@ use testkit::{Proxy, eventually, http};
 use super::{Database, PATIENCE, relay, until};
 use crate::{
     broker::{Broker, on_every_broker},
-    support::{Finish as _, Run as _},
+    support::{Finish as _, Run as _, acemq},
 };
 
 pub(super) fn address(running: &mut Child) -> SocketAddr {
@@ -147,4 +147,11 @@ async fn confirm_timeout_from_flag_or_file_bounds_silence() {
         }
     })
     .await;
+}
+
+#[test]
+fn confirm_timeout_of_zero_is_refused() {
+    let ended = acemq(["relay", "--confirm-timeout", "0s"]).ended();
+    assert_eq!(ended.code, Some(2), "{ended:?}");
+    assert!(ended.stderr.contains("must be longer than 0s"), "{ended:?}");
 }
