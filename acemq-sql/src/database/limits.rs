@@ -30,6 +30,15 @@ pub trait TransactionLimits<DB: sqlx::Database> {
         timeout: Option<Duration>,
     ) -> impl Future<Output = sqlx::Result<Self::Scope>> + Send;
 
+    /// Like [`begin`](Self::begin), and makes `SagaSyntax::IN_STEP` hold in the transaction.
+    fn begin_step(
+        connection: &mut DB::Connection,
+        pool: &Pool<DB>,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = sqlx::Result<Self::Scope>> + Send {
+        Self::begin(connection, pool, timeout)
+    }
+
     /// Checks that the transaction is still open.
     fn before_commit(
         connection: &mut DB::Connection,

@@ -135,6 +135,10 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
         self.begin_with("").await
     }
 
+    async fn begin_step(&mut self) -> sqlx::Result<()> {
+        self.begin_with(limits::MARK_STEP).await
+    }
+
     async fn begin_shared(&mut self) -> sqlx::Result<()> {
         self.commit = sharing::COMMIT;
         self.begin_with(&sharing::after_begin()).await

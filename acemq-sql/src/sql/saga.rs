@@ -42,6 +42,10 @@ columns!(ClaimedColumns { ..instance: InstanceColumns, was_due_at });
 /// The saga statements that have a different structure on each database. `columns` is the list
 /// that returns an instance.
 pub trait SagaSyntax: Syntax {
+    /// A condition that holds only while a step's transaction is open. The step can make it false
+    /// earlier, such as by resetting its settings.
+    const IN_STEP: Option<&'static str> = None;
+
     fn saga_ddl(&self) -> Vec<String>;
 
     /// Makes `insert` return the instance. If it has no lease (`is_claimable`), the insert and the
@@ -93,6 +97,8 @@ pub(crate) struct SagaSql {
     /// `$1` key, `$2` token, `$3` status, `$4` state, `$5` time until due, `$6` mode: 0 keeps the
     /// lease, 1 releases it, and 2 also finishes the instance.
     pub(crate) write: Arc<str>,
+    /// Like `write`, if [`SagaSyntax::IN_STEP`] holds.
+    pub(crate) write_in_step: Option<Arc<str>>,
     /// `$1` key, `$2` token, `$3` lease.
     pub(crate) renew: Arc<str>,
     /// Like `write` with the expected version as `$2`, for an instance that is not leased.
@@ -187,6 +193,8 @@ impl SagaSql {
             .into(),
             take: syntax.take_instances(&columns).into(),
             write: format!("{save} {fenced}").into(),
+            write_in_step: S::IN_STEP
+                .map(|in_step| format!("{save} {fenced} AND {in_step}").into()),
             renew: format!("{update} due_at = {} {fenced}", syntax.after("$3")).into(),
             change: format!(
                 "{save} WHERE instance = $1 AND version = $2 \

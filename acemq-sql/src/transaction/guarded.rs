@@ -102,6 +102,12 @@ impl<DB: SqlDatabase> OwnedTransaction<DB> for Guarded<DB> {
         Ok(())
     }
 
+    async fn begin_step(&mut self) -> sqlx::Result<()> {
+        let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
+        self.scope = Some(DialectOf::<DB>::begin_step(self, &pool, timeout).await?);
+        Ok(())
+    }
+
     async fn begin_shared(&mut self) -> sqlx::Result<()> {
         let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
         self.scope = Some(DialectOf::<DB>::begin_shared(self, &pool, timeout).await?);

@@ -21,6 +21,9 @@ pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
 
     fn begin(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
 
+    /// See `TransactionLimits::begin_step`.
+    fn begin_step(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
+
     /// Begins a transaction that several handlers use in turn.
     fn begin_shared(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
 

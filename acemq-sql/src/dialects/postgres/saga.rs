@@ -1,6 +1,9 @@
 //! Saga SQL for PostgreSQL.
 
-use super::syntax::{PostgresSyntax, VACUUM_OPTIONS};
+use super::{
+    syntax::{PostgresSyntax, VACUUM_OPTIONS},
+    transaction::limits,
+};
 use crate::sql::{
     saga::{ClaimedColumns, SagaSyntax},
     statement::ClaimQuery,
@@ -8,6 +11,8 @@ use crate::sql::{
 };
 
 impl SagaSyntax for PostgresSyntax<'_> {
+    const IN_STEP: Option<&'static str> = Some(limits::IN_STEP);
+
     fn saga_ddl(&self) -> Vec<String> {
         let (t, name) = (self.table(), self.table.name());
         vec![

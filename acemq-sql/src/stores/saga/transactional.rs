@@ -1,6 +1,6 @@
 //! Commits a step's writes and the saga's progress in one transaction.
 
-use std::{error::Error as StdError, time::Duration};
+use std::{error::Error as StdError, sync::Arc, time::Duration};
 
 use acemq::{CommitError, Result, SagaClaim, SagaWrite, TransactionalSagaStore};
 
@@ -8,7 +8,7 @@ use super::{SqlSagaStore, store::write_statement};
 use crate::{
     connection::failure::{failed, failed_in_transaction},
     database::SqlDatabase,
-    sql::statement::Planned,
+    sql::statement::{Planned, Statement},
     transaction::{life_cycle, owned::OwnedTransaction as _, source::TransactionSource},
 };
 
@@ -32,23 +32,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSa
         write: &SagaWrite,
     ) -> Result<bool, CommitError> {
         let context = || self.table.context(&format!("commit a step of saga {}", claim.key()));
-        let rolled_back = CommitError::RolledBack;
         let mut connection = life_cycle::take_back::<DB, D>(&hold, transaction, "step", context)?;
-        // This fails if an earlier error has aborted the transaction on PostgreSQL.
-        match connection.before_commit().await {
-            Ok(true) => {}
-            Ok(false) => {
-                return Err(CommitError::Unknown(life_cycle::already_ended(context(), "step")));
-            }
-            Err(cause) => return Err(rolled_back(failed(context)(cause))),
-        }
-        let prepared = self.table.sql_on(&mut connection.link()).await.map_err(rolled_back)?;
-        prepared.check::<DB>(claim.key(), &write.state).map_err(rolled_back)?;
-        let statement = write_statement(&prepared, claim, write);
-        let statement = self.table.plan(statement, Planned::Uncached);
-        let written = connection.link().run(statement).await;
-        let written = written.map_err(failed_in_transaction("SELECT and UPDATE", context));
-        if written.map_err(rolled_back)? != 1 {
+        if !self.write_progress(&mut connection, claim, write, &context).await? {
             connection.roll_back().await;
             return Ok(false);
         }
@@ -81,7 +66,57 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
         let context = || self.table.context("begin a step's transaction");
         let opening = self.transactions.open(&self.table, timeout, &context).await?;
         let (mut connection, _) = opening.connect().await?;
-        connection.begin().await.map_err(failed(context))?;
+        connection.begin_step().await.map_err(failed(context))?;
         opening.lend(connection).await
+    }
+
+    /// Writes the saga's progress if the step has left its transaction open. Returns `false` if the
+    /// claim is lost.
+    async fn write_progress(
+        &self,
+        connection: &mut D::Owned,
+        claim: &SagaClaim,
+        write: &SagaWrite,
+        context: &(dyn Fn() -> String + Sync),
+    ) -> Result<bool, CommitError> {
+        let rolled_back = CommitError::RolledBack;
+        let refused =
+            |cause| rolled_back(failed_in_transaction("SELECT and UPDATE", context)(cause));
+        let mut refusal = None;
+        if connection.depth() > 0
+            && let Some(statement) = self.guarded_write(claim, write)
+        {
+            match connection.link().run(statement).await {
+                Ok(1) => return Ok(true),
+                unwritten => refusal = unwritten.err(),
+            }
+        }
+        // The check fails if any error has aborted the transaction on PostgreSQL. It also follows a
+        // refusal, because nothing is rolled back if the step has committed.
+        match (connection.before_commit().await, refusal) {
+            (Ok(false), _) => {
+                return Err(CommitError::Unknown(life_cycle::already_ended(context(), "step")));
+            }
+            (_, Some(cause)) => return Err(refused(cause)),
+            (Err(cause), None) => return Err(rolled_back(failed(context)(cause))),
+            (Ok(true), None) => {}
+        }
+        let prepared = self.table.sql_on(&mut connection.link()).await.map_err(rolled_back)?;
+        prepared.check::<DB>(claim.key(), &write.state).map_err(rolled_back)?;
+        let statement = write_statement(&prepared, claim, write);
+        let statement = self.table.plan(statement, Planned::Uncached);
+        Ok(connection.link().run(statement).await.map_err(refused)? == 1)
+    }
+
+    /// A write that changes nothing outside the step's transaction, and so needs no check before it.
+    fn guarded_write(&self, claim: &SagaClaim, write: &SagaWrite) -> Option<Statement> {
+        let prepared = self.table.cached_sql()?;
+        let sql = Arc::clone(prepared.sql.write_in_step.as_ref()?);
+        prepared.check::<DB>(claim.key(), &write.state).ok()?;
+        let statement = Statement { sql, ..write_statement(&prepared, claim, write) };
+        // Outside a transaction, a pooler could prepare and execute it in different sessions. That
+        // calls for inlined values, which drivers do not support.
+        let statement = self.table.plan(statement, Planned::Inlined);
+        (statement.planned == Planned::Cached || !D::IS_DRIVER).then_some(statement)
     }
 }

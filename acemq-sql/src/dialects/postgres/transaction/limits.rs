@@ -35,6 +35,10 @@ const KEEPALIVE: [(&str, u64); 3] =
 /// Without the empty transaction that is chained, the client's own commit would log a warning.
 pub(crate) const COMMIT: &str = "COMMIT AND CHAIN";
 
+/// Follows the `BEGIN` of a saga step. The setting ends with the transaction, however that ends.
+pub(crate) const MARK_STEP: &str = "; SET LOCAL acemq.in_step = 'on'";
+pub(crate) const IN_STEP: &str = "current_setting('acemq.in_step', true) = 'on'";
+
 /// Whether a statement of this user is running that began between `$1` and `$2` microseconds ago,
 /// give or take a second of latency.
 const RUNNING: &str = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' \
@@ -63,6 +67,14 @@ impl TransactionLimits<Postgres> for PostgresDialect {
         timeout: Option<Duration>,
     ) -> sqlx::Result<Scope> {
         begin_with(connection, pool, timeout, "").await
+    }
+
+    async fn begin_step(
+        connection: &mut PgConnection,
+        pool: &PgPool,
+        timeout: Option<Duration>,
+    ) -> sqlx::Result<Scope> {
+        begin_with(connection, pool, timeout, MARK_STEP).await
     }
 
     async fn before_commit(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
