@@ -375,6 +375,7 @@ mod soak {
                 "fault: worker-kill",
                 "fault: worker-deploy",
                 "fault: node-cut",
+                "fault: node-slow",
                 "fault: database-disk",
                 "messages doubled by the proxy",
                 "messages reordered by the proxy",

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     disk,
     plan::{Fault, Step},
-    sandbox::ip,
+    sandbox::{ip, run_on},
 };
 use crate::run_log::RunLog;
 
@@ -17,6 +17,8 @@ use crate::run_log::RunLog;
 const CONFIGURATION: &str = "disk_free_limit.absolute = 64MB\nraft.wal_max_size_bytes = 16000000";
 /// In seconds. Longer outages close the connections, and shorter ones do not.
 const HEARTBEAT: u8 = 3;
+/// The traffic that reaches a slow node, as a queueing discipline of `tc`.
+const SLOW_LINK: &str = "tbf rate 256kbit burst 16kb latency 1s";
 /// The timeout for an expected line in a node's log.
 const LOG_TIMEOUT: Duration = Duration::from_secs(120);
 /// The last octet of the bridge's address, which the driver and the workers use.
@@ -88,6 +90,12 @@ impl Cluster {
                 node.pause();
                 sleep(step.lasts).await;
                 node.resume();
+            }
+            Fault::NodeSlow => {
+                let link = format!("dev node{number} root");
+                run_on(&format!("tc qdisc add {link}"), SLOW_LINK.split(' ')).await?;
+                sleep(step.lasts).await;
+                run_on("tc qdisc delete", link.split(' ')).await?;
             }
             Fault::NodeCut => {
                 ip(&format!("link set node{number} nomaster")).await?;

@@ -16,6 +16,7 @@ pub(super) enum Fault {
     NodeKill,
     NodeRestart,
     NodePause,
+    NodeSlow,
     NodeCut,
     NodePartition,
     NodeDisk,
@@ -55,6 +56,7 @@ impl Target {
                 Fault::NodeKill,
                 Fault::NodeRestart,
                 Fault::NodePause,
+                Fault::NodeSlow,
                 Fault::NodeCut,
                 Fault::NodePartition,
                 Fault::NodeDisk,
@@ -119,10 +121,13 @@ impl Plan {
             self.random.shuffle(&mut self.deck);
         }
         self.dealt += 1;
+        let fault = self.deck.pop()?;
+        // A backlog needs time to grow beyond the confirm timeout.
+        let longest = if fault == Fault::NodeSlow { self.outage * 4 } else { self.outage };
         Some(Step {
-            fault: self.deck.pop()?,
+            fault,
             after: self.calm.mul_f64(0.5 + self.random.f64()),
-            lasts: self.outage.mul_f64(0.2 + 0.8 * self.random.f64()),
+            lasts: longest.mul_f64(0.2 + 0.8 * self.random.f64()),
             seed: self.random.u64(..),
         })
     }
