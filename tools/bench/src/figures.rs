@@ -15,6 +15,7 @@ mod round_trip;
 mod scheduled_claim;
 mod scheduler_memory;
 mod sharing_memory;
+mod slow_broker;
 mod snapshot;
 mod start;
 mod stuck_key;
@@ -98,6 +99,9 @@ pub(crate) fn all() -> Vec<Row> {
         row("relay/stuck-key", stuck_key::ABOUT, stuck_key::FIGURES, stuck_key::run)
             .rounds(1)
             .messages(50_000),
+        row("relay/slow-broker", slow_broker::ABOUT, slow_broker::FIGURES, slow_broker::run)
+            .rounds(1)
+            .messages(6_000),
         row("relay/snapshot", snapshot::ABOUT, snapshot::FIGURES, snapshot::run)
             .rounds(1)
             .messages(10_000),
