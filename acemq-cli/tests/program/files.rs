@@ -384,6 +384,9 @@ fn avro_schema_is_registered_with_types_of_other_files() {
     };
     let misspelt = register(&order, &[&record("Size", "Unit"), &order, &record("Unit", "strng")]);
     refused(&misspelt, &["Unit.avsc", "\"shop.strng\""]);
+    let misnamed = register(&record("1st-order", "string"), &[]);
+    refused(&misnamed, &["1st-order.avsc"]);
+    assert!(!misnamed.stderr.contains("--with"), "{misnamed:?}");
     let proto = folder.file("order.proto", "message Order {}");
     refused(&register(&proto, &[&order]), &["--with", "Avro"]);
     for bytes in saved(size) {

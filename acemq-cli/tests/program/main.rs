@@ -2,6 +2,7 @@
 
 #![expect(clippy::expect_used, reason = "what goes wrong here is a failure of the test")]
 
+mod advice;
 mod broker;
 mod checkout;
 mod console;

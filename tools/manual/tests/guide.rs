@@ -8,6 +8,7 @@ mod migration;
 mod participant;
 mod permissions;
 mod recipes;
+mod spawnable;
 
 use std::time::Duration;
 

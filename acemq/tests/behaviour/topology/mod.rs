@@ -5,5 +5,7 @@ mod foreign;
 mod limits;
 mod planning;
 mod recovery;
+mod removed;
 mod retries;
 mod routing;
+mod slow;

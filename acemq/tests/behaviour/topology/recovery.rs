@@ -1,6 +1,6 @@
 //! Exchanges, queues and bindings after a broker restart.
 
-use std::convert::identity;
+use std::{convert::identity, time::Duration};
 
 use acemq::{
     Client, ConnectionState, ErrorKind, Exchange, HealthStatus, Queue, Topology,
@@ -10,14 +10,14 @@ use testkit::{OwnBroker, eventually};
 
 use crate::consumer::fixture::{SOON, next, recorder};
 
-async fn client() -> (MemoryBroker, Client) {
+pub(super) async fn client() -> (MemoryBroker, Client) {
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await.unwrap();
     (broker, mq)
 }
 
 /// Returns once the client has reconnected.
-async fn across(mq: &Client, restart: impl Future<Output = ()>) {
+pub(super) async fn across(mq: &Client, restart: impl Future<Output = ()>) {
     // The broker empties this queue with the old connection.
     let marker = mq.declare_queue(&Queue::new("").exclusive()).await.unwrap().name;
     mq.send_to_queue(&marker, "before").await.unwrap();
@@ -29,11 +29,11 @@ async fn across(mq: &Client, restart: impl Future<Output = ()>) {
     .await;
 }
 
-async fn send(mq: &Client, exchange: &str, key: &str) -> Result<(), ErrorKind> {
+pub(super) async fn send(mq: &Client, exchange: &str, key: &str) -> Result<(), ErrorKind> {
     mq.publisher::<u32>(exchange, key).send(&1).await.map(drop).map_err(|error| error.kind())
 }
 
-fn billing() -> Topology {
+pub(super) fn billing() -> Topology {
     Queue::new("billing").classic().into()
 }
 
@@ -168,44 +168,18 @@ async fn unused_auto_delete_exchange_is_not_recovered() {
     }
 }
 
-mod slow {
-    use std::time::Duration;
-
-    use testkit::{BrokerVersion, Proxy, VirtualHost};
-
-    use super::*;
-
-    #[tokio::test]
-    #[ignore = "needs RabbitMQ"]
-    async fn consumers_wait_for_own_bindings_but_not_for_many_foreign_ones() {
-        let host = VirtualHost::create(BrokerVersion::V4).await;
-        let mut proxy = Proxy::in_front_of(&host.url()).await;
-        let other = acemq::connect(host.url()).await.unwrap();
-        other.declare(&Exchange::direct("devices").into()).await.unwrap();
-        let mq = acemq::connect(proxy.url_for(&host.url())).await.unwrap();
-        let mut topology = billing().exchange(Exchange::direct("own").transient());
-        for device in 1..=200 {
-            topology = topology.bind("billing", "devices", device.to_string());
-        }
-        mq.declare(&topology.bind("billing", "own", "key")).await.unwrap();
-        let (record, mut seen) = recorder::<u32>();
-        let _consumer = mq.consumer("billing").start(record).await.unwrap();
-
-        proxy.cut().await;
-        other.delete_exchange("own").await.unwrap();
-        other.unbind("billing", "devices", "200").await.unwrap();
-        send(&other, "", "billing").await.unwrap();
-        proxy.restore().await;
-        proxy.delay(Duration::from_millis(50));
-
-        next(&mut seen).await;
-        assert_eq!(send(&other, "devices", "200").await, Err(ErrorKind::Unroutable));
-        assert_eq!(send(&other, "own", "key").await, Ok(()));
-        assert_ne!(mq.health().await.status, HealthStatus::Up);
-        proxy.delay(Duration::ZERO);
-        eventually("all are bound", SOON, async || mq.health().await.status == HealthStatus::Up)
-            .await;
-        assert_eq!(send(&other, "devices", "200").await, Ok(()));
-        mq.close().await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn expiring_queue_recovers_while_consumed_or_recently_declared() {
+    let (broker, mq) = client().await;
+    for (name, minutes) in [("consumed", 1), ("recent", 60)] {
+        let queue = Queue::new(name).transient().expires(Duration::from_mins(minutes));
+        mq.declare(&Topology::from(queue).bind(name, "amq.direct", name)).await.unwrap();
+    }
+    let (record, _seen) = recorder::<u32>();
+    let _consumer = mq.consumer("consumed").start(record).await.unwrap();
+    tokio::time::sleep(Duration::from_mins(2)).await;
+    across(&mq, async { broker.restart() }).await;
+    for name in ["consumed", "recent"] {
+        eventually(name, SOON, async || send(&mq, "amq.direct", name).await.is_ok()).await;
     }
 }

@@ -100,7 +100,7 @@ async fn follow_ups_in_a_busy_outbox_are_found_near_their_cause_and_the_bound_is
 }
 
 #[tokio::test]
-async fn follow_up_behind_large_backlog_is_a_gap_whose_advice_finds_it() {
+async fn follow_up_behind_backlog_is_found_and_larger_backlog_is_a_gap() {
     let database = sqlite().await;
     database.published("cause", "q", 2, "{}", "none").await;
     database.key("q/cause", "CONFIRMED", "type:placed").await;
@@ -110,10 +110,16 @@ async fn follow_up_behind_large_backlog_is_a_gap_whose_advice_finds_it() {
     database.run("UPDATE acemq_outbox SET published_at = NULL WHERE id = 'next'").await;
 
     let story = database.trace(&["cause"]);
+    assert_eq!(story.ids(), ["cause", "next"]);
+    assert!(!story.says("but the trace is incomplete"));
+    database.run("DELETE FROM acemq_outbox WHERE id = 'next'").await;
+    assert_eq!(database.trace(&["cause"]).code, Some(0));
+
+    database.add("other", 95_000).await;
+    let story = database.trace(&["cause"]);
     story.assert_says("but the trace is incomplete");
-    story.assert_says("state a period");
+    story.assert_says("only the oldest unpublished records");
     assert_eq!(story.code, Some(1));
-    assert_eq!(database.trace(&["cause", "--since", "3h"]).ids(), ["cause", "next"]);
 }
 
 #[tokio::test]

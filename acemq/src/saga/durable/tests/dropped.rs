@@ -154,3 +154,20 @@ async fn later_runs_do_not_keep_worker_from_closing() {
     sleep(2 * SECOND).await;
     timeout(7 * SECOND, worker.close()).await.unwrap().unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn timeout_in_outage_warns_unless_start_came_first() {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let network = Network { waits: true, ..Network::default() };
+    let saga = order(network.clone(), &Trace::default());
+    let _worker = saga.worker().start();
+    network.fail_for(5 * SECOND);
+    timeout(SECOND, saga.run("lost", &1)).await.unwrap_err();
+    let _ = saga.start("kept", &1).await.unwrap();
+    timeout(SECOND, saga.run("kept", &1)).await.unwrap_err();
+
+    until(&saga, "kept", SagaStatus::Completed).await;
+    assert_eq!(saga.instances().find("lost").await.unwrap(), None);
+    assert_eq!(log.lines_with(&["WARN", "order/lost", "`start`"]).len(), 1);
+    assert_eq!(log.lines_with(&["WARN", "order/kept"]), [""; 0]);
+}

@@ -1,4 +1,4 @@
-//! The counter of endings.
+//! The counters of endings and of step outcomes.
 
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
@@ -16,7 +16,7 @@ async fn refund(cents: u32, _: StepContext) -> anyhow::Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_ending_is_counted_once_by_outcome_and_cause() {
+async fn each_ending_and_step_outcome_is_counted_once() {
     let recorder = DebuggingRecorder::new();
     let _recording = metrics::set_default_local_recorder(&recorder);
     let store = MemorySagaStore::new().outbox(MemoryOutboxStore::new());
@@ -46,16 +46,20 @@ async fn each_ending_is_counted_once_by_outcome_and_cause() {
         SagaResolution::Done
     );
 
-    let mut series = Vec::new();
-    for (key, _, _, value) in recorder.snapshotter().snapshot().into_vec() {
-        if let ("acemq.saga.ended.total", DebugValue::Counter(count)) = (key.key().name(), value) {
-            let labels = Vec::from_iter(key.key().labels().map(|label| label.value()));
-            series.push(format!("{} {count}", labels.join(" ")));
+    let snapshot = recorder.snapshotter().snapshot().into_vec();
+    let counted = |name: &str, registered: usize| {
+        let mut series = Vec::new();
+        for (key, _, _, value) in snapshot.iter().filter(|(key, ..)| key.key().name() == name) {
+            if let DebugValue::Counter(count) = value {
+                let labels = Vec::from_iter(key.key().labels().map(|label| label.value()));
+                series.push(format!("{} {count}", labels.join(" ")));
+            }
         }
-    }
-    assert_eq!(series.len(), 13, "each series starts at zero");
-    series.retain(|line| !line.ends_with(" 0"));
-    series.sort();
+        assert_eq!(series.len(), registered, "each series starts at zero");
+        series.retain(|line| !line.ends_with(" 0"));
+        series.sort();
+        series
+    };
     let expected = [
         "order compensated abandoned 1",
         "order compensated cancelled 1",
@@ -63,5 +67,12 @@ async fn each_ending_is_counted_once_by_outcome_and_cause() {
         "order completed none 1",
         "order unresolved timed_out 1",
     ];
-    assert_eq!(series, expected);
+    assert_eq!(counted("acemq.saga.ended.total", 13), expected);
+    let expected = [
+        "order book completed 1",
+        "order book timed_out 1",
+        "order charge completed 4",
+        "order charge refused 1",
+    ];
+    assert_eq!(counted("acemq.saga.step.total", 10), expected);
 }

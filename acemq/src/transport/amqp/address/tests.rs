@@ -5,7 +5,12 @@ use crate::error::ErrorKind;
 
 #[test]
 fn host_only_url_uses_defaults() {
-    for url in ["amqp://broker", "amqp://broker/", "amqp://guest:guest@broker:5672/%2f"] {
+    for url in [
+        "amqp://broker",
+        "amqp://broker/",
+        "amqp://broker:5672//",
+        "amqp://guest:guest@broker:5672/%2f",
+    ] {
         let address = Address::parse(url).unwrap();
         assert_eq!(address.host, "broker");
         assert_eq!(address.port, 5672);

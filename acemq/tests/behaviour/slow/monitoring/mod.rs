@@ -3,4 +3,5 @@
 mod components;
 mod deploy;
 mod gauges;
+mod saga_failing;
 mod scrape;

@@ -1,0 +1,3 @@
+//! Tests that need a virtual host or a broker of their own.
+
+mod recovery;
