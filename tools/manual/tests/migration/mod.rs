@@ -1,7 +1,9 @@
 //! Follows "Moving from lapin" beside a service on lapin.
 
+mod consuming;
 mod old_service;
 mod outage;
+mod pulling;
 
 mod stage_1 {
     manual::block!("how_to_lapin", 1);
@@ -176,4 +178,23 @@ async fn lapin_service_moves_without_loss_on_rabbitmq_4() -> Result<()> {
 #[ignore = "needs RabbitMQ"]
 async fn lapin_service_moves_without_loss_on_rabbitmq_3() -> Result<()> {
     follow_page(BrokerVersion::V3).await
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn failed_copy_keeps_headers_correlation_id_and_reply_address() -> Result<()> {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let mq = acemq::connect(host.url()).await?;
+    let without_ledger = SqlitePool::connect("sqlite::memory:").await?;
+    let _consumer = stage_1::start(&mq, without_ledger).await?;
+    let orders = mq.publisher::<u32>("orders", "order.placed");
+    let send = orders.send(&1).header("tenant", "north");
+    send.correlation_id_property("c-1").reply_to("answers").await?;
+
+    let (_consumer, mut failed) = pulling::recipe::deliveries(&mq, "billing.failed", 1).await?;
+    let (copy, _) = pulling::next(&mut failed).await?;
+    ensure!(copy.header("tenant") == Some(&"north".into()));
+    ensure!(copy.properties().correlation_id() == Some("c-1"));
+    ensure!(copy.properties().reply_to() == Some("answers"));
+    Ok(mq.close().await?)
 }
