@@ -18,15 +18,15 @@ pub(super) async fn client() -> (MemoryBroker, Client) {
 
 /// Returns once the client has reconnected.
 pub(super) async fn across(mq: &Client, restart: impl Future<Output = ()>) {
-    // The broker empties this queue with the old connection.
-    let marker = mq.declare_queue(&Queue::new("").exclusive()).await.unwrap().name;
-    mq.send_to_queue(&marker, "before").await.unwrap();
+    // Opens the publishing connection, so that it is lost too.
+    mq.send_to_queue("nobody", &0).allow_unroutable().await.unwrap();
+    let connections = [mq.consuming(), mq.publishing()];
     restart.await;
-    eventually("the client has reconnected", SOON, async || {
-        matches!(mq.inspect_queue(&marker).await, Ok(Some(queue)) if queue.messages == 0)
-            && mq.publishing().current() == ConnectionState::Connected
-    })
-    .await;
+    for mut connection in connections {
+        let reconnected =
+            async { while connection.changed().await != ConnectionState::Connected {} };
+        tokio::time::timeout(SOON, reconnected).await.expect("the client reconnects");
+    }
 }
 
 pub(super) async fn send(mq: &Client, exchange: &str, key: &str) -> Result<(), ErrorKind> {

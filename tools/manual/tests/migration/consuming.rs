@@ -100,15 +100,17 @@ impl Service {
             Row::Skip => OnFailure::skip(),
             _ => OnFailure::retry_forever(Duration::from_secs(1)),
         };
-        let consumer = self.mq.consumer(format!("{:?}", self.row)).reject_failures(on_failure);
+        let queue = format!("{:?}", self.row);
+        if self.row == Row::Data {
+            let consumer = self.mq.consumer(queue).reject_failures(on_failure).codec(LenientJson);
+            return consumer.with_state(self).start(Self::handle).await;
+        }
+        let consumer = self.mq.consumer(queue).reject_failures(on_failure);
         let consumer = match self.row {
             Row::Qos | Row::OtherTask => consumer.prefetch(4).concurrency(4),
             Row::LongJob => consumer.handler_timeout(Duration::from_secs(5)),
             _ => consumer,
         };
-        if self.row == Row::Data {
-            return consumer.codec(LenientJson).with_state(self).start(Self::handle).await;
-        }
         consumer.codec(RawBytes::any()).with_state(self).start(Self::handle_bytes).await
     }
 

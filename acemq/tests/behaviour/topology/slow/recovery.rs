@@ -13,8 +13,8 @@ use crate::{
 
 /// More bindings than consumers wait for.
 const MANY: usize = 210;
-/// A configure permission that covers `billing` and generated queue names, but no exchange.
-const ONLY_QUEUES: &str = "^billing|-.*-";
+/// A configure permission that covers no exchange.
+const ONLY_QUEUES: &str = "^billing$";
 
 /// A client behind a proxy, and another service with all permissions.
 struct Site {
@@ -47,7 +47,7 @@ impl Site {
         let (before, began) = (self.proxy.requests(), Instant::now());
         sleep(Duration::from_secs(3)).await;
         let rate = (self.proxy.requests() - before) as f64 / began.elapsed().as_secs_f64();
-        assert!(rate < 50.0, "{rate} requests a second");
+        assert!(rate < 40.0, "{rate} requests a second");
     }
 
     async fn assert_devices_recover(&self, count: usize) {
