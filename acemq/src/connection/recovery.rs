@@ -1,13 +1,16 @@
 //! Topology recovery: records the objects that the broker deletes by itself, and redeclares them.
 
+mod plan;
 mod shared;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
+
+use tokio::time::Instant;
 
 use self::shared::Missing;
 use crate::{
     error::{Error, ErrorKind, Result},
-    transport::{BindTarget, BindingSpec, ExchangeSpec, Link, QueueSpec},
+    transport::{BindTarget, BindingSpec, ExchangeSpec, Lifespan, Link, QueueSpec},
     util::sync::Mutex,
 };
 
@@ -16,8 +19,10 @@ pub(crate) struct RecordedTopology {
     objects: Mutex<Objects>,
     /// How this client declared its other queues, because AMQP cannot read their arguments.
     lasting: Mutex<HashMap<String, QueueSpec>>,
-    /// The exchanges that this client has declared as durable and not auto-delete.
-    lasting_exchanges: Mutex<HashSet<String>>,
+    /// The exchanges that this client has declared or asked about.
+    lifespans: Mutex<HashMap<String, Lifespan>>,
+    /// When the application last declared each recorded queue.
+    declared_at: Mutex<HashMap<String, Instant>>,
     missing: Missing,
     /// The objects that the broker has ceased to support, for example after an upgrade. RabbitMQ
     /// refuses them by closing the connection, so asking again would keep every consumer down.
@@ -73,6 +78,10 @@ impl Objects {
         self.queues.iter().find(|queue| queue.name == name)
     }
 
+    fn has_queue_of(&self, binding: &BindingSpec) -> bool {
+        self.queues.iter().any(|queue| binding.target.is_queue(&queue.name))
+    }
+
     /// The selected bindings, and those that feed them through a recorded exchange.
     fn bindings_with_upstream(&self, select: impl Fn(&BindTarget) -> bool) -> Vec<BindingSpec> {
         let (mut bindings, mut others): (Vec<_>, Vec<_>) =
@@ -98,10 +107,29 @@ impl RecordedTopology {
         recorded.exchanges.retain(|known| known.name != exchange.name);
         if exchange.auto_delete || !exchange.durable {
             recorded.exchanges.push(exchange.clone());
-            self.lasting_exchanges.lock().remove(&exchange.name);
+            self.set_lifespan(&exchange.name, Lifespan::MayVanish);
         } else {
-            self.lasting_exchanges.lock().insert(exchange.name.clone());
+            self.set_lifespan(&exchange.name, Lifespan::Lasting);
         }
+    }
+
+    pub(crate) fn set_lifespan(&self, exchange: &str, lifespan: Lifespan) {
+        self.lifespans.lock().insert(exchange.to_owned(), lifespan);
+    }
+
+    fn lifespan(&self, exchange: &str) -> Option<Lifespan> {
+        if exchange.starts_with("amq.") {
+            return Some(Lifespan::Lasting);
+        }
+        self.lifespans.lock().get(exchange).copied()
+    }
+
+    /// The exchanges whose lifespan [`add_binding`](Self::add_binding) needs and does not know.
+    pub(crate) fn unknown_exchanges<'b>(&self, binding: &'b BindingSpec) -> Vec<&'b str> {
+        if self.objects.lock().has_queue_of(binding) {
+            return Vec::new();
+        }
+        binding.exchanges().filter(|exchange| self.lifespan(exchange).is_none()).collect()
     }
 
     /// Records a queue. Only an exclusive, auto-delete or transient one is restored.
@@ -109,6 +137,7 @@ impl RecordedTopology {
         let mut recorded = self.objects.lock();
         recorded.queues.retain(|known| known.name != queue.name);
         if queue.exclusive || queue.auto_delete || !queue.durable {
+            self.declared_at.lock().insert(queue.name.clone(), Instant::now());
             recorded.queues.push(queue);
         } else if !queue.arguments.contains_key("x-expires") {
             self.lasting.lock().insert(queue.name.clone(), queue);
@@ -121,25 +150,18 @@ impl RecordedTopology {
         temporary.or_else(|| self.lasting.lock().get(name).cloned())
     }
 
-    /// Records a binding that the broker may delete with one of its ends. AMQP does not reveal
-    /// whether another client's exchange is durable, so its bindings are recorded too.
+    /// Records a binding that the broker may delete with one of its ends.
     pub(crate) fn add_binding(&self, binding: &BindingSpec) {
         let mut recorded = self.objects.lock();
-        let lasts = |exchange: &str| {
-            exchange.starts_with("amq.") || self.lasting_exchanges.lock().contains(exchange)
-        };
-        let target_lasts = match &binding.target {
-            BindTarget::Queue(name) => recorded.queue(name).is_none(),
-            BindTarget::Exchange(name) => lasts(name),
-        };
-        let may_vanish = !target_lasts || !lasts(&binding.exchange);
+        let lasts = |exchange| self.lifespan(exchange) == Some(Lifespan::Lasting);
+        let may_vanish = recorded.has_queue_of(binding) || !binding.exchanges().all(lasts);
         if may_vanish && !recorded.bindings.contains(binding) {
             recorded.bindings.push(binding.clone());
         }
     }
 
     pub(crate) fn remove_exchange(&self, name: &str) {
-        self.lasting_exchanges.lock().remove(name);
+        self.lifespans.lock().remove(name);
         let mut recorded = self.objects.lock();
         recorded.exchanges.retain(|exchange| exchange.name != name);
         recorded.bindings.retain(|it| it.exchange != name && !it.target.is_exchange(name));
@@ -147,6 +169,7 @@ impl RecordedTopology {
 
     pub(crate) fn remove_queue(&self, name: &str) {
         self.lasting.lock().remove(name);
+        self.declared_at.lock().remove(name);
         let mut recorded = self.objects.lock();
         recorded.queues.retain(|queue| queue.name != name);
         recorded.bindings.retain(|binding| !binding.target.is_queue(name));

@@ -362,7 +362,7 @@ impl Shared {
     }
 
     /// Connects and restores the topology, before a consumer can reject a message into it. Bindings
-    /// to other clients' exchanges may follow later.
+    /// may follow later if there are many.
     async fn dial(&self) -> Result<Arc<dyn Link>> {
         let link = self.transport.dial(self.options.clone()).await?;
         self.topology.restore_shared(&*link).await;

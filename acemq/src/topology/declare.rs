@@ -3,6 +3,7 @@
 use super::{
     DeadLetterType, Queue, Topology,
     existing::declare_primary,
+    lifespan::lifespan_of,
     objects::{Objects, binding, with_dead_letters},
     stream::{is_stream, warn_about_retention},
     stream_support::require_streams,
@@ -21,8 +22,9 @@ impl Client {
     /// declaration uses its own channel, so a refusal does not affect other operations.
     ///
     /// After a reconnect, the client redeclares the objects that a broker restart deletes, with their
-    /// bindings. It also repeats its bindings to exchanges that it has not declared. It remembers
-    /// them until it [unbinds](Self::unbind) or deletes them.
+    /// bindings. It remembers them until it [unbinds](Self::unbind) or deletes them. Before RabbitMQ
+    /// 4.3, that includes its bindings to another client's exchange, unless the exchange is known to be
+    /// durable. It finds that out once, from declarations that the broker refuses and logs.
     ///
     /// # Errors
     /// * [`ErrorKind::Conflict`] if an object has different settings. [`Error::conflict`] has the
@@ -48,6 +50,10 @@ impl Client {
         }
         for binding in &topology.bindings {
             link.bind(binding).await?;
+            for exchange in self.recorded_topology().unknown_exchanges(binding) {
+                let lifespan = lifespan_of(&*link, exchange).await?;
+                self.recorded_topology().set_lifespan(exchange, lifespan);
+            }
             self.recorded_topology().add_binding(binding);
         }
         Ok(())

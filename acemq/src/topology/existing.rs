@@ -92,7 +92,7 @@ pub(super) fn is_essential(spec: &QueueSpec, property: &str) -> bool {
 }
 
 /// The argument or property for which the broker refused a declaration.
-fn differing_argument(error: &Error) -> Option<String> {
+pub(super) fn differing_argument(error: &Error) -> Option<String> {
     // With a long queue name the broker's reply is cut off before the values.
     let text = error.to_string();
     let named = || Some(text.split_once("inequivalent arg '")?.1.split_once('\'')?.0);

@@ -33,6 +33,7 @@ mod compare;
 mod declare;
 mod existing;
 mod headers;
+mod lifespan;
 mod limits;
 #[cfg(feature = "_management")]
 mod managed;

@@ -59,6 +59,14 @@ pub(crate) struct ExchangeSpec {
     pub(crate) arguments: Headers,
 }
 
+/// Whether the broker can lose an exchange, and with it the bindings of durable queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lifespan {
+    Lasting,
+    /// It is transient or auto-delete, or the broker does not tell.
+    MayVanish,
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct QueueSpec {
     /// Empty to let the broker choose one.
@@ -82,6 +90,15 @@ impl BindingSpec {
     pub(crate) fn new(target: BindTarget, exchange: &str, routing_key: &str) -> Self {
         let (exchange, routing_key) = (exchange.to_owned(), routing_key.to_owned());
         Self { target, exchange, routing_key, arguments: Headers::new() }
+    }
+
+    /// The source, and the destination if that is an exchange.
+    pub(crate) fn exchanges(&self) -> impl Iterator<Item = &str> {
+        let destination = match &self.target {
+            BindTarget::Exchange(name) => Some(name.as_str()),
+            BindTarget::Queue(_) => None,
+        };
+        std::iter::once(self.exchange.as_str()).chain(destination)
     }
 
     /// Adds the binding's queue and source exchange to an error.

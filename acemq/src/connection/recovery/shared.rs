@@ -4,74 +4,86 @@
 //! A failure stops neither the connection nor a consumer, whose queue may hold a backlog. The object
 //! is retried, and health is degraded meanwhile.
 
-use std::{convert::Infallible, future::pending, time::Duration};
+use std::{
+    collections::{HashSet, VecDeque},
+    convert::Infallible,
+    future::pending,
+    mem,
+    time::Duration,
+};
 
-use tokio::time::Instant;
-
-use super::{Object, Objects, RecordedTopology, is_source};
+use super::{
+    Object, RecordedTopology,
+    plan::{Plan, by_exchange},
+};
 use crate::{
-    error::{ErrorKind, Result},
+    error::{Error, ErrorKind, Result},
     runtime::Backoff,
-    transport::{BindTarget, BindingSpec, Link, QueueSpec},
+    transport::{BindTarget, BindingSpec, Link},
     util::{counted, sync::Mutex},
 };
 
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// Short, because messages are unroutable from an exchange's return until its bindings follow.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
-/// How long consumers wait for foreign bindings. Those have usually survived, and there may be thousands.
-const FOREIGN_WAIT: Duration = Duration::from_secs(1);
 
 /// The shared objects that the current connection has yet to restore.
 #[derive(Debug, Default)]
 pub(super) struct Missing {
     objects: Mutex<Vec<Object>>,
+    /// Those that the user lacks a permission for. They are retried in turn, up to one refusal a pass.
+    refused: Mutex<VecDeque<Object>>,
     /// The first error of the last pass, or what it has left untried.
     reason: Mutex<Option<String>>,
     /// Held during each declaration, so that a removal cannot overtake one.
     declaring: tokio::sync::Mutex<()>,
 }
 
-impl Objects {
-    /// An auto-delete exchange is included only with a binding, or it would never be deleted.
-    fn shared(&self) -> Self {
-        let is_shared = |queue: &QueueSpec| !queue.exclusive && !queue.auto_delete;
-        let mut bindings = self.bindings_with_upstream(|target| match target {
-            BindTarget::Queue(name) => self.queue(name).is_none_or(is_shared),
-            BindTarget::Exchange(name) => {
-                self.exchange(name).is_none_or(|exchange| !exchange.auto_delete)
-            }
-        });
-        bindings.sort_by_cached_key(|binding| self.is_foreign(binding));
-        let mut exchanges = self.exchanges.clone();
-        exchanges.retain(|exchange| !exchange.auto_delete || is_source(exchange, &bindings));
-        let queues = self.queues.iter().filter(|queue| is_shared(queue)).cloned().collect();
-        Self { exchanges, queues, bindings }
+/// What one pass over the missing objects has learned.
+#[derive(Default)]
+struct Pass {
+    /// The exchanges that were not found to be missing, and need no second check.
+    checked: HashSet<String>,
+    /// The missing exchanges, whose other bindings wait for the next pass.
+    absent: HashSet<String>,
+}
+
+impl Pass {
+    fn postpones(&self, object: &Object) -> bool {
+        let Object::Binding(binding) = object else { return false };
+        binding.exchanges().any(|exchange| self.absent.contains(exchange))
     }
 
-    /// Whether the binding is recorded only because another client's exchange may be transient.
-    fn is_foreign(&self, binding: &BindingSpec) -> bool {
-        let is_target_recorded = match &binding.target {
-            BindTarget::Queue(name) => self.queue(name).is_some(),
-            BindTarget::Exchange(name) => self.exchange(name).is_some(),
-        };
-        !is_target_recorded && self.exchange(&binding.exchange).is_none()
+    async fn missing_exchange<'b>(
+        &mut self,
+        link: &dyn Link,
+        binding: &'b BindingSpec,
+    ) -> Result<Option<&'b str>> {
+        for exchange in binding.exchanges() {
+            if self.checked.contains(exchange) {
+                continue;
+            }
+            match link.exchange_exists(exchange).await {
+                Ok(false) => return Ok(Some(exchange)),
+                Err(error) if error.is_transient() => return Err(error),
+                // A user who may not inspect the exchange may still bind to it.
+                Ok(true) | Err(_) => self.checked.insert(exchange.to_owned()),
+            };
+        }
+        Ok(None)
     }
 }
 
 impl RecordedTopology {
     /// Tries to redeclare the shared objects on a new connection.
     pub(crate) async fn restore_shared(&self, link: &dyn Link) {
-        let shared = self.objects.lock().shared();
-        *self.missing.objects.lock() = shared.in_order();
-        let deadline = Instant::now() + FOREIGN_WAIT;
-        let is_urgent = |object: &Object| match object {
-            Object::Binding(binding) => {
-                Instant::now() < deadline || !self.objects.lock().is_foreign(binding)
-            }
-            _ => true,
-        };
-        self.restore_missing(link, is_urgent).await;
+        if let Err(error) = self.forget_ended_bindings(link).await {
+            tracing::debug!(%error, "cannot tell which auto-delete exchanges are still in use");
+        }
+        let Plan { objects, awaited } = self.plan();
+        *self.missing.objects.lock() = objects;
+        self.missing.refused.lock().clear();
+        self.restore_missing(link, awaited).await;
         if let Some(reason) = self.missing_reason() {
             tracing::warn!(reason, "still restoring the topology after reconnecting");
         }
@@ -82,7 +94,7 @@ impl RecordedTopology {
         let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         while self.missing_reason().is_some() {
             backoff.pause().await;
-            self.restore_missing(link, |_| true).await;
+            self.restore_missing(link, usize::MAX).await;
             if self.missing_reason().is_none() {
                 tracing::info!("restored the topology");
             }
@@ -100,48 +112,122 @@ impl RecordedTopology {
         drop(self.missing.declaring.lock().await);
     }
 
-    /// Tries the missing objects in order, up to the first that is not urgent.
-    async fn restore_missing(&self, link: &dyn Link, is_urgent: impl Fn(&Object) -> bool) {
-        let mut untried = self.missing.objects.lock().clone().into_iter().peekable();
+    /// Leaves no binding to an auto-delete exchange whose queues are gone, so that it stays deleted.
+    async fn forget_ended_bindings(&self, link: &dyn Link) -> Result<()> {
+        let bindings = {
+            let recorded = self.objects.lock();
+            let mut bindings = recorded.bindings.clone();
+            bindings.retain(|it| recorded.exchange(&it.exchange).is_some_and(|it| it.auto_delete));
+            bindings.retain(|it| {
+                matches!(it.target, BindTarget::Queue(_)) && !recorded.has_queue_of(it)
+            });
+            bindings
+        };
+        for group in by_exchange(bindings) {
+            for binding in &group {
+                if !self.forget_if_queue_is_gone(link, binding).await? {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries up to `limit` of the missing objects, in order.
+    async fn restore_missing(&self, link: &dyn Link, limit: usize) {
+        let mut pass = Pass::default();
+        let mut first_error = self.retry_refused(link, &mut pass).await.err();
+        let mut untried = mem::take(&mut *self.missing.objects.lock()).into_iter();
         let mut failed = Vec::new();
-        let mut reason = None;
-        while let Some(object) = untried.next_if(&is_urgent) {
-            let Err(error) = self.restore_object(link, &object).await else { continue };
-            failed.push(object);
-            reason.get_or_insert_with(|| error.to_string());
+        for object in untried.by_ref().take(limit) {
+            if pass.postpones(&object) {
+                failed.push(object);
+                continue;
+            }
+            let Err(error) = self.restore_object(link, &object, &mut pass).await else { continue };
+            let kind = error.kind();
+            first_error.get_or_insert(error);
+            match kind {
+                ErrorKind::Refused => self.missing.refused.lock().push_back(object),
+                _ => failed.push(object),
+            }
             // Consumers wait for the first pass, and each further object could take as long.
-            if error.kind() == ErrorKind::Timeout {
+            if kind == ErrorKind::Timeout {
                 break;
             }
         }
-        if let left @ 1.. = untried.len() {
-            reason.get_or_insert_with(|| format!("repeating {}", counted(left, "binding")));
-        }
+        let reason = match (first_error, untried.len()) {
+            (Some(error), _) => Some(error.to_string()),
+            (None, 0) => None,
+            (None, left) => Some(format!("repeating {}", counted(left, "binding"))),
+        };
         *self.missing.objects.lock() = untried.chain(failed).collect();
         *self.missing.reason.lock() = reason;
     }
 
-    async fn restore_object(&self, link: &dyn Link, object: &Object) -> Result<()> {
+    async fn retry_refused(&self, link: &dyn Link, pass: &mut Pass) -> Result<()> {
+        loop {
+            let Some(object) = self.missing.refused.lock().pop_front() else { return Ok(()) };
+            if let Err(error) = self.restore_object(link, &object, pass).await {
+                self.missing.refused.lock().push_back(object);
+                return Err(error);
+            }
+        }
+    }
+
+    async fn restore_object(
+        &self,
+        link: &dyn Link,
+        object: &Object,
+        pass: &mut Pass,
+    ) -> Result<()> {
         let _declaring = self.missing.declaring.lock().await;
         if !self.objects.lock().contains(object) {
             return Ok(());
         }
-        let declared = self.redeclare(link, object).await;
-        if let (Err(error), Object::Binding(binding)) = (&declared, object)
-            && error.kind() == ErrorKind::NotFound
-            && self.has_lost_its_queue(link, binding).await
-        {
-            tracing::info!(%error, "not restoring a binding whose queue is gone");
-            self.remove_binding(binding);
+        let Object::Binding(binding) = object else { return self.redeclare(link, object).await };
+        let missing = pass.missing_exchange(link, binding).await?;
+        let error = match missing {
+            Some(exchange) => {
+                let target = &binding.target;
+                let text = format!(
+                    "cannot bind {target}: exchange {exchange:?} does not exist; declare it, or \
+                     remove the binding from this service"
+                );
+                Error::new(ErrorKind::NotFound, text)
+            }
+            None => match self.redeclare(link, object).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => error,
+                declared => return declared,
+            },
+        };
+        if self.forget_if_queue_is_gone(link, binding).await? {
             return Ok(());
         }
-        declared
+        pass.absent.extend(missing.map(str::to_owned));
+        Err(error)
     }
 
-    /// Whether the queue has expired or was deleted, and this client will not redeclare it.
-    async fn has_lost_its_queue(&self, link: &dyn Link, binding: &BindingSpec) -> bool {
-        let BindTarget::Queue(name) = &binding.target else { return false };
-        let is_recorded = self.objects.lock().queue(name).is_some();
-        !is_recorded && matches!(link.inspect_queue(name).await, Ok(None))
+    /// Forgets a binding whose queue has expired or was deleted, unless this client can redeclare
+    /// that queue. Returns whether it did, and fails only on a timeout.
+    async fn forget_if_queue_is_gone(
+        &self,
+        link: &dyn Link,
+        binding: &BindingSpec,
+    ) -> Result<bool> {
+        let BindTarget::Queue(queue) = &binding.target else { return Ok(false) };
+        if self.objects.lock().has_queue_of(binding) {
+            return Ok(false);
+        }
+        match link.inspect_queue(queue).await {
+            Ok(None) => {
+                let exchange = &binding.exchange;
+                tracing::info!(queue, exchange, "not restoring a binding whose queue is gone");
+                self.remove_binding(binding);
+                Ok(true)
+            }
+            Err(error) if error.kind() == ErrorKind::Timeout => Err(error),
+            Ok(Some(_)) | Err(_) => Ok(false),
+        }
     }
 }

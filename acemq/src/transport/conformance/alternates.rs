@@ -13,6 +13,7 @@ conformance!(
     alternate_exchange_mismatch_is_conflict,
     alternate_may_be_internal_or_declared_later,
     non_string_alternate_exchange_is_rejected,
+    non_string_alternate_creates_nothing_and_reveals_differences,
     cc_routing_precedes_alternate_exchange,
     default_exchange_is_not_an_alternate,
     unroutable_message_goes_to_alternate_exchange,
@@ -151,4 +152,20 @@ async fn alternate_exchange_mismatch_is_conflict(fixture: Arc<Fixture>) {
         assert_eq!((&*conflict.declared, &*conflict.existing), expected);
     }
     fixture.link.declare_exchange(&with_alternate(spec(&with), "here")).await.unwrap();
+}
+
+async fn non_string_alternate_creates_nothing_and_reveals_differences(fixture: Arc<Fixture>) {
+    let name = fixture.exchange_name();
+    let valid = exchange(&name, ExchangeType::Direct);
+    let mut probe = valid.clone();
+    probe.arguments.insert("alternate-exchange".to_owned(), HeaderValue::Bool(false));
+    fixture.link.declare_exchange(&probe).await.unwrap_err();
+    assert!(!fixture.link.exchange_exists(&name).await.unwrap());
+
+    fixture.link.declare_exchange(&valid).await.unwrap();
+    for (internal, argument) in [(true, "internal"), (false, "alternate-exchange")] {
+        probe.internal = internal;
+        let error = fixture.link.declare_exchange(&probe).await.unwrap_err();
+        assert_eq!(error.conflict().unwrap().argument, argument);
+    }
 }

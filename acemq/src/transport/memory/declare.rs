@@ -27,6 +27,10 @@ impl State {
         }
         let alternate = match arguments::of_exchange(&spec.arguments) {
             Ok(alternate) => alternate,
+            // RabbitMQ validates the argument only for a new exchange, and otherwise compares it.
+            Err((ErrorKind::Config, _)) if self.exchanges.contains_key(&spec.name) => {
+                spec.arguments.get(arguments::ALTERNATE).map(|value| format!("{value:?}"))
+            }
             Err((kind, why)) => return fail(kind, &why),
         };
         let Some(existing) = self.exchanges.get(&spec.name) else {

@@ -152,7 +152,7 @@ impl MemoryLink {
         let (state, _) = watch::channel(LinkState::Open);
         let body_max = options.body_max.unwrap_or(BODY_MAX);
         let streams = Streams::Unknown;
-        let limits = Limits { frame_max: FRAME_MAX, body_max, streams };
+        let limits = Limits { frame_max: FRAME_MAX, body_max, streams, keeps_exchanges: false };
         Self {
             broker: broker.clone(),
             id: broker.act(|broker| broker.attach(state.clone())),
