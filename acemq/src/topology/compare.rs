@@ -60,7 +60,7 @@ impl Client {
         let (mut items, listed) = (Vec::new(), topology.listed_queues());
         for exchange in &objects.exchanges {
             let exists = link.exchange_exists(&exchange.name).await;
-            let same = async || link.declare_exchange(exchange).await;
+            let same = async { link.declare_exchange(exchange).await };
             items.push(PlannedObject {
                 status: status(exists, same).await?,
                 object: exchange.into(),
@@ -68,9 +68,11 @@ impl Client {
         }
         for queue in &objects.queues {
             let exists = link.inspect_queue(&queue.name).await.map(|queue| queue.is_some());
-            let same = async || match listed.contains(&*queue.name) {
-                true => declare_primary(&*link, queue).await.map(drop),
-                false => declare_auxiliary(&*link, queue).await,
+            let same = async {
+                match listed.contains(&*queue.name) {
+                    true => declare_primary(&*link, queue).await.map(drop),
+                    false => declare_auxiliary(&*link, queue).await,
+                }
             };
             items.push(PlannedObject { status: status(exists, same).await?, object: queue.into() });
         }
@@ -168,11 +170,14 @@ impl Client {
 }
 
 /// The status of an object. `same` redeclares it to compare its settings.
-async fn status(exists: Result<bool>, same: impl AsyncFn() -> Result<()>) -> Result<PlannedStatus> {
+async fn status(
+    exists: Result<bool>,
+    same: impl Future<Output = Result<()>>,
+) -> Result<PlannedStatus> {
     let is_there = exists.is_ok();
     let answer = match exists {
         Ok(false) => return Ok(PlannedStatus::Create),
-        Ok(true) => same().await,
+        Ok(true) => same.await,
         Err(error) => Err(error),
     };
     let Err(error) = answer else { return Ok(PlannedStatus::Present) };
