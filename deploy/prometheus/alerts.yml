@@ -111,30 +111,22 @@ groups:
       # instances count neither as failures nor as successes.
       #
       # A declined card ends at once, but a success can end hours later and in another job. So this rule
-      # adds up all jobs, and counts a rise in waiting instances as successes.
+      # compares the outcomes of each step, and adds up all jobs.
       - alert: AcemqSagaFailing
         expr: |
           (
-            (sum by (namespace, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out"}[5m])) >= 10)
-              / sum by (namespace, saga) (
-                increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out|none"}[5m])
-                or max by (namespace, saga) (acemq_saga_instances{status="waiting"})
-                  - min by (namespace, saga) (min_over_time(acemq_saga_instances{status="waiting"}[5m])) > 0
-              ) > 0.9
+            (sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"deadline|failed|refused|timed_out"}[5m])) >= 10)
+              / sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m])) > 0.9
           )
           or
           (
-            (sum by (namespace, saga) (increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out"}[1h])) >= 10)
-              / sum by (namespace, saga) (
-                increase(acemq_saga_ended_total{cause=~"deadline|failed|refused|timed_out|none"}[1h])
-                or max by (namespace, saga) (acemq_saga_instances{status="waiting"})
-                  - min by (namespace, saga) (min_over_time(acemq_saga_instances{status="waiting"}[1h])) > 0
-              ) > 0.9
+            (sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"deadline|failed|refused|timed_out"}[1h])) >= 10)
+              / sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h])) > 0.9
           )
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "Nearly every instance of {{ $labels.saga }} fails. The panel Saga endings has the cause."
+          summary: "Nearly every instance of {{ $labels.saga }} fails at {{ $labels.step }}. The panel Saga endings has the cause."
 
       - alert: AcemqSagaHalted
         expr: max by (namespace, job, saga) (acemq_saga_halted) > 0

@@ -13,20 +13,19 @@ tests:
       - { series: 'up{job="worker",instance="old",library="acemq",lifetime="service"}', values: 1x718 0 stale }
       - { series: 'up{job="worker",instance="new",library="acemq",lifetime="service"}', values: _x717 0 1x722 }
       # One card in ten is declined at once, in the web job. The warehouse works from 8:00 to 20:00.
-      - { series: 'acemq_saga_ended_total{job="web",instance="web",saga="order",outcome="compensated",cause="refused"}', values: 0+3x1440 }
-      - { series: 'acemq_saga_ended_total{job="worker",instance="old",saga="order",outcome="completed",cause="none"}', values: 0x479 0+54x239 stale }
-      - { series: 'acemq_saga_ended_total{job="worker",instance="new",saga="order",outcome="completed",cause="none"}', values: _x718 0 0 0+54x479 25920x240 }
-      - { series: 'acemq_saga_instances{job="worker",instance="old",saga="order",status="waiting"}', values: 6480+27x479 19440-27x239 stale }
-      - { series: 'acemq_saga_instances{job="worker",instance="new",saga="order",status="waiting"}', values: _x718 NaN 12987-27x480 0+27x240 }
+      - { series: 'acemq_saga_step_total{job="web",instance="web",saga="order",step="charge",outcome="refused"}', values: 0+3x1440 }
+      - { series: 'acemq_saga_step_total{job="web",instance="web",saga="order",step="charge",outcome="completed"}', values: 0+27x1440 }
+      - { series: 'acemq_saga_step_total{job="worker",instance="old",saga="order",step="pack",outcome="completed"}', values: 0x479 0+54x239 stale }
+      - { series: 'acemq_saga_step_total{job="worker",instance="new",saga="order",step="pack",outcome="completed"}', values: _x718 0 0 0+54x479 25920x240 }
       # A quiet saga in one job, whose successes wait all day and through the deploy.
-      - { series: 'acemq_saga_ended_total{job="worker",instance="old",saga="preorder",outcome="compensated",cause="refused"}', values: 0+0.3x719 stale }
-      - { series: 'acemq_saga_ended_total{job="worker",instance="new",saga="preorder",outcome="compensated",cause="refused"}', values: _x718 0 0 0+0.3x720 }
-      - { series: 'acemq_saga_instances{job="worker",instance="old",saga="preorder",status="waiting"}', values: 0+3x719 stale }
-      - { series: 'acemq_saga_instances{job="worker",instance="new",saga="preorder",status="waiting"}', values: _x718 2154+3x722 }
+      - { series: 'acemq_saga_step_total{job="worker",instance="old",saga="preorder",step="charge",outcome="refused"}', values: 0+0.3x719 stale }
+      - { series: 'acemq_saga_step_total{job="worker",instance="old",saga="preorder",step="charge",outcome="completed"}', values: 0+3x719 stale }
+      - { series: 'acemq_saga_step_total{job="worker",instance="new",saga="preorder",step="charge",outcome="refused"}', values: _x718 0 0 0+0.3x720 }
+      - { series: 'acemq_saga_step_total{job="worker",instance="new",saga="preorder",step="charge",outcome="completed"}', values: _x718 0 0 0+3x720 }
       # A saga that never waits, and whose successes end in the other job.
-      - { series: 'acemq_saga_ended_total{job="web",instance="web",saga="top-up",outcome="compensated",cause="refused"}', values: 0+3x1440 }
-      - { series: 'acemq_saga_ended_total{job="worker",instance="old",saga="top-up",outcome="completed",cause="none"}', values: 0+27x719 stale }
-      - { series: 'acemq_saga_ended_total{job="worker",instance="new",saga="top-up",outcome="completed",cause="none"}', values: _x718 0 0 0+27x720 }
+      - { series: 'acemq_saga_step_total{job="web",instance="web",saga="top-up",step="charge",outcome="refused"}', values: 0+3x1440 }
+      - { series: 'acemq_saga_step_total{job="worker",instance="old",saga="top-up",step="charge",outcome="completed"}', values: 0+27x719 stale }
+      - { series: 'acemq_saga_step_total{job="worker",instance="new",saga="top-up",step="charge",outcome="completed"}', values: _x718 0 0 0+27x720 }
       # The other rules. Those for rare events have no series on such a day.
       - { series: 'acemq_saga_store_up{job="worker",instance="old",saga="order"}', values: 1x719 stale }
       - { series: 'acemq_saga_store_up{job="worker",instance="new",saga="order"}', values: _x718 1x722 }
@@ -195,13 +194,13 @@ tests:
   - name: a busy saga fails for ten minutes, another one in a burst on three replicas, and a quiet one always
     interval: 1m
     input_series:
-      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="busy",outcome="completed",cause="none"}', values: 0+100x30 3000x9 3100+100x9 }
-      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="busy",outcome="compensated",cause="refused"}', values: 0x30 100+100x9 1000x9 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="busy",step="charge",outcome="completed"}', values: 0+100x30 3000x9 3100+100x9 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="busy",step="charge",outcome="refused"}', values: 0x30 100+100x9 1000x9 }
       - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="busy",outcome="compensated",cause="cancelled"}', values: 0+50x50 }
-      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="burst",outcome="compensated",cause="refused"}', values: 0x30 8x19 }
-      - { series: 'acemq_saga_ended_total{job="j",instance="b",saga="burst",outcome="compensated",cause="refused"}', values: 0x30 8x19 }
-      - { series: 'acemq_saga_ended_total{job="j",instance="c",saga="burst",outcome="compensated",cause="refused"}', values: 0x30 9x19 }
-      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="quiet",outcome="compensated",cause="timed_out"}', values: 0+0.3x50 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="burst",step="charge",outcome="refused"}', values: 0x30 8x19 }
+      - { series: 'acemq_saga_step_total{job="j",instance="b",saga="burst",step="charge",outcome="refused"}', values: 0x30 8x19 }
+      - { series: 'acemq_saga_step_total{job="j",instance="c",saga="burst",step="charge",outcome="refused"}', values: 0x30 9x19 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="quiet",step="pack",outcome="timed_out"}', values: 0+0.3x50 }
     promql_expr_test:
       - { expr: *firing, eval_time: 30m, exp_samples: [] }
       - expr: &failing count by (saga) (ALERTS{alertname="AcemqSagaFailing",alertstate="firing"})
@@ -219,10 +218,9 @@ tests:
   - name: a revoked API key while earlier orders wait, and a broken webhook
     interval: 1m
     input_series:
-      - { series: 'acemq_saga_ended_total{job="web",instance="a",saga="key",outcome="compensated",cause="refused"}', values: 0+3x29 90+30x10 }
-      - { series: 'acemq_saga_instances{job="worker",instance="b",saga="key",status="waiting"}', values: 0+27x29 810x10 }
-      - { series: 'acemq_saga_ended_total{job="worker",instance="b",saga="webhook",outcome="compensated",cause="timed_out"}', values: 0x29 0+30x10 }
-      - { series: 'acemq_saga_instances{job="worker",instance="b",saga="webhook",status="waiting"}', values: 0+30x29 900x10 }
+      - { series: 'acemq_saga_step_total{job="web",instance="a",saga="key",step="charge",outcome="refused"}', values: 0+3x29 90+30x10 }
+      - { series: 'acemq_saga_step_total{job="web",instance="a",saga="key",step="charge",outcome="completed"}', values: 0+27x29 810x10 }
+      - { series: 'acemq_saga_step_total{job="worker",instance="b",saga="webhook",step="pack",outcome="timed_out"}', values: 0x29 0+30x10 }
     promql_expr_test:
       - { expr: *firing, eval_time: 30m, exp_samples: [] }
       - expr: *failing
@@ -234,12 +232,12 @@ tests:
   - name: declined cards across a restart, cancellations, a few failures at night and an idle saga
     interval: 1m
     input_series:
-      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="cards",outcome="completed",cause="none"}', values: 0+70x10 0+70x9 }
-      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="cards",outcome="compensated",cause="refused"}', values: 0+30x10 0+30x9 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="cards",step="charge",outcome="completed"}', values: 0+70x10 0+70x9 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="cards",step="charge",outcome="refused"}', values: 0+30x10 0+30x9 }
       - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="recall",outcome="compensated",cause="cancelled"}', values: 0+100x20 }
-      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="night",outcome="compensated",cause="refused"}', values: 0x5 4x14 }
-      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="idle",outcome="completed",cause="none"}', values: 0x20 }
-      - { series: 'acemq_saga_ended_total{job="j",instance="a",saga="idle",outcome="compensated",cause="refused"}', values: 0x20 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="night",step="charge",outcome="refused"}', values: 0x5 4x14 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="idle",step="charge",outcome="completed"}', values: 0x20 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="idle",step="charge",outcome="refused"}', values: 0x20 }
     promql_expr_test:
       - { expr: 'count_over_time(ALERTS[20m])', eval_time: 20m, exp_samples: [] }
 

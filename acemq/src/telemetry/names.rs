@@ -32,6 +32,7 @@ pub(super) const OUTBOX_STUCK: &str = "acemq.outbox.stuck";
 pub(super) const OUTBOX_SCHEDULED: &str = "acemq.outbox.scheduled";
 pub(super) const OUTBOX_STORE_UP: &str = "acemq.outbox.store.up";
 pub(super) const SAGA_ENDED_TOTAL: &str = "acemq.saga.ended.total";
+pub(super) const SAGA_STEP_TOTAL: &str = "acemq.saga.step.total";
 pub(super) const SAGA_INSTANCES: &str = "acemq.saga.instances";
 pub(super) const SAGA_HALTED: &str = "acemq.saga.halted";
 pub(super) const SAGA_RETRYING: &str = "acemq.saga.retrying";
@@ -70,6 +71,7 @@ pub fn describe_metrics() {
         (OUTBOX_TOTAL, "outbox records published or failed"),
         (REQUEST_TOTAL, "finished requests, by outcome"),
         (SAGA_ENDED_TOTAL, "saga instances that ended, by outcome and cause"),
+        (SAGA_STEP_TOTAL, "saga steps that completed or finally failed, by outcome"),
         (SCHEDULE_TOTAL, "scheduler operations, by outcome"),
     ];
     let seconds = [

@@ -67,6 +67,7 @@ impl<S: SagaStore> Runner<'_, S> {
                 let was_revoked = self.instance.was_revoked();
                 return Ok(if was_revoked { RunResult::Suspended } else { RunResult::LeaseLost });
             };
+            endings::count_step(&self.instance.engine.saga, &self.instance.journal, &journal);
             self.instance.journal = journal;
             match write.next {
                 SagaNext::Keep(_) => {}

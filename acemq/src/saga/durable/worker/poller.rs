@@ -61,7 +61,7 @@ pub(crate) struct Poller<S> {
 
 impl<S: SagaStore> Poller<S> {
     pub(crate) fn spawn(shared: &Arc<Shared>, engine: Arc<Engine<S>>) {
-        endings::register(&engine.saga);
+        endings::register(&engine);
         let (in_task, on_exit) = (Arc::clone(shared), Arc::clone(shared));
         let task = async move {
             let poller = Self::new(Arc::clone(&in_task), Arc::clone(&engine));
