@@ -66,8 +66,8 @@ pub fn in_doubt(cause: impl Into<BoxError>) -> MarkedError {
 /// The consumer's retry policy or [`OnFailure`](crate::OnFailure) still limits the attempts.
 ///
 /// A saga's step, compensation or hook waits for this delay or for its policy's, whichever is longer.
-/// Its attempts, [`give_up_after`](crate::RetryPolicy::give_up_after) and the saga's
-/// [deadline](crate::saga::DurableSagaBuilder::deadline) still apply.
+/// Its attempts and the saga's [deadline](crate::saga::DurableSagaBuilder::deadline) still apply.
+/// [`give_up_after`](crate::RetryPolicy::give_up_after) does not shorten the wait.
 ///
 /// A delay that [waits in the broker](crate::RetryPolicy::wait_in_broker_from) is rounded up, so
 /// that few delay queues are needed: to 1, 2, 5, 10, 15 or 30 seconds or minutes, or to 1, 2, 4, 8,

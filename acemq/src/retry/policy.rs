@@ -150,15 +150,6 @@ impl RetryPolicy {
         !self.give_up_after.is_zero() && age >= self.give_up_after
     }
 
-    /// The delay after a saga's attempt. A `requested` delay extends it, up to the age limit.
-    pub(crate) fn step_wait(&self, attempt: u32, age: Duration, requested: Duration) -> Duration {
-        let requested = match self.give_up_after {
-            Duration::ZERO => requested,
-            limit => requested.min(limit.saturating_sub(age)),
-        };
-        self.jittered_wait_after(attempt).max(requested)
-    }
-
     pub(crate) fn age_limit(&self) -> Duration {
         self.give_up_after
     }

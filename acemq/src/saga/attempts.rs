@@ -87,7 +87,7 @@ impl Attempts<'_> {
             let error = failed.error;
             let may_retry = !error.is_fatal() && retry.retries(attempt, started.elapsed());
             let retry_after = error.retry_after.unwrap_or_default();
-            let pause = retry.step_wait(attempt, started.elapsed(), retry_after);
+            let pause = retry.jittered_wait_after(attempt).max(retry_after);
             if !may_retry || !sleep_unless_cancelled(stop, pause).await {
                 let step = Arc::clone(self.step);
                 return Err(StepFailure::new(step, self.phase, attempt, in_doubt, error));

@@ -38,7 +38,7 @@ pub(crate) fn after_failure<S: SagaStore>(
     let step = step.name();
     let reason = failure.reason;
     if is_retryable && !is_overdue {
-        let pause = policy.step_wait(log.failed, log.age(now), failure.retry_after);
+        let pause = policy.jittered_wait_after(log.failed).max(failure.retry_after);
         let noun = action.noun();
         tracing::info!(
             saga,
