@@ -135,7 +135,9 @@ impl<In, Cur, N: DeserializeOwned + Send + 'static, S: SagaStore, State: Send + 
     /// conflicts with the step. There is none if the step's timeout is at most half of the
     /// [`lease`](DurableSagaBuilder::lease), as it is by default.
     ///
-    /// A step that commits or rolls back by itself fails permanently and is in doubt.
+    /// A step that commits or rolls back by itself fails permanently and is in doubt. On MySQL and
+    /// MariaDB, however, an implicit commit inside a savepoint, such as `TRUNCATE`, looks like a
+    /// deadlock. If the step drops that savepoint, it is rerun and repeats its committed writes.
     pub fn transactional_step<M, E>(
         self,
         name: impl Into<String>,

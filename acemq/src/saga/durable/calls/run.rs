@@ -76,7 +76,11 @@ impl<S: SagaStore> Run<S> {
         let mut active = engine.active_runs.enter();
         // An insert that waited out an outage would start work that its caller has given up.
         let Some(inserted) = unless_stopped(&self.stop, self.insert()).await else {
-            tracing::info!(key, "saga run dropped; the instance may or may not have been created");
+            tracing::warn!(
+                key,
+                "saga run dropped before the store answered, so the instance may not exist; call \
+                 `start` or `begin` first, outside any timeout"
+            );
             return Ok(None);
         };
         let mut claimed = inserted?;

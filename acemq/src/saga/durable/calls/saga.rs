@@ -140,8 +140,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// rest. That is not a crash. Closing this saga's worker also waits for the step.
     ///
     /// If it is dropped before the store has answered, the instance may or may not be created, even
-    /// after a [`cancel`](Self::cancel) has found nothing. So if a timeout can lead to a cancel, call
-    /// [`start`](Self::start) or [`begin`](Self::begin) first, outside the timeout.
+    /// after a [`cancel`](Self::cancel) has found nothing. That logs a warning. Before any timeout, call
+    /// [`start`](Self::start) or [`begin`](Self::begin), and put the timeout only around `run`.
     pub async fn run(&self, id: &str, input: &In) -> Result<SagaResult<Out>>
     where
         In: Serialize,
