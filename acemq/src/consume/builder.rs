@@ -107,15 +107,18 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// dead-letter, parking or delay queue, so it needs only the read permission.
     ///
     /// **A queue without a dead-letter exchange discards a rejected message.** Each reject is logged
-    /// with its reason, and counted as a dead letter.
+    /// with its reason, and counted as a dead letter. A healthy message fails too if its handler
+    /// publishes during a long broker alarm, or outlasts the broker's consumer timeout. To reject only
+    /// what your code chooses, use `retry_forever` and return [`fatal`](crate::fatal).
     ///
     /// | `on_failure` | after an error, panic or timeout |
     /// |---|---|
     /// | [`skip()`](OnFailure::skip) | rejects the message |
     /// | [`retry_in_place(…).then_skip()`](OnFailure::retry_in_place) | rejects it after the last attempt |
-    /// | [`retry_forever(…)`](OnFailure::retry_forever) | retries it until it succeeds, while others run |
+    /// | [`retry_forever(…)`](OnFailure::retry_forever) | retries it until it succeeds, without requeuing it; others run until failing messages fill the prefetch |
     ///
-    /// A [`fatal`](crate::fatal) error rejects the message at once, as does whatever would park it.
+    /// A [`fatal`](crate::fatal) error rejects the message at once, as does whatever would park it,
+    /// such as a body or content type that the codec cannot read.
     /// During a shutdown it is requeued instead, and during a store outage it waits. Crashes are not
     /// [counted](Self::crash_limit): rely on a quorum queue's
     /// [delivery limit](crate::Queue::delivery_limit).
