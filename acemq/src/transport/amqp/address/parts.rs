@@ -4,10 +4,10 @@ use percent_encoding::percent_decode_str;
 
 use crate::error::{Error, ErrorKind};
 
-/// Decodes the only path segment. The default is `/`.
+/// Decodes the only path segment. The default is `/`, which Celery writes as the path `//`.
 pub(crate) fn virtual_host(path: &str) -> Result<String, String> {
     match path.strip_prefix('/').unwrap_or(path) {
-        "" => Ok("/".to_owned()),
+        "" | "/" => Ok("/".to_owned()),
         segment if segment.contains('/') => {
             Err("its path has more than one segment; write / in a virtual host as %2f".to_owned())
         }
