@@ -18,13 +18,13 @@ use crate::{
     search::{Fields, Fit, unreadable_note},
 };
 
-/// How many unpublished records a text search covers, oldest first.
-const UNPUBLISHED: usize = 100_000;
+/// How many unpublished records a search covers, oldest first.
+pub(super) const UNPUBLISHED: usize = 100_000;
 /// How many candidates of each kind are read and decoded.
 const CANDIDATES: usize = 10_000;
 /// How many records have their bodies in memory at once.
 const RECORDS_PER_READ: usize = 100;
-/// No index leads from a cause to its follow-ups, so only this many records are searched at a time.
+/// No index leads from a cause to its follow-ups, so only this many published records are searched.
 pub(super) const NEARBY: usize = 5_000;
 const MAX_FOLLOW_UPS: usize = 100;
 /// A record is marked as published after its confirm, so a follow-up can be marked first.
@@ -141,14 +141,10 @@ impl<'a> Tracer<'a> {
     pub(super) async fn add_follow_ups(&mut self, causes: Vec<Cause>) {
         let ids = Vec::from_iter(causes.iter().map(|(id, _)| id.clone()));
         for table in self.sources.outboxes.iter().filter(|_| !ids.is_empty()) {
-            let unpublished = table.search.unpublished(Needle::Headers(&ids), NEARBY);
+            let unpublished = table.search.unpublished(Needle::Headers(&ids), UNPUBLISHED);
             let unpublished = self.coverage.ask(table, unpublished).await.unwrap_or_default();
             if unpublished.is_partial {
-                let gap = format!(
-                    "only the {NEARBY} oldest unpublished records were searched for follow-ups; \
-                     trace a message's id and state a period to search {UNPUBLISHED} for its own"
-                );
-                self.coverage.gap_in(table, &gap);
+                self.coverage.gap_in(table, "only the oldest unpublished records were searched");
             }
             let mut candidates = unpublished.ids;
             for (id, moments) in &causes {

@@ -7,7 +7,12 @@ use std::{
 
 use acemq_sql::search::Window;
 
-use super::{letters::Letters, records::NEARBY, sources::Sources, tracer::Tracer};
+use super::{
+    letters::Letters,
+    records::{NEARBY, UNPUBLISHED},
+    sources::Sources,
+    tracer::Tracer,
+};
 use crate::output::timestamp;
 
 /// More dead-letter queues than this are only counted.
@@ -20,7 +25,7 @@ impl Tracer<'_> {
         if !lines.is_empty() {
             lines.push(self.text_scope());
             lines.push(format!(
-                "follow-ups among the {NEARBY} oldest unpublished records, and the {NEARBY} \
+                "follow-ups among the {UNPUBLISHED} oldest unpublished records, and the {NEARBY} \
                  published after their cause was published or handled"
             ));
         }
