@@ -1,5 +1,7 @@
 //! The application's database, and the tables that acemq has in it.
 
+mod parameters;
+
 use std::{path::PathBuf, str::FromStr, time::Duration};
 
 use clap::Args;
@@ -97,7 +99,7 @@ pub(crate) use at_table;
 impl Database {
     /// Connects to the database at this URL.
     pub(crate) async fn at(address: &Rotating) -> Result<Self> {
-        let options: Options = address.latest().expose().parse()?;
+        let options = Options::at(address)?;
         Ok(match options {
             Options::MySql(options) => Self::MySql(pool(options).await?),
             Options::Postgres(options) => Self::Postgres(pool(options).await?),
@@ -107,7 +109,7 @@ impl Database {
 
     /// Creates a pool that connects on first use.
     pub(crate) fn unopened_at(address: &Rotating) -> Result<Self> {
-        let options: Options = address.latest().expose().parse()?;
+        let options = Options::at(address)?;
         Ok(match options {
             Options::MySql(options) => Self::MySql(lazy_pool(options)),
             Options::Postgres(options) => Self::Postgres(lazy_pool(options)),
@@ -182,6 +184,21 @@ enum Options {
     MySql(MySqlConnectOptions),
     Postgres(PgConnectOptions),
     Sqlite(SqliteConnectOptions),
+}
+
+impl Options {
+    /// Parses the URL, and warns of parameters that have no effect.
+    fn at(address: &Rotating) -> Result<Self> {
+        let url = address.latest();
+        let options = url.expose().parse()?;
+        match &options {
+            Self::MySql(_) => parameters::MYSQL.warn_of_ignored(&url),
+            Self::Postgres(_) => parameters::POSTGRES.warn_of_ignored(&url),
+            // Its parser refuses unknown parameters.
+            Self::Sqlite(_) => {}
+        }
+        Ok(options)
+    }
 }
 
 /// The kind of database follows from the scheme.
