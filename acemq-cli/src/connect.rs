@@ -92,7 +92,7 @@ impl BrokerArguments {
         let mut connect = acemq::connect(url.expose())
             .client_name("acemq-cli")
             .connect_timeout(self.connect_timeout);
-        if let Some(credentials) = self.provider(source)? {
+        if let Some(credentials) = self.provider(source, context)? {
             connect = connect.credentials(credentials);
         }
         if let Some(bytes) = self.max_message_size {
@@ -108,8 +108,12 @@ impl BrokerArguments {
     }
 
     /// Reads the password file or the URL file again for each connection attempt.
-    fn provider(&self, url: Rotating) -> Result<Option<CredentialsProvider>> {
+    fn provider(&self, url: Rotating, context: &Context) -> Result<Option<CredentialsProvider>> {
         if let Some((user, password)) = self.login()? {
+            // Not an error, because an authentication backend may accept it.
+            if password.latest().expose().is_empty() {
+                context.output.warn("--password-file is empty; write the password into that file");
+            }
             return Ok(Some(CredentialsProvider::function(move || {
                 let (user, password) = (user.clone(), password.clone());
                 async move { Ok(Credentials::new(user, password.reread().await.expose())) }

@@ -173,10 +173,16 @@ fn help(error: &acemq::Error) -> Option<&'static str> {
         ErrorKind::Tls if !error.to_string().contains("reissue it") => {
             "pass the server's CA certificate with --ca FILE"
         }
-        ErrorKind::TooLarge => {
+        ErrorKind::TooLarge if is_about_body(error) => {
             "put the payload into a claim-check store, or raise the broker's max_message_size and \
              pass it as --max-message-size"
         }
         _ => return None,
     })
+}
+
+/// Whether the client or the broker refused a body. Names, keys and headers can be too large too.
+fn is_about_body(error: &acemq::Error) -> bool {
+    let text = error.to_string();
+    text.contains("max_message_size") || text.contains("message size")
 }

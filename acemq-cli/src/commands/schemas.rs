@@ -170,8 +170,11 @@ impl Register {
             files.push(AvroFile { path, text });
         }
         files[0].combine(&files[1..]).map_err(|fault| {
-            invalid(at_fault(&files, &fault).unwrap_or(&self.file), &fault)
-                .help("if it uses types from other files, name those after --with")
+            let failure = invalid(at_fault(&files, &fault).unwrap_or(&self.file), &fault);
+            match fault.contains("is not defined") {
+                true => failure.help("if it uses types from other files, name those after --with"),
+                false => failure,
+            }
         })
     }
 
