@@ -2,7 +2,8 @@
 //!
 //! A hand-over requeues the prefetch, which counts against the queue's delivery limit. A policy can
 //! set that limit, and AMQP does not reveal policies. A consumer therefore keeps the queue while it
-//! holds a redelivered message. Even if every replica is cut off, each message is requeued only once.
+//! holds a redelivered message. Even if every replica is cut off, each message is requeued only once,
+//! or twice in a balanced partition.
 
 use std::{future::pending, sync::Arc};
 
@@ -29,7 +30,7 @@ impl Shared {
         if !matches!(may_hand_over.get_or_try_init(check).await, Ok(true)) {
             return;
         }
-        if !redeliveries.is_empty() {
+        if !redeliveries.allow_handover() {
             tracing::warn!(
                 queue = %cx.queue, message_id = received.envelope.id(),
                 "keeping the queue while waiting for the store, because requeuing a redelivered \

@@ -13,14 +13,14 @@ use super::*;
 
 /// Decodes like a claim check, whose store can be unavailable.
 #[derive(Clone, Default)]
-struct Remote(Arc<AtomicBool>);
+pub(super) struct Remote(Arc<AtomicBool>);
 
 impl Remote {
-    fn down() -> Self {
+    pub(super) fn down() -> Self {
         Self(Arc::new(true.into()))
     }
 
-    fn recover(&self) {
+    pub(super) fn recover(&self) {
         self.0.store(false, Ordering::SeqCst);
     }
 }
@@ -38,7 +38,7 @@ impl Decode<Changed> for Remote {
     }
 }
 
-fn replica(
+pub(super) fn replica(
     mq: &Client,
     queue: &str,
     store: &Remote,

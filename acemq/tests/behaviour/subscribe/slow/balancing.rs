@@ -3,7 +3,10 @@
 use acemq::PartitionedConsumer;
 use testkit::{BrokerVersion, VirtualHost};
 
-use super::*;
+use super::{
+    outages::{Remote, replica},
+    *,
+};
 
 const KEYS: &str = "abcdefgh";
 
@@ -74,4 +77,40 @@ async fn partitions_spread_with_two_spare_channels_and_leave_the_marker_on_close
         owner.inspect_queue("billing.partitions").await.unwrap().unwrap().consumers == 0
     })
     .await;
+}
+
+// promise: OR-11
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn cut_off_replica_hands_back_moved_partitions_until_it_recovers() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let mq = acemq::connect(host.url()).await.unwrap();
+    let handled = Log::default();
+    let store = Remote::down();
+    // It holds a prefetch when its partitions move.
+    let slowly = async |handled: Log<Changed>, event: Message<Changed>| {
+        sleep(Duration::from_millis(200)).await;
+        record(handled, event).await
+    };
+    let router = Router::with_state(Arc::clone(&handled)).on(Changed::TYPE, slowly);
+    let healthy = mq.subscribe("billing", router).partitions(8).await.unwrap();
+    let cut_off = replica(&mq, "billing", &store, &handled).partitions(8).await.unwrap();
+    let mut rounds = 0;
+    eventually("a partition has moved", SOON, async || {
+        let sends = KEYS.chars().map(|key| send_to(&mq, "billing", Changed(key, rounds)));
+        futures_util::future::join_all(sends).await;
+        rounds += 1;
+        cut_off.counters().in_flight > 0
+    })
+    .await;
+
+    let is_done = async || healthy.counters().acknowledged == u64::from(8 * rounds);
+    eventually("the healthy replica has handled all", 4 * SOON, is_done).await;
+    for key in KEYS.chars() {
+        let handled = handled.lock().unwrap();
+        let numbers = handled.iter().filter(|event| event.0 == key).map(|event| event.1);
+        assert_eq!(Vec::from_iter(numbers), Vec::from_iter(0..rounds), "key {key}");
+    }
+    store.recover();
+    until_it_has(&mq, &cut_off, 4).await;
 }
