@@ -21,11 +21,13 @@ impl RecordedTopology {
     /// The broker discards a message that is rejected before its dead-letter binding is back. So
     /// consumers wait for the known dead-letter exchanges, and then for the exchanges with the fewest
     /// bindings, since a policy can name others.
-    pub(super) fn plan(&self) -> Plan {
+    ///
+    /// They also wait for all bindings of the `lost` exchanges, to which handlers may publish.
+    pub(super) fn plan(&self, lost: HashSet<String>) -> Plan {
         let Objects { exchanges, queues, bindings } = self.shared();
-        let dead_letter_exchanges = self.dead_letter_exchanges();
-        let (urgent, others) =
-            bindings.into_iter().partition(|it| dead_letter_exchanges.contains(&it.exchange));
+        let mut needed = self.dead_letter_exchanges();
+        needed.extend(lost);
+        let (urgent, others) = bindings.into_iter().partition(|it| needed.contains(&it.exchange));
         let mut objects = Objects { exchanges, queues, bindings: urgent }.in_order();
         let mut awaited = objects.len();
         let limit = awaited + AWAITED_BINDINGS;
@@ -39,7 +41,7 @@ impl RecordedTopology {
     }
 
     /// An auto-delete exchange is included only with a binding, or it would never be deleted.
-    fn shared(&self) -> Objects {
+    pub(super) fn shared(&self) -> Objects {
         let recorded = self.objects.lock();
         let mut queues = recorded.queues.clone();
         queues.retain(|it| !it.exclusive && !it.auto_delete && !self.may_have_expired(it));

@@ -80,7 +80,7 @@ impl RecordedTopology {
         if let Err(error) = self.forget_ended_bindings(link).await {
             tracing::debug!(%error, "cannot tell which auto-delete exchanges are still in use");
         }
-        let Plan { objects, awaited } = self.plan();
+        let Plan { objects, awaited } = self.plan(self.lost_exchanges(link).await);
         *self.missing.objects.lock() = objects;
         self.missing.refused.lock().clear();
         self.restore_missing(link, awaited).await;
@@ -110,6 +110,19 @@ impl RecordedTopology {
     /// Waits for a retry that is in flight. Call it between forgetting an object and deleting it.
     pub(crate) async fn finish_declaring(&self) {
         drop(self.missing.declaring.lock().await);
+    }
+
+    /// The recorded exchanges that the broker no longer has, and whose bindings are thus gone too.
+    async fn lost_exchanges(&self, link: &dyn Link) -> HashSet<String> {
+        let mut lost = HashSet::new();
+        for exchange in self.shared().exchanges {
+            match link.exchange_exists(&exchange.name).await {
+                Ok(false) => _ = lost.insert(exchange.name),
+                Err(error) if error.is_transient() => break,
+                Ok(true) | Err(_) => {}
+            }
+        }
+        lost
     }
 
     /// Leaves no binding to an auto-delete exchange whose queues are gone, so that it stays deleted.

@@ -115,6 +115,18 @@ async fn consumers_wait_for_every_binding_of_dead_letter_exchange() {
     let jobs = Queue::new("jobs").classic().dead_letter_exchange("devices");
     site.mq.declare(&with_devices(billing().queue(jobs).exchange(devices()), MANY)).await.unwrap();
     site.other.delete_exchange("devices").await.unwrap();
+    // Another replica has reconnected first.
+    site.other.declare(&devices().into()).await.unwrap();
+    site.reconnect().await;
+    assert_eq!(send(&site.other, "devices", &MANY.to_string()).await, Ok(()));
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn consumers_wait_for_every_binding_of_lost_exchange() {
+    let site = Site::new(BrokerVersion::V4, ".*").await;
+    site.mq.declare(&with_devices(billing().exchange(devices()), MANY)).await.unwrap();
+    site.other.delete_exchange("devices").await.unwrap();
     site.reconnect().await;
     assert_eq!(send(&site.other, "devices", &MANY.to_string()).await, Ok(()));
 }
