@@ -112,16 +112,29 @@ groups:
       #
       # A declined card ends at once, but a success can end hours later and in another job. So this rule
       # compares the outcomes of each step, and adds up all jobs.
+      #
+      # While no replies are due, as at night, a wait ends only by its few timeouts. So timeouts count only
+      # if their step has a quarter of the traffic of the saga's busiest one.
       - alert: AcemqSagaFailing
         expr: |
           (
             (sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"deadline|failed|refused|timed_out"}[5m])) >= 10)
               / sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m])) > 0.9
+            and (
+              sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"failed|refused"}[5m])) >= 10
+              or sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m])) / ignoring (step) group_left
+                max without (step) (sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m]))) > 0.25
+            )
           )
           or
           (
             (sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"deadline|failed|refused|timed_out"}[1h])) >= 10)
               / sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h])) > 0.9
+            and (
+              sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"failed|refused"}[1h])) >= 10
+              or sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h])) / ignoring (step) group_left
+                max without (step) (sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h]))) > 0.25
+            )
           )
         for: 2m
         labels: { severity: critical }

@@ -17,6 +17,8 @@ tests:
       - { series: 'acemq_saga_step_total{job="web",instance="web",saga="order",step="charge",outcome="completed"}', values: 0+27x1440 }
       - { series: 'acemq_saga_step_total{job="worker",instance="old",saga="order",step="pack",outcome="completed"}', values: 0x479 0+54x239 stale }
       - { series: 'acemq_saga_step_total{job="worker",instance="new",saga="order",step="pack",outcome="completed"}', values: _x718 0 0 0+54x479 25920x240 }
+      # One order in a hundred is never packed.
+      - { series: 'acemq_saga_step_total{job="worker",instance="old",saga="order",step="pack",outcome="timed_out"}', values: 0+0.27x719 stale }
       # A quiet saga in one job, whose successes wait all day and through the deploy.
       - { series: 'acemq_saga_step_total{job="worker",instance="old",saga="preorder",step="charge",outcome="refused"}', values: 0+0.3x719 stale }
       - { series: 'acemq_saga_step_total{job="worker",instance="old",saga="preorder",step="charge",outcome="completed"}', values: 0+3x719 stale }
