@@ -115,7 +115,15 @@ async fn follow_up_behind_backlog_is_found_and_larger_backlog_is_a_gap() {
     database.run("DELETE FROM acemq_outbox WHERE id = 'next'").await;
     assert_eq!(database.trace(&["cause"]).code, Some(0));
 
-    database.add("other", 95_000).await;
+    let at = database.ago(1);
+    database
+        .run(&format!(
+            "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 95000) \
+             INSERT INTO acemq_outbox (id, exchange_name, routing_key, body, body_encoding, \
+             content_type, headers, created_at) \
+             SELECT n, '', 'q', '', 'utf-8', 'text/plain', '{{}}', {at} FROM n"
+        ))
+        .await;
     let story = database.trace(&["cause"]);
     story.assert_says("but the trace is incomplete");
     story.assert_says("only the oldest unpublished records");
