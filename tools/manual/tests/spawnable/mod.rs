@@ -53,6 +53,7 @@ fn client() {
         management::Management { queues(), queue_totals(), queue(""), exchanges(), exchange("") }
         management::Management { bindings_of(""), exchange_bindings_of("") }
         management::Management { is_stalled("", any()), routes_of("", "", any()) }
+        management::Management { lacks_live_consumer("", any()) }
     }
 }
 
