@@ -16,9 +16,8 @@ use crate::{
 };
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
-/// The default batch of the in-memory store.
-const BATCH: u32 = 100;
-const RATE: u32 = BATCH / BACKLOG_SECONDS;
+const RECORDS: u32 = 100;
+const RATE: u32 = RECORDS / BACKLOG_SECONDS;
 
 /// Numbered records for `queue`.
 async fn outbox_with(mq: &Client, queue: &str, records: u32) -> MemoryOutboxStore {
@@ -62,7 +61,8 @@ async fn three_relays_send_each_record_once(records: u32, per_second: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs RabbitMQ"]
 async fn batches_outlasting_confirm_timeout_are_sent_once() {
-    three_relays_send_each_record_once(3 * BATCH, 3 * RATE).await;
+    // A default batch for each relay.
+    three_relays_send_each_record_once(3_000, 3_000 / BACKLOG_SECONDS).await;
 }
 
 // promise: OB-38
@@ -71,21 +71,23 @@ async fn batches_outlasting_confirm_timeout_are_sent_once() {
 async fn ordered_relay_waiting_for_confirms_or_capacity_keeps_order() {
     let relay_with = async |capacity| {
         let broker = SlowBroker::start(V4).await;
-        let outbox = outbox_with(&broker.direct, "orders", BATCH).await;
+        let outbox = outbox_with(&broker.direct, "orders", RECORDS).await;
         let mq = acemq::connect(&*broker.url).max_outstanding_publishes(capacity).await.unwrap();
         broker.proxy.limit_publishes(RATE);
         let relay = OutboxRelay::builder(&mq, outbox).order(RelayOrder::PerOrderingKey).build();
         relay.drain().await.map_err(|error| error.to_string())?;
 
-        eventually("all are counted", SOON, async || broker.depth("orders").await >= BATCH.into())
-            .await;
+        eventually("all are counted", SOON, async || {
+            broker.depth("orders").await >= RECORDS.into()
+        })
+        .await;
         let messages = broker.direct.peek("orders").limit(1_000).messages().await.unwrap();
         let mut numbers: Vec<u32> =
             messages.iter().map(|it| serde_json::from_slice(it.body()).unwrap()).collect();
         numbers.sort_by_key(|number| key_of(*number));
         Ok::<_, String>(numbers)
     };
-    let mut expected = Vec::from_iter(0..BATCH);
+    let mut expected = Vec::from_iter(0..RECORDS);
     expected.sort_by_key(|number| key_of(*number));
     let relayed = tokio::join!(Box::pin(relay_with(1_000)), Box::pin(relay_with(5)));
     assert_eq!(relayed, (Ok(expected.clone()), Ok(expected)));
@@ -96,13 +98,13 @@ async fn ordered_relay_waiting_for_confirms_or_capacity_keeps_order() {
 async fn drain_timeout_ends_slow_batch_and_marks_confirmed_records() {
     for order in [RelayOrder::Relaxed, RelayOrder::PerOrderingKey] {
         let broker = SlowBroker::start(V4).await;
-        let outbox = outbox_with(&broker.direct, "orders", BATCH).await;
+        let outbox = outbox_with(&broker.direct, "orders", RECORDS).await;
         let mq = acemq::connect(&*broker.url).drain_timeout(Duration::from_secs(2)).await.unwrap();
         broker.proxy.limit_publishes(2);
         let relay = OutboxRelay::builder(&mq, outbox.clone()).order(order).start();
         eventually("records arrive", SOON, async || broker.depth("orders").await > 1).await;
         assert_eq!(relay.close().await.unwrap_err().kind(), ErrorKind::Timeout);
-        let marked = u64::from(BATCH) - outbox.pending_count().await.unwrap();
+        let marked = u64::from(RECORDS) - outbox.pending_count().await.unwrap();
         assert!((1..=broker.proxy.publishes() as u64).contains(&marked), "{order:?}: {marked}");
         assert_eq!(relay.published(), marked);
     }
@@ -151,8 +153,8 @@ mod soak {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "soak; needs RabbitMQ"]
     async fn batches_outlasting_lease_are_sent_once() {
-        // The relay with the small batch is soon idle, and would claim whatever expires.
-        three_relays_send_each_record_once(2 * BATCH + 10, 3).await;
+        // One relay takes all records for 70 s. The others would claim whatever expires.
+        three_relays_send_each_record_once(210, 3).await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,7 +168,9 @@ mod soak {
     #[ignore = "soak; needs RabbitMQ"]
     async fn freeze_within_slow_batch_is_reported_in_time_and_repeats_it_once() {
         let mut broker = SlowBroker::start(V4).await;
-        let outbox = outbox_with(&broker.direct, "orders", 2 * BATCH).await;
+        // They fit into one batch.
+        let records = 2 * RECORDS;
+        let outbox = outbox_with(&broker.direct, "orders", records).await;
         let mq = broker.client().await;
         broker.proxy.limit_publishes(RATE);
         let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
@@ -177,7 +181,21 @@ mod soak {
         broker.proxy.restore().await;
         drained(&outbox).await;
         let publishes = broker.publishes_of(&[mq]).await;
-        assert!(publishes <= 3 * BATCH as usize, "{publishes}");
+        assert!(publishes <= 2 * records as usize, "{publishes}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn small_batch_lets_sends_through_beside_backlog() {
+        let broker = SlowBroker::start(V4).await;
+        let outbox = outbox_with(&broker.direct, "orders", 1_000).await;
+        let mq = broker.client().await;
+        broker.proxy.limit_publishes(50);
+        let relay = OutboxRelay::builder(&mq, outbox).batch(100).start();
+        while relay.published() < 300 {
+            mq.send_to_queue("orders", &0).await.unwrap();
+        }
+        mq.close().await.unwrap();
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -187,12 +205,12 @@ mod soak {
         let mq = broker.client().await;
         let outbox = MemoryOutboxStore::new();
         let orders = mq.publisher::<String>("", "orders");
-        for _ in 0..BATCH {
+        for _ in 0..RECORDS {
             outbox.add(&orders.record(&"x".repeat(50_000)).await.unwrap());
         }
         broker.proxy.slow(125_000);
         let _relay = OutboxRelay::builder(&mq, outbox.clone()).start();
         drained(&outbox).await;
-        assert_eq!(broker.publishes_of(&[mq]).await, BATCH as usize);
+        assert_eq!(broker.publishes_of(&[mq]).await, RECORDS as usize);
     }
 }
