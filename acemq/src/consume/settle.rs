@@ -12,11 +12,12 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{retry_wait::HOLD, settings::Settings, shared::Shared, subscription::redeclare};
 use crate::{
+    connection::ConnectionState,
     error::{ErrorKind, Result},
     handler::{Destination, HandlerContext, Received, Settle, Verdict, copies, count, priority},
     interceptor::Settlement,
@@ -28,7 +29,7 @@ use crate::{
     util::BoxFuture,
 };
 
-/// Bounds a copy that replaces a requeue, because a plain requeue is the fallback.
+/// Bounds a copy that replaces a requeue during an alarm, because a plain requeue is the fallback.
 const REQUEUE_COPY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The right to settle one delivery.
@@ -229,11 +230,22 @@ impl<'t> AckToken<'t> {
             .record(&mut copy.properties, cx.client.frame_max());
         let is_aborted = cx.lifecycle.abort.is_cancelled();
         let bound = if is_aborted { GRACE } else { REQUEUE_COPY_TIMEOUT };
+        let give_up = async {
+            sleep(bound).await;
+            // A copy that is only waiting its turn will arrive, so a requeue would duplicate it.
+            let mut publishing = cx.client.publishing();
+            let blocked = publishing.wait_for(|state| matches!(state, ConnectionState::Blocked(_)));
+            cx.lifecycle.abort.run_until_cancelled(blocked).await;
+        };
         // During a resource alarm the copy would block, and might duplicate the requeued original.
         let is_copied = self.settler.is_open()
             && !self.settings.rejects
             && !cx.client.is_blocked()
-            && matches!(timeout(bound, cx.client.publish(Arc::new(copy))).await, Ok(Ok(())));
+            && tokio::select! {
+                biased;
+                published = cx.client.publish(Arc::new(copy)) => published.is_ok(),
+                () = give_up => false,
+            };
         if is_copied {
             self.ack(Settlement::Returned);
         }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use acemq::{Client, ErrorKind, Event, Message, Queue, consume::Router, pipeline::Pipeline};
 use testkit::{BrokerVersion, eventually};
+use tokio_util::sync::CancellationToken;
 
 use super::{BACKLOG_SECONDS, SlowBroker};
 use crate::node::SOON;
@@ -150,6 +151,29 @@ async fn replayed(service: Service) -> u64 {
     copies + MESSAGES - moved
 }
 
+/// An opening circuit breaker moves the failed and the prefetched messages to the tail of the queue.
+async fn moved_to_tail(service: Service) -> u64 {
+    async fn fail(start: CancellationToken, _: Message<Placed>) -> anyhow::Result<()> {
+        start.cancelled().await;
+        anyhow::bail!("the bank is unavailable")
+    }
+    let Service { broker, mq } = &service;
+    let start = CancellationToken::new();
+    let billing = mq.subscribe("billing", Router::with_state(start.clone()).on_event(fail));
+    let _billing = billing.consumer(|it| it.circuit_breaker(1, 10 * SOON)).await.unwrap();
+    for id in 0..MESSAGES {
+        broker.direct.send(&Placed(id)).await.unwrap();
+    }
+    let work = async {
+        start.cancel();
+        let is_copied = async || broker.proxy.publishes() >= BACKLOG + MESSAGES as usize;
+        eventually("the copies are through", SOON, is_copied).await;
+    };
+    service.copies_during(work).await;
+    all(async || broker.depth("billing").await).await;
+    broker.depth("billing").await
+}
+
 /// The kinds run together, because each mostly waits.
 async fn each_copy_is_sent_once(version: BrokerVersion) {
     let service = || Service::start(version);
@@ -160,8 +184,9 @@ async fn each_copy_is_sent_once(version: BrokerVersion) {
         Box::pin(pipeline_hops(service().await)),
         Box::pin(scheduled(service().await)),
         Box::pin(replayed(service().await)),
+        Box::pin(moved_to_tail(service().await)),
     );
-    assert_eq!(<[u64; 6]>::from(copies), [MESSAGES; 6]);
+    assert_eq!(<[u64; 7]>::from(copies), [MESSAGES; 7]);
 }
 
 // promise: OB-38
