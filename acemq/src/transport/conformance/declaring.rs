@@ -251,11 +251,16 @@ async fn invalid_declaration_is_rejected(fixture: Arc<Fixture>) {
         with_arguments(queue(&name), [("x-dead-letter-exchange", 1.into())]),
         with_arguments(queue(&name), [("x-dead-letter-routing-key", "no exchange".into())]),
         QueueSpec { exclusive: true, ..quorum(&name) },
-        QueueSpec { durable: false, ..quorum(&name) },
     ];
     for senseless in cases {
         let error = fixture.link.declare_queue(&senseless).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config, "{senseless:?}: {error}");
+    }
+    // Unless it permits transient queues, RabbitMQ 4.3 closes the connection before it checks the type.
+    let transient = QueueSpec { durable: false, ..quorum(&name) };
+    match kind(fixture.another_link().await.declare_queue(&transient).await) {
+        ErrorKind::Unsupported => assert!(fixture.is_4_3()),
+        refusal => assert_eq!(refusal, ErrorKind::Config),
     }
     let long = "n".repeat(256);
     assert_eq!(kind(fixture.link.declare_queue(&queue(&long)).await), ErrorKind::TooLarge);
