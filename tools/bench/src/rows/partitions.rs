@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use crate::{
-    bench::{Bench, delete_with_dead_letters, queue_name, send_all},
+    bench::{Bench, delete_with_dead_letters, publisher, queue_name, send_all},
     countdown::Countdown,
     finding::Measure,
     pairs::{Pair, Reading, Side, alternate_sides, timed},
@@ -120,7 +120,8 @@ async fn spread(bench: &Bench, partitions: &Partitions, replicas: &[Replica]) ->
     loop {
         let before: Vec<_> = acks().collect();
         for partition in 0..PARTITIONS {
-            bench.mq.send_to_queue(&partitions.queue(partition), &0).id(WARM_UP).await?;
+            let publisher = publisher(&bench.mq, partitions.queue(partition));
+            publisher.send(&Bytes::new()).id(WARM_UP).await?;
             sent += 1;
         }
         while acks().sum::<u64>() < sent {
