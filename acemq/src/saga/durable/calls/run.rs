@@ -78,8 +78,8 @@ impl<S: SagaStore> Run<S> {
         let Some(inserted) = unless_stopped(&self.stop, self.insert()).await else {
             tracing::warn!(
                 key,
-                "saga run dropped before the store answered, so the instance may not exist; call \
-                 `start` or `begin` first, outside any timeout"
+                "saga run dropped before the store answered; the instance may not exist unless you \
+                 call `start` or `begin` first, outside any timeout"
             );
             return Ok(None);
         };
