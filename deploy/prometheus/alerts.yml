@@ -114,7 +114,7 @@ groups:
       # compares the outcomes of each step, and adds up all jobs.
       #
       # While no replies are due, as at night, a wait ends only by its few timeouts. So timeouts count only
-      # if their step has a quarter of the traffic of the saga's busiest one.
+      # if those of all steps add up to a quarter of the traffic of the saga's busiest step.
       - alert: AcemqSagaFailing
         expr: |
           (
@@ -122,8 +122,9 @@ groups:
               / sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m])) > 0.9
             and (
               sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"failed|refused"}[5m])) >= 10
-              or sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m])) / ignoring (step) group_left
-                max without (step) (sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m]))) > 0.25
+              or sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m])) and ignoring (step)
+                sum by (namespace, saga) (increase(acemq_saga_step_total{outcome=~"deadline|timed_out"}[5m]))
+                  / max without (step) (sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m]))) > 0.25
             )
           )
           or
@@ -132,8 +133,9 @@ groups:
               / sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h])) > 0.9
             and (
               sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"failed|refused"}[1h])) >= 10
-              or sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h])) / ignoring (step) group_left
-                max without (step) (sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h]))) > 0.25
+              or sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h])) and ignoring (step)
+                sum by (namespace, saga) (increase(acemq_saga_step_total{outcome=~"deadline|timed_out"}[1h]))
+                  / max without (step) (sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h]))) > 0.25
             )
           )
         for: 2m

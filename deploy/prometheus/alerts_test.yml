@@ -231,6 +231,20 @@ tests:
           - { labels: '{saga="key"}', value: 1 }
           - { labels: '{saga="webhook"}', value: 1 }
 
+  - name: every instance misses its deadline, and few reach the last step
+    interval: 1m
+    input_series:
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="slow",step="reserve",outcome="deadline"}', values: 0+50x10 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="slow",step="reserve",outcome="completed"}', values: 0+50x10 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="slow",step="charge",outcome="deadline"}', values: 0+35x10 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="slow",step="charge",outcome="completed"}', values: 0+15x10 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="slow",step="ship",outcome="deadline"}', values: 0+15x10 }
+    promql_expr_test:
+      - expr: *failing
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{saga="slow"}', value: 1 }
+
   - name: declined cards across a restart, cancellations, a few failures at night and an idle saga
     interval: 1m
     input_series:
