@@ -168,6 +168,10 @@ impl OutboxStore for Faulty {
         self.inner.pending_count().await
     }
 
+    async fn counts(&self) -> Result<acemq::outbox::OutboxCounts> {
+        self.inner.counts().await
+    }
+
     async fn other_relays(&self) -> Result<Vec<String>> {
         self.inner.other_relays().await
     }

@@ -25,6 +25,7 @@ use crate::{
         store::ClaimRequest,
     },
     runtime::{Component, ComponentKind, Lifecycle, Report},
+    telemetry::SAMPLE_LIMIT,
     util::{BoxFuture, sync::Mutex},
 };
 
@@ -180,6 +181,17 @@ impl Relay {
         Ok(batch)
     }
 
+    /// Ends the report of a slow claim if no record is left for it to hold.
+    pub(super) async fn recheck_slow_claim(&self) {
+        if self.status.slow_claim.condition().is_none() {
+            return;
+        }
+        let sample = call_store(self.settings.lease, || self.store.sample(SAMPLE_LIMIT)).await;
+        if sample.is_ok_and(|sample| sample.backlog == 0) {
+            self.status.slow_claim.clear();
+        }
+    }
+
     pub(super) async fn publish_and_mark(
         &self,
         batch: Batch,
@@ -193,7 +205,12 @@ impl Relay {
     /// Publishes a batch and queues its marks.
     pub(super) async fn publish(&self, batch: Batch, lock: Option<&RelayLock>) -> BatchSummary {
         let outcomes = Outcomes { relay: self, known: Mutex::default() };
-        let report = |outcome| outcomes.known.lock().push(outcome);
+        let report = |outcome| {
+            if let RecordOutcome::Published { lag, .. } = outcome {
+                self.status.set_lag(lag);
+            }
+            outcomes.known.lock().push(outcome);
+        };
         tokio::select! {
             biased;
             () = batch.publish(&self.client, &*self.store, lock, &report) => {}
@@ -206,10 +223,11 @@ impl Relay {
     fn record_outcomes(&self, outcomes: Vec<RecordOutcome>) -> BatchSummary {
         let (mut published, mut failed, mut released) = (Vec::new(), Vec::new(), Vec::new());
         let mut outage = None;
+        let mut is_slow = false;
         for outcome in outcomes {
             match outcome {
-                RecordOutcome::Published { claim, lag } => {
-                    self.status.set_lag(lag);
+                RecordOutcome::Published { claim, waited, .. } => {
+                    is_slow |= waited > self.client.options().confirm_timeout;
                     published.push(claim);
                 }
                 RecordOutcome::Failed { failure, attempt, error } => {
@@ -233,7 +251,8 @@ impl Relay {
             self.status.refusal.clear();
             self.status.slow_claim.clear();
         }
-        let summary = BatchSummary { published: published.len(), failed: failed.len(), outage };
+        let summary =
+            BatchSummary { published: published.len(), failed: failed.len(), is_slow, outage };
         self.marks.add(Mark::Published(published));
         self.marks.add(Mark::Failed(failed));
         self.marks.add(Mark::Released(released));
@@ -336,6 +355,8 @@ impl Drop for Outcomes<'_> {
 pub(super) struct BatchSummary {
     pub(super) published: usize,
     failed: usize,
+    /// Whether a record was confirmed only after waiting its turn for longer than the confirm timeout.
+    pub(super) is_slow: bool,
     /// The first error of the broker, the network or the store.
     outage: Option<Error>,
 }

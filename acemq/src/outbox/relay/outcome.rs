@@ -5,6 +5,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use tokio::time::Instant;
+
 use crate::{
     connection::{Client, PendingConfirm, WaitBudget},
     error::{Error, ErrorKind, Result},
@@ -18,8 +20,8 @@ const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(600);
 
 pub(super) enum RecordOutcome {
-    /// Routed and confirmed, `lag` after the record was created.
-    Published { claim: RecordClaim, lag: Duration },
+    /// Routed and confirmed, `lag` after the record was created and `waited` after its send began.
+    Published { claim: RecordClaim, lag: Duration, waited: Duration },
     /// Failed with an error that uses an attempt.
     Failed { failure: FailedRecord, attempt: u32, error: Error },
     /// Interrupted by an outage, which uses no attempt.
@@ -39,6 +41,7 @@ pub(super) struct PendingRecord {
     claim: RecordClaim,
     attempts: u32,
     sent: Result<(PendingConfirm, SystemTime)>,
+    started_at: Instant,
     clock: Clock,
     meter: OutboxMeter,
     span: MessageSpan,
@@ -57,6 +60,7 @@ impl PendingRecord {
             Err(_) => client.meters().of_unreadable_records(),
         };
         let mut span = MessageSpan::none();
+        let started_at = Instant::now();
         let sent = async {
             let record = content?;
             let created_at = record.created_at();
@@ -65,12 +69,12 @@ impl PendingRecord {
             Ok((client.start_publish(Arc::new(message), budget).await?, created_at))
         }
         .await;
-        Self { claim, attempts, sent, clock: client.clock(), meter, span }
+        Self { claim, attempts, sent, started_at, clock: client.clock(), meter, span }
     }
 
     /// Waits for the confirm, and ends the record's span and metrics.
     pub(super) async fn outcome(self) -> RecordOutcome {
-        let Self { claim, attempts, sent, clock, meter, mut span } = self;
+        let Self { claim, attempts, sent, started_at, clock, meter, mut span } = self;
         let confirmed = async {
             let (in_flight, created_at) = sent?;
             in_flight.confirmed().await?;
@@ -85,7 +89,7 @@ impl PendingRecord {
         match confirmed {
             Ok(lag) => {
                 meter.record(OutboxOutcome::Published, lag);
-                RecordOutcome::Published { claim, lag }
+                RecordOutcome::Published { claim, lag, waited: started_at.elapsed() }
             }
             Err(error) if counts_as_attempt(&error) => {
                 meter.count(OutboxOutcome::Failed);

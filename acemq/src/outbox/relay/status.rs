@@ -60,8 +60,8 @@ pub(super) struct Status {
     stuck: Mutex<Option<String>>,
     /// A record that has failed again, unless another was published since.
     pub(super) refusal: RecentFault,
-    /// A claim that outlasted its lease, unless a record was published since. An empty claim does not
-    /// end it, because the records may be held by that claim, or by another relay's slow one.
+    /// A claim that outlasted its lease, until a record is published or none is due. An empty claim
+    /// does not end it, because the records may be held by that claim, or by another relay's slow one.
     pub(super) slow_claim: RecentFault,
 }
 

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     batch::Batch,
-    engine::{ORDER_LOG, Relay},
+    engine::{BatchSummary, ORDER_LOG, Relay},
     gauges,
     idle::IdleBudget,
     marks::call_store,
@@ -25,6 +25,9 @@ pub(super) const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// How long one attempt of a standby waits for the leader lock.
 const STANDBY_WAIT: Duration = Duration::from_secs(10);
+
+/// How long a slow leader leaves the lock to the standbys, which poll for it on SQL stores.
+const SUCCESSOR_WAIT: Duration = Duration::from_secs(1);
 
 /// How often the relay lists other relays and stuck records. Both may scan the backlog.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -127,6 +130,8 @@ impl<'a> RelayTask<'a> {
         }
         let batch = self.next_batch().await?;
         if batch.is_empty() {
+            // First, so that the idle budget includes its time.
+            relay.lifecycle.unless_closing(relay.recheck_slow_claim()).await;
             self.idle.on_empty_claim(batch.claimed_at());
             relay.status.set_lag(Duration::ZERO);
             return Ok(false);
@@ -137,14 +142,24 @@ impl<'a> RelayTask<'a> {
             return Ok(false);
         }
         relay.is_publishing.store(true, Ordering::SeqCst);
-        let has_more = if relay.settings.order.is_pipelined() && batch.is_full() {
+        let summary = if relay.settings.order.is_pipelined() && batch.is_full() {
             self.publish_and_prefetch(batch).await
         } else {
-            let summary = relay.publish_and_mark(batch, self.lock.as_ref()).await;
-            summary.map(|summary| summary.published > 0)
+            relay.publish_and_mark(batch, self.lock.as_ref()).await
         };
         relay.is_publishing.store(false, Ordering::SeqCst);
-        has_more
+        let summary = summary?;
+        let has_more = self.has_more(&summary);
+        if summary.is_slow && self.is_leader() {
+            // Only this replica's connection may be slow. Between batches, a successor repeats nothing.
+            self.resign("waited too long for its confirms").await;
+            self.sleep_unless_closing(SUCCESSOR_WAIT).await;
+        }
+        Ok(has_more)
+    }
+
+    fn has_more(&self, summary: &BatchSummary) -> bool {
+        summary.published > 0 || self.prefetched.is_some()
     }
 
     fn is_leader(&self) -> bool {
@@ -203,14 +218,14 @@ impl<'a> RelayTask<'a> {
         }
     }
 
-    /// Releases the leader lock, so that a replica that can reach the broker takes over.
-    async fn resign(&mut self) {
+    /// Releases the leader lock, so that a replica with a better connection takes over.
+    async fn resign(&mut self, reason: &str) {
         self.release_prefetched();
         // The successor would wait for the leases of unmarked records, and then republish them.
         if self.relay.write_marks().await.is_ok()
             && let Some(lock) = self.lock.take()
         {
-            tracing::warn!("the outbox relay cannot reach the broker; releasing the leader lock");
+            tracing::warn!("the outbox relay {reason}; releasing the leader lock");
             lock.release().await;
         }
     }
@@ -229,7 +244,7 @@ impl<'a> RelayTask<'a> {
     }
 
     /// Publishes a batch while marking the previous one and claiming the next.
-    async fn publish_and_prefetch(&mut self, batch: Batch) -> Result<bool> {
+    async fn publish_and_prefetch(&mut self, batch: Batch) -> Result<BatchSummary> {
         let relay = self.relay;
         let next = relay.settings.background_request().continuing();
         let (size, lock) = (batch.ids().count(), self.lock.as_ref());
@@ -244,12 +259,11 @@ impl<'a> RelayTask<'a> {
         }
         match summary.into_result(written) {
             Ok(summary) => {
-                let has_more = summary.published > 0 || self.prefetched.is_some();
-                if !has_more {
+                if !self.has_more(&summary) {
                     // The marks would otherwise wait for the next poll.
                     relay.write_marks().await?;
                 }
-                Ok(has_more)
+                Ok(summary)
             }
             Err(error) => {
                 self.release_prefetched();
@@ -276,7 +290,7 @@ impl<'a> RelayTask<'a> {
             ErrorKind::Connect | ErrorKind::LimitReached | ErrorKind::Lost | ErrorKind::Timeout
                 if relay.settings.order.is_ordered() =>
             {
-                self.resign().await;
+                self.resign("cannot reach the broker").await;
             }
             _ => {}
         }

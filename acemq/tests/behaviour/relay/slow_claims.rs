@@ -21,6 +21,14 @@ async fn time_out_claim(relay: &OutboxRelay, outbox: &Faulty) {
     states.wait_for(|state| *state == RelayState::Active).await.unwrap();
 }
 
+/// A claim that timed out still holds its records in the database.
+async fn with_held_record() -> Faulty {
+    let outbox = Faulty::new();
+    outbox.inner.add(&record("orders"));
+    outbox.inner.claim_batch(1, 10 * LEASE).await.unwrap();
+    outbox
+}
+
 async fn assert_degraded(mq: &Client) {
     let health = mq.health().await;
     assert_eq!(health.status, HealthStatus::Degraded, "{health}");
@@ -31,10 +39,7 @@ async fn assert_degraded(mq: &Client) {
 #[tokio::test(start_paused = true)]
 async fn empty_claims_between_timeouts_leave_relay_degraded() {
     let mq = connected(&MemoryBroker::new()).await;
-    let outbox = Faulty::new();
-    // A claim that timed out still holds its records in the database.
-    outbox.inner.add(&record("orders"));
-    outbox.inner.claim_batch(1, 10 * LEASE).await.unwrap();
+    let outbox = with_held_record().await;
     let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
     for _ in 0..3 {
         time_out_claim(&relay, &outbox).await;
@@ -49,7 +54,7 @@ async fn empty_claims_between_timeouts_leave_relay_degraded() {
 #[tokio::test(start_paused = true)]
 async fn relay_is_up_again_after_publishing_or_five_leases() {
     let mq = connected(&MemoryBroker::new()).await;
-    let outbox = Faulty::new();
+    let outbox = with_held_record().await;
     let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
 
     time_out_claim(&relay, &outbox).await;
@@ -59,5 +64,14 @@ async fn relay_is_up_again_after_publishing_or_five_leases() {
 
     time_out_claim(&relay, &outbox).await;
     sleep(5 * LEASE).await;
+    assert_eq!(mq.health().await.status, HealthStatus::Up);
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_relay_is_up_as_soon_as_its_store_responds() {
+    let mq = connected(&MemoryBroker::new()).await;
+    let outbox = Faulty::new();
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+    time_out_claim(&relay, &outbox).await;
     assert_eq!(mq.health().await.status, HealthStatus::Up);
 }

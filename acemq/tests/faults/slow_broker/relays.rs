@@ -95,6 +95,25 @@ async fn ordered_relay_waiting_for_confirms_or_capacity_keeps_order() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs RabbitMQ"]
+async fn ordered_relay_on_slow_link_leaves_backlog_to_standby() {
+    let broker = SlowBroker::start(V4).await;
+    let outbox = outbox_with(&broker.direct, "orders", 3 * RECORDS).await;
+    let start = |mq| {
+        let relay = OutboxRelay::builder(mq, outbox.clone()).batch(RECORDS as usize);
+        relay.order(RelayOrder::PerOrderingKey).start()
+    };
+    let mq = broker.client().await;
+    broker.proxy.limit_publishes(RATE);
+    let _leader = start(&mq);
+    eventually("it leads", SOON, async || broker.proxy.publishes() > 0).await;
+    let standby = start(&broker.direct);
+    drained(&outbox).await;
+    assert_eq!(standby.published(), u64::from(2 * RECORDS));
+    assert_eq!(broker.publishes_of(&[mq]).await, RECORDS as usize);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
 async fn drain_timeout_ends_slow_batch_and_marks_confirmed_records() {
     for order in [RelayOrder::Relaxed, RelayOrder::PerOrderingKey] {
         let broker = SlowBroker::start(V4).await;
@@ -146,6 +165,8 @@ async fn live_queue_does_not_hide_dead_queue() {
 }
 
 mod soak {
+    use acemq::HealthStatus;
+
     use super::*;
 
     const REPORTED_WITHIN: Duration = Duration::from_secs(12);
@@ -155,6 +176,22 @@ mod soak {
     async fn batches_outlasting_lease_are_sent_once() {
         // One relay takes all records for 70 s. The others would claim whatever expires.
         three_relays_send_each_record_once(210, 3).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn relay_is_behind_before_its_slow_batch_ends() {
+        let broker = SlowBroker::start(V4).await;
+        let outbox = outbox_with(&broker.direct, "orders", 2 * RECORDS).await;
+        let mq = broker.client().await;
+        broker.proxy.limit_publishes(2);
+        let relay = OutboxRelay::builder(&mq, outbox).start();
+        eventually("health reports the lag", Duration::from_mins(2), async || {
+            let health = mq.health().await;
+            health.status != HealthStatus::Up && format!("{health:?}").contains("behind")
+        })
+        .await;
+        assert_eq!(relay.published(), 0);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
