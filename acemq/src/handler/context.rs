@@ -41,6 +41,8 @@ pub(crate) struct HandlerContext {
     pub(crate) lifecycle: Lifecycle,
     /// The tasks that run handlers.
     pub(crate) tasks: TaskTracker,
+    /// Has a token for each delivery that is being retried in place.
+    pub(crate) retrying: TaskTracker,
     pub(crate) pacing: Pacing,
     pub(crate) slow_types: SlowTypes,
     /// True while an ordered consumer waits for its handlers in order to unsubscribe, and while a
@@ -74,6 +76,7 @@ impl HandlerContext {
             state: watch::Sender::new(ConsumerState::Receiving),
             lifecycle: Lifecycle::default(),
             tasks: TaskTracker::new(),
+            retrying: TaskTracker::new(),
             pacing: Pacing::default(),
             slow_types: SlowTypes::default(),
             unsubscribing: watch::Sender::new(false),

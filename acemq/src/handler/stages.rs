@@ -300,6 +300,7 @@ pub(crate) async fn handle(
     mut preset: Option<Verdict>,
 ) {
     let _in_flight = InFlight::new(job.cx);
+    let mut retrying = None;
     loop {
         let mut attempt = Attempt::begin(&job, Arc::clone(&received));
         let span = attempt.span();
@@ -308,6 +309,7 @@ pub(crate) async fn handle(
             None => processor.attempt(&job, attempt),
         };
         let Some(retry) = attempt.instrument(span).await else { return };
+        retrying.get_or_insert_with(|| job.cx.retrying.token());
         if let Some(envelope) = retry.envelope {
             received = Arc::new(received.with_envelope(envelope));
             job.attempts += 1;

@@ -22,6 +22,19 @@ async fn declare(host: &VirtualHost) -> Client {
     owner
 }
 
+async fn slowly(handled: Log<Changed>, event: Message<Changed>) -> Handled {
+    sleep(Duration::from_millis(200)).await;
+    record(handled, event).await
+}
+
+fn assert_in_order(handled: &Log<Changed>, keys: impl IntoIterator<Item = char>, each: u32) {
+    let handled = handled.lock().unwrap();
+    for key in keys {
+        let numbers = handled.iter().filter(|event| event.0 == key).map(|event| event.1);
+        assert_eq!(Vec::from_iter(numbers), Vec::from_iter(0..each), "key {key}");
+    }
+}
+
 /// Sends messages until the replica has handled some from this many partitions.
 async fn until_it_has(owner: &Client, replica: &PartitionedConsumer, share: usize) {
     eventually("it has its share", 2 * SOON, async || {
@@ -88,10 +101,6 @@ async fn cut_off_replica_hands_back_moved_partitions_until_it_recovers() {
     let handled = Log::default();
     let store = Remote::down();
     // It holds a prefetch when its partitions move.
-    let slowly = async |handled: Log<Changed>, event: Message<Changed>| {
-        sleep(Duration::from_millis(200)).await;
-        record(handled, event).await
-    };
     let router = Router::with_state(Arc::clone(&handled)).on(Changed::TYPE, slowly);
     let healthy = mq.subscribe("billing", router).partitions(8).await.unwrap();
     let cut_off = replica(&mq, "billing", &store, &handled).partitions(8).await.unwrap();
@@ -106,11 +115,92 @@ async fn cut_off_replica_hands_back_moved_partitions_until_it_recovers() {
 
     let is_done = async || healthy.counters().acknowledged == u64::from(8 * rounds);
     eventually("the healthy replica has handled all", 4 * SOON, is_done).await;
-    for key in KEYS.chars() {
-        let handled = handled.lock().unwrap();
-        let numbers = handled.iter().filter(|event| event.0 == key).map(|event| event.1);
-        assert_eq!(Vec::from_iter(numbers), Vec::from_iter(0..rounds), "key {key}");
-    }
+    assert_in_order(&handled, KEYS.chars(), rounds);
     store.recover();
     until_it_has(&mq, &cut_off, 4).await;
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn backlog_of_few_keys_is_shared() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let mq = acemq::connect(host.url()).await.unwrap();
+    let handled = Log::default();
+    let start = async || {
+        let router = Router::with_state(Arc::clone(&handled)).on(Changed::TYPE, slowly);
+        mq.subscribe("billing", router).partitions(8).await.unwrap()
+    };
+    let replicas = [start().await, start().await];
+    let (keys, each) = (['a', 'b'], 80);
+    for number in 0..each {
+        for key in keys {
+            send_to(&mq, "billing", Changed(key, number)).await;
+        }
+    }
+    let is_done = async || handled.lock().unwrap().len() >= keys.len() * each as usize;
+    eventually("all are handled", SOON, is_done).await;
+
+    let partitions = (0..8).filter_map(|number| replicas[1].partition(number));
+    assert_eq!(partitions.filter(|partition| partition.counters().acknowledged > 0).count(), 1);
+    assert_in_order(&handled, keys, each);
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn partition_does_not_move_between_attempts_in_place() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let mq = acemq::connect(host.url()).await.unwrap();
+    let attempts = Log::default();
+    let fail_once = async |attempts: Log<u32>, event: Message<Changed>| -> Handled {
+        attempts.lock().unwrap().push(event.attempt());
+        match event.attempt() {
+            1 => Err(HandlerError::transient("the bank is busy")),
+            _ => Ok(()),
+        }
+    };
+    let start = async || {
+        let router = Router::with_state(Arc::clone(&attempts)).on(Changed::TYPE, fail_once);
+        let retry = OnFailure::retry_in_place(2, Duration::from_secs(8));
+        mq.subscribe("billing", router).on_failure(retry).partitions(2).await.unwrap()
+    };
+    let until_attempts = async |count| {
+        eventually("they are tried", SOON, async || attempts.lock().unwrap().len() >= count).await;
+    };
+    let _first = start().await;
+    for key in ['a', 'b'] {
+        send_to(&mq, "billing", Changed(key, 0)).await;
+    }
+    until_attempts(2).await;
+    let _second = start().await;
+    until_attempts(4).await;
+    assert_eq!(*attempts.lock().unwrap(), [1, 1, 2, 2]);
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn move_does_not_wait_for_unresponsive_dead_letter_queue() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let mq = acemq::connect(host.url()).await.unwrap();
+    // Unlike a subscription's, their dead-letter queues are classic.
+    let partitions = mq.partitions("billing", 2).without_delivery_limit().await.unwrap();
+    let start = async || partitions.consumer().start(accept).await.unwrap();
+    let replicas = [start().await, start().await];
+    let on_classic_queues = async |function: &str| {
+        let code = format!(
+            r#"[sys:{function}(Process) || Queue <- rabbit_amqqueue:list(<<"{}">>),
+            Process <- [amqqueue:get_pid(Queue)], is_pid(Process)]."#,
+            host.name()
+        );
+        host.node().ctl(&["eval", &code]).await;
+    };
+    let (log, _guard) = testkit::logs::of_this_thread();
+    on_classic_queues("suspend").await;
+    eventually("a partition has moved", SOON, async || {
+        let events = [("a", &Changed('a', 0)), ("b", &Changed('b', 0))];
+        partitions.publisher().send_all(events).await.unwrap();
+        replicas[1].counters().acknowledged > 0
+    })
+    .await;
+    on_classic_queues("resume").await;
+    assert_eq!(log.lines_with(&["WARN", "not responding"]), [""; 0]);
 }
