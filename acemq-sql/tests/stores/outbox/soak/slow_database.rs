@@ -2,17 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use acemq::{
-    Envelope, HealthStatus, OutboxRecord, OutboxRelay, OutboxStore as _, Queue,
-    testing::MemoryBroker,
-};
+use acemq::{Envelope, HealthStatus, OutboxRecord, OutboxRelay, Queue, testing::MemoryBroker};
 use acemq_sql::PostgresOutbox;
 use sqlx::PgPool;
 use testkit::{OwnPostgres, Proxy, eventually};
 use tokio::time::sleep;
 
 const LEASE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_secs(1);
 
 // promise: HE-5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -28,13 +24,10 @@ async fn claims_outlasting_lease_degrade_relay_and_smaller_batch_publishes() {
         let envelope = Envelope::new("placed");
         OutboxRecord::new("", "orders", "text/plain", "x".repeat(10_000), &envelope).unwrap()
     };
-    let add_batch = async || {
-        let records: Vec<_> = (0..1_000).map(record).collect();
-        let mut transaction = pool.begin().await.unwrap();
-        writer.add_all(&mut transaction, &records).await.unwrap();
-        transaction.commit().await.unwrap();
-    };
-    add_batch().await;
+    let records: Vec<_> = (0..1_000).map(record).collect();
+    let mut transaction = pool.begin().await.unwrap();
+    writer.add_all(&mut transaction, &records).await.unwrap();
+    transaction.commit().await.unwrap();
 
     let broker = MemoryBroker::new();
     let proxy = Proxy::in_front_of(&url).await;
@@ -46,30 +39,24 @@ async fn claims_outlasting_lease_degrade_relay_and_smaller_batch_publishes() {
         (OutboxRelay::builder(&mq, outbox), mq)
     };
     // While one replica's claim holds the records, the others find the outbox empty.
-    let stays_degraded = async |turn: u32| {
+    let stays_degraded = async || {
         let (relay, mq) = replica().await;
-        // Simultaneous claims would split the records into batches that fit the lease.
-        sleep(POLL * 4 / 3 * turn).await;
         let relay = relay.start();
         let started = Instant::now();
         let mut was_degraded = false;
         while started.elapsed() < LEASE * 5 / 2 {
             let is_up = mq.health().await.status == HealthStatus::Up;
-            // Later claims can still split them, and a relay that publishes is rightly up.
-            if was_degraded && is_up && relay.published() == 0 {
-                assert_eq!(writer.pending_count().await.unwrap(), 0, "up again without progress");
-            }
+            assert!(!(was_degraded && is_up), "up again with {} published", relay.published());
             was_degraded |= !is_up;
             sleep(Duration::from_millis(100)).await;
         }
         was_degraded
     };
-    let degraded = tokio::join!(stays_degraded(0), stays_degraded(1), stays_degraded(2));
+    let degraded = tokio::join!(stays_degraded(), stays_degraded(), stays_degraded());
     assert_ne!(degraded, (false, false, false));
 
     // The proxy would keep reading the abandoned claims, which hold their row locks.
     proxy.reset();
-    add_batch().await;
     let (relay, _mq) = replica().await;
     let relay = relay.batch(100).start();
     eventually("a batch is published", 2 * LEASE, async || relay.published() > 0).await;
