@@ -86,7 +86,7 @@ fn needs(plugin: &str) -> &'static [&'static str] {
             "rabbitmq_federation_common",
             "rabbitmq_queue_federation",
         ],
-        "rabbitmq_shovel" => &["gun"],
+        "rabbitmq_shovel" => &["gun", "rabbitmq_amqp_client"],
         _ => &[],
     }
 }
