@@ -61,8 +61,8 @@ async fn three_relays_send_each_record_once(records: u32, per_second: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs RabbitMQ"]
 async fn batches_outlasting_confirm_timeout_are_sent_once() {
-    // A default batch for each relay.
-    three_relays_send_each_record_once(3_000, 3_000 / BACKLOG_SECONDS).await;
+    // Three default batches. A relay can prefetch one, so only two are sure to be sent at once.
+    three_relays_send_each_record_once(3_000, 2_000 / BACKLOG_SECONDS).await;
 }
 
 // promise: OB-38
