@@ -20,7 +20,7 @@ use crate::{
 ///
 /// Connect to its [`url`](Self::url). It lives as long as this handle or any of its clients.
 ///
-/// Routing, delivery, expiry and dead-lettering follow RabbitMQ 4.0. It uses tokio's clock, so
+/// Routing, delivery, expiry and dead-lettering follow RabbitMQ 4.2. It uses tokio's clock, so
 /// `tokio::time::pause` skips delays. Streams, priorities, direct reply-to, and disk, cluster,
 /// plugin or unknown arguments fail with [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported).
 /// The only user is `guest`.
