@@ -58,6 +58,8 @@ impl Config {
             }),
             (None, Some(path)) => match text_file::read(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+                // A system account's home can be `/dev/null`.
+                Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(Self::default()),
                 text => Self::parse(&path, text),
             },
             (None, None) => Ok(Self::default()),
@@ -79,7 +81,10 @@ impl Config {
 
 /// The user's default config file.
 fn own_file() -> Option<PathBuf> {
-    let folder = |name| env::var_os(name).filter(|folder| !folder.is_empty()).map(PathBuf::from);
-    let base = folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(".config")))?;
+    let base = match env::var_os("XDG_CONFIG_HOME") {
+        Some(folder) if !folder.is_empty() => PathBuf::from(folder),
+        // An account without a home must not lead to the current directory.
+        _ => env::home_dir().filter(|home| !home.as_os_str().is_empty())?.join(".config"),
+    };
     Some(base.join("acemq").join("config.toml"))
 }
