@@ -90,8 +90,10 @@ stop_rabbitmq4() {
     [ -n "$lock" ] && flock -n -x "$lock" || return 0
     local id end=$((SECONDS + 20))
     id=$(cat "$rabbitmq4_node/pid" 2>/dev/null) || return 0
-    # After a reboot, the recorded ID may belong to another process.
-    grep -qF "$rabbitmq4_node" "/proc/$id/cmdline" 2>/dev/null || return 0
+    # After a reboot, the recorded ID may belong to another process. macOS has no /proc, and a
+    # minimal container has no ps.
+    grep -qF "$rabbitmq4_node" "/proc/$id/cmdline" 2>/dev/null ||
+        [[ $(ps -ww -p "$id" -o args= 2>/dev/null) == *"$rabbitmq4_node"* ]] || return 0
     kill "$id"
     while kill -0 "$id" 2>/dev/null && [ $SECONDS -lt $end ]; do sleep 0.1; done
     "$rabbitmq4_root/lib/erlang/bin/epmd" -port "$rabbitmq4_epmd_port" -kill >/dev/null 2>&1 || true

@@ -72,7 +72,7 @@ impl Breaker {
         let succeeded = self.succeeded.notified();
         let increment = |count: u16| Some(count.saturating_add(1));
         let (Ok(before) | Err(before)) =
-            self.failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment);
+            self.failures.try_update(Ordering::Relaxed, Ordering::Relaxed, increment);
         let is_tripped = before.saturating_add(1) >= self.threshold;
         if is_tripped && !self.is_open() {
             let trip = Trip { reason: reason.to_owned(), probe_at: Instant::now() + self.cooldown };

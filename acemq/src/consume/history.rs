@@ -44,7 +44,7 @@ impl Outcomes {
             _ => return,
         };
         let push = |bits: u32| Some((bits << 1 | bit) & ((1 << RECENT) - 1));
-        let _ = self.bits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, push);
+        let _ = self.bits.try_update(Ordering::Relaxed, Ordering::Relaxed, push);
     }
 
     pub(super) fn record_mismatch(&self, verdict: &Verdict) {

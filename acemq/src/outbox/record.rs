@@ -405,7 +405,7 @@ pub(crate) fn next_created_at() -> SystemTime {
         .duration_since(UNIX_EPOCH)
         .map_or(0, |since| i64::try_from(since.as_micros()).unwrap_or(i64::MAX - 1));
     let previous = LAST
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(now.max(last + 1)))
+        .try_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(now.max(last + 1)))
         .unwrap_or_default();
     let micros = now.max(previous + 1);
     UNIX_EPOCH + Duration::from_micros(micros.unsigned_abs())

@@ -12,8 +12,7 @@ use acemq::{ConnectionState, ConsumerState, ErrorKind, Queue};
 use testkit::{Proxy, amqp_url, eventually, unique};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
-    net::{TcpListener, TcpSocket, TcpStream},
-    time::Instant,
+    net::{TcpListener, TcpStream},
 };
 
 use crate::consumer::fixture::{next, recorder};
@@ -108,16 +107,18 @@ async fn unresolvable_host_is_retried() {
     mq.close().await.unwrap();
 }
 
+// macOS takes a backlog of 0 as the largest.
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn url_connection_timeout_bounds_tcp_connect() {
     // A listener with a full backlog never completes a connection.
-    let socket = TcpSocket::new_v4().unwrap();
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let listener = socket.listen(0).unwrap();
     let address = listener.local_addr().unwrap();
     let _waiting = TcpStream::connect(address).await.unwrap();
     let far = format!("amqp://{address}?connection_timeout=200");
-    let started = Instant::now();
+    let started = tokio::time::Instant::now();
     let error = acemq::connect(far).await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(5), "{error}");
     assert!(error.is_transient(), "{error}");

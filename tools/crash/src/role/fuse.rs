@@ -95,7 +95,7 @@ impl Fuse {
         // Several tasks call this concurrently. Only the one that counts down from 1 aborts.
         self.at.as_ref().is_some_and(|(at, nth)| {
             *at == point
-                && nth.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
+                && nth.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
                     == Ok(1)
         })
     }

@@ -88,7 +88,7 @@ pub(super) fn fails_at_first(
     move |given, step| {
         trace.note(format!("{} {given} #{}", step.step(), step.attempt()));
         let fails =
-            left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+            left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         std::future::ready(match fails {
             Ok(_) => Err(HandlerError::transient("none is free")),
             Err(_) => Ok(given + 1),
