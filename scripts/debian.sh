@@ -27,8 +27,9 @@ packages_for() {
         shellcheck | valgrind) command -v "$name" >/dev/null || echo "$name" ;;
         chaos)
             PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || echo iproute2
-            compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || echo libfaketime
+            packages_for faketime
             ;;
+        faketime) compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || echo libfaketime ;;
         esac
     done
 }

@@ -188,7 +188,7 @@ start_servers() {
     prepare_node
     prepare_mysql
     prepare_promtool
-    if can_install; then install_packages_for pgbouncer h2 chromium; fi
+    if can_install; then install_packages_for pgbouncer h2 chromium faketime; fi
     if can_install; then install_nginx; fi
     prepare_chaos || say NOTE "the tests of clusters need root and network namespaces"
     if rabbitmq4_is_installed; then export ACEMQ_TEST_RABBITMQ4_ROOT=$rabbitmq4_root; fi
@@ -267,7 +267,7 @@ print_plan() {
     fi
     if [ "$tier" != lints ]; then
         find_missing
-        needs=("${missing[@]}" pgbouncer h2 nginx chromium)
+        needs=("${missing[@]}" pgbouncer h2 nginx chromium faketime)
         if python_is_missing || mysql_is_missing; then needs+=(python); fi
         if node_is_missing; then needs+=(node); fi
         if in_namespaces true; then needs+=(chaos); fi

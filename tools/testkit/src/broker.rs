@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::certificates::{Authority, Identity, TlsFiles};
-pub use self::host::{Host, namespaces_and_faketime};
+pub use self::host::{Host, faketime, namespaces_and_faketime};
 use self::install::Install;
 pub use self::node::Node;
 pub use self::shared::VirtualHost;

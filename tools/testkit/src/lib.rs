@@ -39,7 +39,7 @@ pub mod traces;
 
 pub use broker::{
     Authority, BrokerOptions, BrokerVersion, Host, Identity, Node, OwnBroker, TlsFiles,
-    VirtualHost, is_rabbitmq_4_3, namespaces_and_faketime,
+    VirtualHost, faketime, is_rabbitmq_4_3, namespaces_and_faketime,
 };
 pub use browser::ChromeDriver;
 pub use causes::said_once;

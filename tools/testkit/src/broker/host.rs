@@ -76,16 +76,22 @@ pub fn namespaces_and_faketime() -> PathBuf {
         .arg("ip link add type bridge && ip link add type veth")
         .stderr(Stdio::null())
         .status();
+    if !probe.is_ok_and(|status| status.success()) {
+        missing("Linux namespaces", "be root, with the package iproute2");
+    }
+    faketime()
+}
+
+/// The path of libfaketime.
+///
+/// # Panics
+///
+/// When it is missing.
+pub fn faketime() -> PathBuf {
     let debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
     [&*debian, "/usr/lib64", "/usr/lib"]
         .into_iter()
         .map(|folder| Path::new(folder).join("faketime/libfaketimeMT.so.1"))
         .find(|library| library.exists())
-        .filter(|_| probe.is_ok_and(|status| status.success()))
-        .unwrap_or_else(|| {
-            missing(
-                "Linux namespaces and libfaketime",
-                "be root, with the packages iproute2 and libfaketime",
-            )
-        })
+        .unwrap_or_else(|| missing("libfaketime", "install the package libfaketime"))
 }
