@@ -78,7 +78,7 @@ pub(super) async fn check(
             delivery_limit: delivery_limit(queue, version),
             awaits_lost_node: awaits_lost_nodes && awaits_lost_node(queue),
         };
-        findings.extend(of_delivery_limit(&policy, &consumers));
+        findings.extend(of_delivery_limit(&policy, &consumers, balancing_replicas(queue, &all)));
         findings.extend(of_lost_node(&policy));
         findings.extend(of_settings(queue));
     }
@@ -178,7 +178,20 @@ fn of_consumers(queue: &QueueDetails, consumers: &[&Consumer], ordered: usize) -
     findings
 }
 
-fn of_delivery_limit(policy: &Policy<'_>, consumers: &[&Consumer]) -> Option<Finding> {
+/// The replicas that pass this queue to each other. They subscribe to its partitions' marker queue.
+fn balancing_replicas(queue: &QueueDetails, all: &[Consumer]) -> usize {
+    let name = match queue.name.rsplit_once(".p") {
+        Some((name, number)) if number.parse::<u32>().is_ok() => name,
+        _ => return 0,
+    };
+    all.iter().filter(|consumer| consumer.queue().strip_suffix(".partitions") == Some(name)).count()
+}
+
+fn of_delivery_limit(
+    policy: &Policy<'_>,
+    consumers: &[&Consumer],
+    replicas: usize,
+) -> Option<Finding> {
     let queue = policy.queue;
     let limit = policy.delivery_limit?;
     let text = format!(
@@ -186,11 +199,14 @@ fn of_delivery_limit(policy: &Policy<'_>, consumers: &[&Consumer]) -> Option<Fin
     );
     let has_priority =
         |it: &&Consumer| it.arguments.get("x-priority").and_then(HeaderValue::as_i64) > Some(0);
-    let finding = match consumers.iter().any(has_priority) {
-        true => {
-            found(Status::Problem, queue, &format!("{text}, and can stall a handover by priority"))
-        }
-        false => found(Status::Warning, queue, &text),
+    let moves = 2 * replicas;
+    let finding = if consumers.iter().any(has_priority) {
+        found(Status::Problem, queue, &format!("{text}, and can stall a handover by priority"))
+    } else if usize::try_from(limit).is_ok_and(|limit| limit < moves) {
+        let text = format!("{text}, and healthy ones, which balancing can requeue {moves} times");
+        found(Status::Problem, queue, &text)
+    } else {
+        found(Status::Warning, queue, &text)
     };
     let own = argument(queue, "delivery-limit").and_then(HeaderValue::as_i64);
     if own.is_some_and(|own| (0..i32::MAX.into()).contains(&own) || own == limit) {

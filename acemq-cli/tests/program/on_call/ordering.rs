@@ -1,12 +1,12 @@
 //! The CLI does not reorder an ordered queue, and `doctor` finds the setups that would.
 
-use acemq::{HandlerError, Message, Queue};
+use acemq::{HandlerError, Message, Queue, consume::Router};
 use lapin::{
     Channel, Connection,
     types::{AMQPValue, FieldTable},
 };
 use serde_json::{Value, json};
-use testkit::{BrokerVersion, OwnBroker, eventually};
+use testkit::{BrokerVersion, OwnBroker, VirtualHost, eventually};
 
 use super::{PATIENCE, Site, column, on_every_site};
 use crate::support::Run as _;
@@ -210,4 +210,22 @@ mod soak {
     async fn doctor_tells_a_waiting_key_from_a_stopped_queue_on_rabbitmq_4() {
         reports_progress(BrokerVersion::V4).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
+async fn delivery_limit_below_twice_the_replicas_is_a_problem_on_partitions() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let mut site = Site::new(host.url(), "orders".to_owned()).await;
+    site.management = host.management_url();
+    let start = async || {
+        let accept = async |_: Message<u32>| Ok::<_, HandlerError>(());
+        let router = Router::new().on("ledger", accept);
+        site.mq.subscribe("ledger", router).partitions(2).await.unwrap()
+    };
+    let _replicas = [start().await, start().await];
+    host.ctl(&["set_policy", "low", "^ledger(.p0)?$", r#"{"delivery-limit": 3}"#]).await;
+    host.ctl(&["set_policy", "enough", "^ledger.p1$", r#"{"delivery-limit": 4}"#]).await;
+    reported(&site, "ledger.p0", &["problem ledger.p0: delivery-limit=3"]).await;
+    reported(&site, "ledger.p1", &["warning ledger.p1: delivery-limit=4"]).await;
 }
