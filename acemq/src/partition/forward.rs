@@ -35,6 +35,8 @@ impl Forwarder {
         let (client, key) = (&job.cx.client, self.settings.key_of(received));
         let queue = self.partitions.queue(self.partitions.of(&key));
         let mut copy = copies::raw(received, &queue);
+        // A message waits in its partition, so that is where it has to expire.
+        copy.properties.expiration.clone_from(&received.properties.expiration);
         Destination { exchange: &received.exchange, routing_key: &received.routing_key }
             .record(&mut copy.properties, client.frame_max());
         let publish = client.publish(Arc::new(copy));

@@ -1,10 +1,10 @@
 //! Subscriptions with partitions.
 
-use std::{any::Any, collections::VecDeque, sync::Arc};
+use std::{any::Any, collections::VecDeque, sync::Arc, time::Duration};
 
 use acemq::{
     Client, ErrorKind, Event, HandlerError, MemoryIdempotencyStore, Message, Subscribe,
-    consume::Router,
+    consume::Router, topology::Overflow,
 };
 use testkit::eventually;
 use tokio::time::sleep;
@@ -33,7 +33,92 @@ async fn assert_in_order(handled: &Log<Changed>, rounds: u32) {
     }
 }
 
+async fn until_ready(mq: &Client, queue: &str, messages: u64) {
+    let has_them = async || mq.inspect_queue(queue).await.unwrap().unwrap().messages >= messages;
+    eventually(&format!("{queue} has {messages} messages"), SOON, has_them).await;
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn forwarding_keeps_properties_but_the_user_id() {
+    let test = async |broker: Broker| {
+        let mq = broker.client().await;
+        let queue = partitions_of(&broker, "billing", 1);
+        let seen = Log::default();
+        let keep = async |seen: Log<Message<Changed>>, event: Message<Changed>| -> Handled {
+            seen.lock().unwrap().push(event);
+            Ok(())
+        };
+        let subscribe =
+            || mq.subscribe(&*queue, Router::with_state(Arc::clone(&seen)).on(Changed::TYPE, keep));
+        let receive = async || {
+            let send = mq.send_to_queue(&queue, &Changed('a', 0)).message_type(Changed::TYPE);
+            let send = send.id("o-1").correlation_id("c-1").reply_to("replies").app_id("shop");
+            send.priority(7).expiration(HOUR).user_id("guest").await.unwrap();
+            eventually("it arrives", SOON, async || !seen.lock().unwrap().is_empty()).await;
+            seen.lock().unwrap().remove(0).properties().clone()
+        };
+        let ordered = subscribe().ordered().await.unwrap();
+        let direct = receive().await;
+        ordered.close().await.unwrap();
+        let _partitioned = subscribe().partitions(1).await.unwrap();
+        let forwarded = receive().await;
+        assert_eq!(forwarded.app_id(), direct.app_id());
+        assert_eq!(forwarded.content_type(), direct.content_type());
+        assert_eq!(forwarded.correlation_id(), direct.correlation_id());
+        assert_eq!(forwarded.expiration(), direct.expiration());
+        assert_eq!(forwarded.message_id(), direct.message_id());
+        assert_eq!(forwarded.message_type(), direct.message_type());
+        assert_eq!(forwarded.priority(), direct.priority());
+        assert_eq!(forwarded.reply_to(), direct.reply_to());
+        assert_eq!((direct.user_id(), forwarded.user_id()), (Some("guest"), None));
+        mq.close().await.unwrap();
+    };
+    Broker::rabbitmq(testkit::amqp4_url()).run(test).await;
+}
+
 on_every_broker! {
+    async fn message_expires_while_it_waits_in_its_partition(broker: Broker) {
+        let mq = broker.client().await;
+        let queue = partitions_of(&broker, "billing", 1);
+        let consumer = direct(&mq, &queue).partitions(1).await.unwrap();
+        consumer.partition(0).unwrap().pause().await.unwrap();
+        let send = mq.send_to_queue(&queue, &Changed('a', 0)).ordering_key("a");
+        send.expiration(Duration::from_secs(2)).await.unwrap();
+        until_ready(&mq, &format!("{queue}.p0.dlq"), 1).await;
+        mq.close().await.unwrap();
+    }
+
+    async fn declared_ttl_applies_in_each_partition(broker: Broker) {
+        let mq = broker.client().await;
+        let queue = partitions_of(&broker, "billing", 1);
+        let subscribe = direct(&mq, &queue).queue(|queue| queue.message_ttl(Duration::from_secs(2)));
+        let consumer = subscribe.partitions(1).await.unwrap();
+        consumer.partition(0).unwrap().pause().await.unwrap();
+        send_to(&mq, &queue, Changed('a', 0)).await;
+        until_ready(&mq, &format!("{queue}.p0.dlq"), 1).await;
+        mq.close().await.unwrap();
+    }
+
+    async fn full_partition_holds_up_the_forwarder_and_loses_nothing(broker: Broker) {
+        let mq = broker.client().await;
+        let queue = partitions_of(&broker, "billing", 1);
+        let handled = Log::default();
+        let subscribe = recording(&mq, &queue, &handled)
+            .queue(|queue| queue.max_length(50).overflow(Overflow::RejectPublish));
+        let consumer = subscribe.partitions(1).await.unwrap();
+        consumer.partition(0).unwrap().pause().await.unwrap();
+        for round in 0..3 {
+            send_round(&mq, &queue, round).await;
+            until_ready(&mq, &format!("{queue}.p0"), u64::from(round + 1).min(2) * 25).await;
+        }
+        let is_reported = async || mq.health().await.to_string().contains("cannot forward");
+        eventually("health names the partition", SOON, is_reported).await;
+        consumer.partition(0).unwrap().resume().await.unwrap();
+        assert_in_order(&handled, 3).await;
+        mq.close().await.unwrap();
+    }
+
     async fn rolling_deploy_moves_live_queue_to_partitions_in_order(broker: Broker) {
         let (publisher, queue) = (broker.client().await, partitions_of(&broker, "billing", 6));
         let (handled, store) = (Log::default(), MemoryIdempotencyStore::new());
