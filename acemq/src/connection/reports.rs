@@ -1,12 +1,17 @@
 //! The reports of components and application checks, and the task that samples them for metrics.
 
+mod backlog;
+
 use std::{
     panic::AssertUnwindSafe,
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, future::join_all};
+use futures_util::{
+    FutureExt as _,
+    future::{join, join_all},
+};
 use tokio::{
     runtime::Handle,
     time::{sleep, timeout},
@@ -32,14 +37,15 @@ impl Client {
         join_all(self.checks().into_iter().map(|(name, check)| run_check(name, check).boxed()))
     }
 
-    /// Starts the task behind `acemq.components`, once there is a recorder and a runtime. Without a
-    /// recorder there is no timer either, which would advance a test's paused clock.
+    /// Starts the task behind `acemq.components` and `acemq.consume.backlog`, once there is a recorder
+    /// and a runtime. Without a recorder there is no timer either, which would advance a test's paused clock.
     pub(crate) fn sample_health(&self) {
         if is_recording()
             && let Ok(runtime) = Handle::try_current()
         {
             self.0.health_sampler.get_or_init(|| {
-                let sampling = sample(Arc::downgrade(&self.0));
+                let client = Arc::downgrade(&self.0);
+                let sampling = join(sample(client.clone()), backlog::sample(client));
                 let task = self.closing_token().run_until_cancelled_owned(sampling);
                 AbortOnDropHandle::new(runtime.spawn(task.map(drop)))
             });

@@ -9,7 +9,7 @@ use super::{order::HaltedKey, shared::Shared};
 use crate::{
     error::{Error, ErrorKind, Result},
     handler::{ConsumerState, HandlerContext},
-    runtime::{Component, ComponentKind, Condition, Report},
+    runtime::{Component, ComponentKind, Condition, Consuming, Report},
     util::{BoxFuture, counted},
 };
 
@@ -68,6 +68,22 @@ impl Component for Shared {
 
     fn is_handling(&self) -> bool {
         !self.cx.tasks.is_empty()
+    }
+
+    fn queue(&self) -> Option<(Arc<str>, Consuming)> {
+        if self.cx.lifecycle.is_closing() {
+            return None;
+        }
+        let has_handed_over = self.control.desired().handover.is_some();
+        let consuming = match *self.cx.state.borrow() {
+            ConsumerState::Closed => return None,
+            ConsumerState::Recovering { .. } => Consuming::Recovering,
+            ConsumerState::Receiving | ConsumerState::Waiting { .. } if !has_handed_over => {
+                Consuming::Subscribed
+            }
+            _ => Consuming::Suspended,
+        };
+        Some((Arc::clone(&self.cx.queue), consuming))
     }
 }
 

@@ -1,5 +1,7 @@
 //! The background components of a client: their shutdown and health.
 
+use std::sync::Arc;
+
 use tokio::time::Instant;
 
 use crate::{error::Result, util::BoxFuture};
@@ -27,10 +29,25 @@ pub(crate) trait Component: Send + Sync {
         false
     }
 
+    /// The queue whose backlog it works off.
+    fn queue(&self) -> Option<(Arc<str>, Consuming)> {
+        None
+    }
+
     /// Whether it is starting or running the recurring message with this name.
     fn runs_schedule(&self, _name: &str) -> bool {
         false
     }
+}
+
+/// A consumer's relation to its queue, from the loosest to the closest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Consuming {
+    Recovering,
+    /// Unsubscribed on purpose, as by a pause.
+    Suspended,
+    /// Active or on standby.
+    Subscribed,
 }
 
 /// The order in which a client shuts its components down.

@@ -12,7 +12,7 @@ pub(crate) mod store_call;
 pub(crate) use self::{
     backoff::Backoff,
     blocking::track_blocking,
-    component::{Component, Condition, Phase, Report},
+    component::{Component, Condition, Consuming, Phase, Report},
     lease::renew_periodically,
     lifecycle::{GRACE, Lifecycle},
     recent_fault::RecentFault,

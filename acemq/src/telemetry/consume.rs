@@ -17,7 +17,7 @@ const MAX_MESSAGE_TYPES: usize = 100;
 /// Reports the deliveries from one queue.
 #[derive(Debug)]
 pub(crate) struct ConsumeMeter {
-    queue: Label,
+    pub(super) queue: Label,
     transport: &'static str,
     by_type: Bounded<1, OutcomeMeter<ConsumeOutcome>>,
     attempts: Key,

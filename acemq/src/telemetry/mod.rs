@@ -11,6 +11,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod backlog;
 mod bounded;
 mod components;
 mod connection;
@@ -34,6 +35,7 @@ mod trace_context;
 
 pub use self::names::describe_metrics;
 pub(crate) use self::{
+    backlog::BacklogGauges,
     components::ComponentGauges,
     connection::{ConnectionLabel, ConnectionMeter},
     consume::ConsumeMeter,

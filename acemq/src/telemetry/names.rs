@@ -11,6 +11,7 @@ pub(super) const CONSUME_TOTAL: &str = "acemq.consume.total";
 pub(super) const CONSUME_ATTEMPTS: &str = "acemq.consume.attempts";
 pub(super) const CONSUME_BATCHES_TOTAL: &str = "acemq.consume.batches.total";
 pub(super) const CONSUME_WITHOUT_ID_TOTAL: &str = "acemq.consume.without.id.total";
+pub(super) const CONSUME_BACKLOG: &str = "acemq.consume.backlog";
 pub(super) const CONSUME_IN_FLIGHT: &str = "acemq.consume.in.flight";
 pub(super) const CONSUME_WAITING_FOR_STORE: &str = "acemq.consume.waiting.for.store";
 pub(super) const CONSUME_STOPPED: &str = "acemq.consume.stopped";
@@ -83,6 +84,7 @@ pub fn describe_metrics() {
         (SCHEDULE_LAG, "time from when a scheduled message was due to its delivery"),
     ];
     let gauges = [
+        (CONSUME_BACKLOG, "messages that are ready in a consumed queue"),
         (CONSUME_IN_FLIGHT, "deliveries received and not yet settled"),
         (
             CONSUME_WAITING_FOR_STORE,

@@ -1,0 +1,117 @@
+//! Samples the ready messages of the queues that a client consumes.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    connection::{Client, Inner},
+    runtime::{Backoff, Consuming},
+    telemetry::{BacklogGauges, SAMPLE_INTERVAL},
+    transport::{Link, QueueType},
+};
+
+/// The longest delay after failed samples, each of which the broker may log.
+const MAX_BACKOFF: Duration = Duration::from_hours(1);
+
+/// Samples one queue at a time, until the client is dropped.
+pub(super) async fn sample(client: Weak<Inner>) {
+    let mut gauges = BacklogGauges::default();
+    let mut samplers = HashMap::<Arc<str>, Sampler>::new();
+    let upgrade = || client.upgrade().map(Client);
+    loop {
+        sleep(SAMPLE_INTERVAL).await;
+        let Some(queues) = upgrade().as_ref().map(consumed_queues) else { return };
+        samplers.retain(|queue, _| queues.contains_key(queue));
+        let mut backlogs = Vec::new();
+        for (queue, consuming) in queues {
+            let Some(client) = upgrade() else { return };
+            let sampler = samplers.entry(Arc::clone(&queue)).or_default();
+            let backlog = sampler.sample(&client, &queue, consuming).await;
+            backlogs.push((queue, backlog));
+        }
+        let Some(client) = upgrade() else { return };
+        gauges.set(client.meters(), backlogs);
+    }
+}
+
+fn consumed_queues(client: &Client) -> HashMap<Arc<str>, Consuming> {
+    let mut queues = HashMap::new();
+    for (queue, consuming) in client.components().iter().filter_map(|component| component.queue()) {
+        let closest = queues.entry(queue).or_insert(consuming);
+        *closest = consuming.max(*closest);
+    }
+    queues
+}
+
+/// Samples one queue.
+#[derive(Default)]
+struct Sampler {
+    /// Set while samples fail.
+    retry: Option<Retry>,
+    /// Asked at most once, because the broker logs the question.
+    is_quorum: Option<bool>,
+}
+
+struct Retry {
+    at: Instant,
+    backoff: Backoff,
+    /// A change of this state ends the wait.
+    consuming: Consuming,
+}
+
+impl Sampler {
+    /// The number of ready messages, or `None` if it is unknown.
+    async fn sample(&mut self, client: &Client, queue: &str, consuming: Consuming) -> Option<u64> {
+        self.retry.take_if(|retry| retry.consuming != consuming);
+        if self.retry.as_ref().is_some_and(|retry| Instant::now() < retry.at) {
+            return None;
+        }
+        let link = client.0.consuming.current()?;
+        let may_ask = match consuming {
+            Consuming::Recovering => false,
+            Consuming::Suspended => !self.may_renew_expiry(client, &*link, queue).await,
+            Consuming::Subscribed => true,
+        };
+        if !may_ask {
+            return None;
+        }
+        let answer = link.sample_queue(queue).await.unwrap_or_else(|error| {
+            tracing::debug!(queue, %error, "cannot sample the backlog");
+            None
+        });
+        let Some(counts) = answer else {
+            self.back_off(consuming);
+            return None;
+        };
+        self.retry = None;
+        // A quorum queue without a responsive leader reports two zeros, and a stream no consumers.
+        let is_known =
+            counts.consumers > 0 || consuming == Consuming::Suspended && counts.messages > 0;
+        is_known.then_some(counts.messages)
+    }
+
+    /// A passive declare counts as a use of a classic queue.
+    async fn may_renew_expiry(&mut self, client: &Client, link: &dyn Link, queue: &str) -> bool {
+        if let Some(declared) = client.recorded_topology().declared(queue) {
+            return declared.arguments.contains_key("x-expires");
+        }
+        if self.is_quorum.is_none() && !link.is_at_channel_limit() {
+            self.is_quorum =
+                Some(matches!(link.queue_type(queue).await, Ok(Some(QueueType::Quorum))));
+        }
+        self.is_quorum != Some(true)
+    }
+
+    fn back_off(&mut self, consuming: Consuming) {
+        let mut backoff = match self.retry.take() {
+            Some(retry) => retry.backoff,
+            None => Backoff::new(SAMPLE_INTERVAL, MAX_BACKOFF),
+        };
+        self.retry = Some(Retry { at: Instant::now() + backoff.next_delay(), backoff, consuming });
+    }
+}
