@@ -2,25 +2,24 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use tokio::sync::Notify;
+
 use crate::transport::Delivery;
 
-/// What an ordered consumer's current channel has received.
+/// What one channel of an ordered consumer has received. The next channel gets a new value, so that a
+/// decision about this one cannot affect it.
 #[derive(Default)]
 pub(super) struct Activity {
     is_active: AtomicBool,
     is_past_redeliveries: AtomicBool,
+    /// Asks this channel to pass its partition to the next replica.
+    pub(super) give_way: Notify,
 }
 
 impl Activity {
     pub(super) fn record(&self, delivery: &Delivery) {
         self.is_active.store(true, Ordering::Relaxed);
         self.is_past_redeliveries.store(!delivery.redelivered, Ordering::Relaxed);
-    }
-
-    /// Call it when the channel ends.
-    pub(super) fn reset(&self) {
-        self.is_active.store(false, Ordering::Relaxed);
-        self.is_past_redeliveries.store(false, Ordering::Relaxed);
     }
 
     pub(super) fn is_active(&self) -> bool {

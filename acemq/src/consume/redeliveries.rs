@@ -1,6 +1,6 @@
-//! Tracks the redelivered messages that a consumer holds, which a move or hand-over must not requeue.
+//! Tracks how often the messages that a consumer holds were requeued, which bounds moves and hand-overs.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use tokio::sync::watch;
 
@@ -9,50 +9,79 @@ use crate::{
     transport::{Delivery, Settler},
 };
 
-/// The redelivered messages that an ordered consumer holds. Each has a receiver.
+/// The redelivered messages that an ordered consumer holds.
 #[derive(Default)]
-pub(super) struct Redeliveries {
-    /// Those whose only requeue may have been their partition's move. They can still be handed over,
-    /// or a replica without its store would trap each partition that it is given.
-    moved: watch::Sender<()>,
-    others: watch::Sender<()>,
+pub(super) struct Redeliveries(watch::Sender<Held>);
+
+#[derive(Debug, Default)]
+struct Held {
+    /// The number of messages for each number of requeues.
+    messages: BTreeMap<usize, usize>,
+    /// How many requeues a partition's moves may have caused.
+    moves: usize,
+}
+
+impl Held {
+    fn requeues(&self) -> usize {
+        self.messages.last_key_value().map_or(0, |(requeues, _)| *requeues)
+    }
+
+    /// Moves do not count, or a replica without its store would trap each partition that it is given.
+    fn allow_handover(&self) -> bool {
+        self.requeues() <= self.moves
+    }
 }
 
 impl Redeliveries {
     /// The settler for a delivery. A redelivery is held until all clones of it are dropped.
-    pub(super) fn track(
-        &self,
-        delivery: &Delivery,
-        settler: Arc<dyn Settler>,
-        is_balanced: bool,
-    ) -> Arc<dyn Settler> {
+    pub(super) fn track(&self, delivery: &Delivery, settler: Arc<dyn Settler>) -> Arc<dyn Settler> {
         if !delivery.redelivered {
             return settler;
         }
-        let requeues = delivery.properties.headers.get("x-delivery-count");
-        let is_moved = is_balanced && requeues.and_then(HeaderValue::as_i64) <= Some(1);
-        let kind = if is_moved { &self.moved } else { &self.others };
-        Arc::new(Redelivery { settler, _held: kind.subscribe() })
+        let count = delivery.properties.headers.get("x-delivery-count");
+        let requeues = match count.and_then(HeaderValue::as_i64) {
+            Some(count @ 1..) => usize::try_from(count).unwrap_or(usize::MAX),
+            // A classic queue has no count, and RabbitMQ 4.3 does not count a nack.
+            Some(_) | None => 1,
+        };
+        self.0.send_modify(|held| *held.messages.entry(requeues).or_default() += 1);
+        Arc::new(Redelivery { settler, requeues, held: self.0.clone() })
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.moved.is_closed() && self.others.is_closed()
+    /// The most requeues of any held message.
+    pub(super) fn requeues(&self) -> usize {
+        self.0.borrow().requeues()
+    }
+
+    pub(super) fn attribute_to_moves(&self, requeues: usize) {
+        self.0.send_modify(|held| held.moves = requeues);
     }
 
     pub(super) fn allow_handover(&self) -> bool {
-        self.others.is_closed()
+        self.0.borrow().allow_handover()
     }
 
-    /// Resolves once those that prevent a hand-over are settled or dropped.
+    /// Resolves once no held message prevents a hand-over.
     pub(super) async fn released(&self) {
-        self.others.closed().await;
+        // Cannot fail: `self` owns a sender.
+        let _ = self.0.subscribe().wait_for(Held::allow_handover).await;
     }
 }
 
 #[derive(Debug)]
 struct Redelivery {
     settler: Arc<dyn Settler>,
-    _held: watch::Receiver<()>,
+    requeues: usize,
+    held: watch::Sender<Held>,
+}
+
+impl Drop for Redelivery {
+    fn drop(&mut self) {
+        self.held.send_modify(|held| {
+            held.messages.entry(self.requeues).and_modify(|messages| *messages -= 1);
+            held.messages.retain(|_, messages| *messages > 0);
+        });
+    }
 }
 
 impl Settler for Redelivery {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, atomic::AtomicBool};
 
-use tokio::sync::{Notify, OnceCell};
+use tokio::sync::OnceCell;
 use tokio_util::task::TaskTracker;
 
 use super::{
@@ -41,9 +41,8 @@ pub(super) struct Shared {
     /// Whether the queue has a single active consumer and no delivery limit. Asked when needed.
     pub(super) may_hand_over: OnceCell<bool>,
     pub(super) redeliveries: Redeliveries,
-    pub(super) activity: Activity,
-    /// Asks the consumer to pass its partition to the next replica.
-    pub(super) give_way: Notify,
+    /// That of the current channel.
+    pub(super) activity: Mutex<Arc<Activity>>,
     /// Set on a memory broker, which is not idle until its acks have been reported.
     pub(super) unreported_acks: Option<TaskTracker>,
     pub(super) is_group_member: bool,

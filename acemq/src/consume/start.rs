@@ -6,10 +6,9 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
-use tokio::sync::{Notify, OnceCell};
+use tokio::sync::OnceCell;
 
 use super::{
-    activity::Activity,
     consumer::Consumer,
     control::Control,
     crashes::Crashes,
@@ -225,8 +224,7 @@ impl StartConsumer {
             failures: Arc::clone(&self.failures),
             may_hand_over: OnceCell::new(),
             redeliveries: Redeliveries::default(),
-            activity: Activity::default(),
-            give_way: Notify::new(),
+            activity: Mutex::default(),
             unreported_acks: settings.client.memory_broker().map(|it| it.unreported_acks().clone()),
             is_group_member,
             flush_timed_out: AtomicBool::new(false),

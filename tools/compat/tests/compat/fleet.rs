@@ -20,13 +20,11 @@ use tokio::{
 
 use crate::{
     DEADLINE,
-    replica::{FAILING, LEDGER, PARTITIONS, QUEUE},
+    replica::{FAILING, LEDGER, PARTITIONS, QUEUE, SLOW},
 };
 
 /// Two for each partition.
 const KEYS: &str = "abcdefghijklmnop";
-/// The messages that wait for each key. They exceed every prefetch.
-const BACKLOG: usize = 25;
 const POLL: Duration = Duration::from_millis(200);
 
 pub(crate) struct Fleet {
@@ -34,6 +32,8 @@ pub(crate) struct Fleet {
     pub(crate) program: PathBuf,
     pub(crate) url: String,
     pub(crate) prefetch: Option<u16>,
+    /// The messages that are kept waiting for each key. By default, they exceed the prefetch.
+    pub(crate) backlog: usize,
     directory: TempDir,
     publisher: Client,
     /// Oldest first.
@@ -49,6 +49,8 @@ pub(crate) struct Ledger {
     pub(crate) duplicates: usize,
     /// How often a key has changed its replica.
     pub(crate) moves: usize,
+    /// The highest delivery count.
+    pub(crate) requeues: usize,
 }
 
 #[derive(Debug)]
@@ -62,7 +64,9 @@ impl Ledger {
     fn parse(text: &str) -> Result<Self> {
         let mut ledger = Self::default();
         for line in text.split_inclusive('\n').filter(|line| line.ends_with('\n')) {
-            let (replica, key, number): (u32, char, usize) = serde_json::from_str(line)?;
+            let (replica, key, number, requeues): (u32, char, usize, usize) =
+                serde_json::from_str(line)?;
+            ledger.requeues = ledger.requeues.max(requeues);
             let progress = ledger.keys.entry(key).or_insert(Progress { replica, handled: 0 });
             ensure!(number <= progress.handled, "{key}: {number} overtook {}", progress.handled);
             if number < progress.handled {
@@ -99,6 +103,7 @@ impl Fleet {
             publisher: acemq::connect(&*url).await?,
             url,
             prefetch: None,
+            backlog: 25,
             directory,
             replicas: VecDeque::new(),
             sent: 0,
@@ -159,6 +164,21 @@ impl Fleet {
         Ok(fs::write(self.directory.path().join(FAILING), keys)?)
     }
 
+    /// Makes the jobs [slow](SLOW) until [`finish`](Self::finish).
+    pub(crate) fn slow_down(&self) -> Result<()> {
+        Ok(fs::write(self.directory.path().join(SLOW), "")?)
+    }
+
+    /// The number of ready messages in the partition that has the fewest.
+    pub(crate) async fn shortest_backlog(&self) -> Result<u64> {
+        let mut shortest = u64::MAX;
+        for partition in 0..PARTITIONS {
+            let queue = self.publisher.inspect_queue(&format!("{QUEUE}.p{partition}")).await?;
+            shortest = shortest.min(queue.context("a partition is missing")?.messages);
+        }
+        Ok(shortest)
+    }
+
     /// Waits until the fastest key has advanced by this many messages.
     pub(crate) async fn work(&mut self, messages: usize) -> Result<()> {
         self.read_ledger()?;
@@ -177,6 +197,14 @@ impl Fleet {
         .await
     }
 
+    /// Waits until every replica holds a partition.
+    pub(crate) async fn until_all_work(&mut self) -> Result<()> {
+        self.until("every replica works", |fleet| {
+            fleet.replicas.iter().all(|(id, _)| fleet.ledger.share(*id) > 0)
+        })
+        .await
+    }
+
     /// Keeps up the backlog until the condition holds, for at most a minute.
     async fn until(&mut self, what: &str, is_met: impl Fn(&Self) -> bool) -> Result<()> {
         let deadline = Instant::now() + Duration::from_mins(1);
@@ -186,14 +214,14 @@ impl Fleet {
                 return Ok(());
             }
             ensure!(Instant::now() < deadline, "waited in vain until {what}: {:?}", self.ledger);
-            while self.sent < self.ledger.furthest() + BACKLOG {
+            while self.sent < self.ledger.furthest() + self.backlog {
                 self.send_round().await?;
             }
             sleep(POLL).await;
         }
     }
 
-    async fn send_round(&mut self) -> Result<()> {
+    pub(crate) async fn send_round(&mut self) -> Result<()> {
         let send = async |key: char| {
             let payload = (key, self.sent);
             self.publisher.send_to_queue(QUEUE, &payload).ordering_key(key.to_string()).await
@@ -210,6 +238,10 @@ impl Fleet {
 
     /// Waits until every message has been handled in order, and shuts the replicas down.
     pub(crate) async fn finish(mut self) -> Result<Ledger> {
+        let slow = self.directory.path().join(SLOW);
+        if slow.exists() {
+            fs::remove_file(slow)?;
+        }
         let deadline = Instant::now() + DEADLINE;
         while KEYS.chars().any(|key| self.ledger.handled(key) < self.sent) {
             ensure!(Instant::now() < deadline, "of {} for each key: {:?}", self.sent, self.ledger);

@@ -15,6 +15,7 @@ mod replica;
 mod round;
 mod saga_worker;
 mod service;
+mod slow_jobs;
 mod snapshot;
 mod stores;
 mod visits;

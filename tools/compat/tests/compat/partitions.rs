@@ -55,6 +55,37 @@ async fn paused_replica_leaves_its_share_until_it_resumes() -> Result<()> {
 mod soak {
     use super::*;
 
+    async fn one_replica_on_each_node() -> Result<(Vec<OwnBroker>, Fleet)> {
+        let options = BrokerOptions { version: BrokerVersion::V4, ..BrokerOptions::default() };
+        let nodes = OwnBroker::start_cluster(options, 3).await;
+        if testkit::is_rabbitmq_4_3(&nodes[0].url()).await {
+            let checklist = include_str!("../../../../docs/operations/checklist.md");
+            nodes[0].ctl_as_documented(checklist, "set_policy").await;
+        }
+        let mut fleet = Fleet::new(nodes[0].url()).await?;
+        // The first replica's node leads the queues, and that replica forwards.
+        for node in nodes.iter().rev() {
+            fleet.url = format!("{},{}", node.url(), nodes[0].url());
+            fleet.start(1).await?;
+        }
+        Ok((nodes, fleet))
+    }
+
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn moves_while_node_is_down_stay_within_twice_the_replicas() -> Result<()> {
+        let (mut nodes, mut fleet) = one_replica_on_each_node().await?;
+        fleet.slow_down()?;
+        fleet.until_shares(EVEN).await?;
+        nodes[2].kill();
+        for _ in 0..4 {
+            fleet.work(3).await?;
+        }
+        let ledger = fleet.finish().await?;
+        ensure!((2..=6).contains(&ledger.requeues), "{ledger:?}");
+        Ok(())
+    }
+
     #[tokio::test]
     #[ignore = "soak; needs RabbitMQ"]
     async fn failing_key_waits_through_a_deploy_and_is_not_overtaken() -> Result<()> {
@@ -83,18 +114,7 @@ mod soak {
     #[tokio::test]
     #[ignore = "soak; needs RabbitMQ"]
     async fn lost_node_keeps_the_order_with_the_checklists_policy() -> Result<()> {
-        let options = BrokerOptions { version: BrokerVersion::V4, ..BrokerOptions::default() };
-        let mut nodes = OwnBroker::start_cluster(options, 3).await;
-        if testkit::is_rabbitmq_4_3(&nodes[0].url()).await {
-            let checklist = include_str!("../../../../docs/operations/checklist.md");
-            nodes[0].ctl_as_documented(checklist, "set_policy").await;
-        }
-        let mut fleet = Fleet::new(nodes[0].url()).await?;
-        // The first replica's node leads the queues, and that replica forwards.
-        for node in nodes.iter().rev() {
-            fleet.url = format!("{},{}", node.url(), nodes[0].url());
-            fleet.start(1).await?;
-        }
+        let (mut nodes, mut fleet) = one_replica_on_each_node().await?;
         fleet.until_shares(EVEN).await?;
         nodes[2].kill();
         fleet.deploy(Signal::TERM, 20).await?;

@@ -9,23 +9,38 @@ use std::{
     time::Duration,
 };
 
-use acemq::{Message, consume::Router};
+use acemq::{HeaderValue, Message, consume::Router};
 use anyhow::{Result, ensure};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::Mutex,
+    time::sleep,
+};
 
 pub(crate) const QUEUE: &str = "shipping";
 pub(crate) const PARTITIONS: u32 = 8;
-/// The file in the working directory that gets the process id, key and number of each handled message.
+/// The file in the working directory that gets the process id, key, number and delivery count of each
+/// handled message.
 pub(crate) const LEDGER: &str = "ledger";
 /// The file that lists the keys which fail.
 pub(crate) const FAILING: &str = "failing";
+/// While this file exists, a job takes a second, and a replica works on one at a time.
+pub(crate) const SLOW: &str = "slow";
 const WORK: Duration = Duration::from_millis(150);
+
+static CORE: Mutex<()> = Mutex::const_new(());
 
 async fn ship(message: Message<(char, usize)>) -> Result<()> {
     let (key, number) = *message.payload();
     ensure!(!fs::read_to_string(FAILING).is_ok_and(|keys| keys.contains(key)), "no stock");
-    tokio::time::sleep(WORK).await;
-    let line = serde_json::to_string(&(process::id(), key, number))? + "\n";
+    if fs::exists(SLOW)? {
+        let _core = CORE.lock().await;
+        sleep(Duration::from_secs(1)).await;
+    } else {
+        sleep(WORK).await;
+    }
+    let requeues = message.header("x-delivery-count").and_then(HeaderValue::as_i64).unwrap_or(0);
+    let line = serde_json::to_string(&(process::id(), key, number, requeues))? + "\n";
     Ok(File::options().append(true).open(LEDGER)?.write_all(line.as_bytes())?)
 }
 

@@ -204,3 +204,66 @@ async fn move_does_not_wait_for_unresponsive_dead_letter_queue() {
     on_classic_queues("resume").await;
     assert_eq!(log.lines_with(&["WARN", "not responding"]), [""; 0]);
 }
+
+mod soak {
+    use super::*;
+
+    // promise: OR-11
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn cut_off_replica_hands_back_partitions_that_moved_twice() {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        let mq = acemq::connect(host.url()).await.unwrap();
+        let handled = Log::default();
+        let job = async |handled: Log<Changed>, event: Message<Changed>| {
+            sleep(Duration::from_secs(1)).await;
+            record(handled, event).await
+        };
+        let healthy = async || {
+            let router = Router::with_state(Arc::clone(&handled)).on(Changed::TYPE, job);
+            mq.subscribe("billing", router).partitions(8).await.unwrap()
+        };
+        let _healthy = [healthy().await, healthy().await];
+        let cut_off =
+            replica(&mq, "billing", &Remote::down(), &handled).partitions(8).await.unwrap();
+        let each = 25;
+        for number in 0..each {
+            let sends = KEYS.chars().map(|key| send_to(&mq, "billing", Changed(key, number)));
+            futures_util::future::join_all(sends).await;
+        }
+        let has_moved = async || cut_off.counters().in_flight > 0;
+        eventually("a partition reaches the third replica", SOON, has_moved).await;
+        let is_done = async || handled.lock().unwrap().len() >= KEYS.len() * each as usize;
+        eventually("the healthy replicas have handled all", 2 * SOON, is_done).await;
+        assert_in_order(&handled, KEYS.chars(), each);
+    }
+
+    // promise: OR-11
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn store_outage_of_five_replicas_requeues_at_most_twice() {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        host.ctl(&["set_policy", "limit", r"^billing\.p\d$", r#"{"delivery-limit": 2}"#]).await;
+        let mq = acemq::connect(host.url()).await.unwrap();
+        let handled = Log::default();
+        let store = Remote::down();
+        let mut replicas = Vec::new();
+        for _ in 0..5 {
+            replicas.push(replica(&mq, "billing", &store, &handled).partitions(8).await.unwrap());
+        }
+        let (log, _guard) = testkit::logs::of_this_thread();
+        for key in KEYS.chars() {
+            send_to(&mq, "billing", Changed(key, 0)).await;
+        }
+        let are_kept = async || log.lines_with(&["keeping the queue"]).len() >= KEYS.len();
+        eventually("all partitions have come to rest", 2 * SOON, are_kept).await;
+        for partition in 0..8 {
+            let dead = mq.inspect_queue(&format!("billing.p{partition}.dlq")).await.unwrap();
+            assert_eq!(dead.unwrap().messages, 0);
+        }
+        store.recover();
+        eventually("all are handled", SOON, async || handled.lock().unwrap().len() >= KEYS.len())
+            .await;
+        assert_in_order(&handled, KEYS.chars(), 1);
+    }
+}
