@@ -112,14 +112,27 @@ groups:
       #
       # A declined card ends at once, but a success can end hours later and in another job. So this rule
       # compares the outcomes of each step, and adds up all jobs.
-      #
-      # While no replies are due, as at night, a wait ends only by its few timeouts. So timeouts count only
-      # if those of all steps add up to a quarter of the traffic of the saga's busiest step.
       - alert: AcemqSagaFailing
+        expr: |
+          (sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"failed|refused"}[5m])) >= 10)
+            / sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m])) > 0.9
+          or
+          (sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"failed|refused"}[1h])) >= 10)
+            / sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h])) > 0.9
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Nearly every instance of {{ $labels.saga }} fails at {{ $labels.step }}. The panel Saga endings has the cause."
+
+      # While no replies are due, as at night, a wait ends only by its few timeouts. So timeouts count only
+      # if those of all steps add up to a quarter of the traffic of the saga's busiest step. Even then,
+      # counters cannot tell a bank that is closed from a broken webhook, so this is a warning.
+      - alert: AcemqSagaTimingOut
         expr: |
           (
             (sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"deadline|failed|refused|timed_out"}[5m])) >= 10)
               / sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m])) > 0.9
+            and sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"deadline|timed_out"}[5m])) > 0
             and (
               sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"failed|refused"}[5m])) >= 10
               or sum by (namespace, saga, step) (increase(acemq_saga_step_total[5m])) and ignoring (step)
@@ -131,6 +144,7 @@ groups:
           (
             (sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"deadline|failed|refused|timed_out"}[1h])) >= 10)
               / sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h])) > 0.9
+            and sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"deadline|timed_out"}[1h])) > 0
             and (
               sum by (namespace, saga, step) (increase(acemq_saga_step_total{outcome=~"failed|refused"}[1h])) >= 10
               or sum by (namespace, saga, step) (increase(acemq_saga_step_total[1h])) and ignoring (step)
@@ -139,9 +153,9 @@ groups:
             )
           )
         for: 2m
-        labels: { severity: critical }
+        labels: { severity: warning }
         annotations:
-          summary: "Nearly every instance of {{ $labels.saga }} fails at {{ $labels.step }}. The panel Saga endings has the cause."
+          summary: "Nearly every instance of {{ $labels.saga }} times out at {{ $labels.step }}. Check what the step waits for."
 
       - alert: AcemqSagaHalted
         expr: max by (namespace, job, saga) (acemq_saga_halted) > 0
@@ -212,6 +226,22 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A key of {{ $labels.queue }} waits behind a failing message. Other keys continue, but the broker may keep their messages on disk. /acemq-health names the key."
+
+      # A queue delivers its oldest messages first. If it was never empty, and had more messages ten minutes
+      # ago than all jobs have handled since, then one has waited that long.
+      #
+      # The windows of two minutes bridge samples that are missing or NaN.
+      - alert: AcemqQueueBehind
+        expr: |
+          max by (namespace, queue) (max_over_time(acemq_consume_backlog[2m])) > 0
+          and min_over_time(max by (namespace, queue) (acemq_consume_backlog)[10m:15s]) > 0
+          and max by (namespace, queue) (min_over_time(acemq_consume_backlog[2m] offset 10m)) > 0
+          unless max by (namespace, queue) (min_over_time(acemq_consume_backlog[2m] offset 10m))
+            <= sum by (namespace, queue) (increase(acemq_consume_total[10m]))
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Messages have waited in {{ $labels.queue }} for over ten minutes. See \"A queue is behind\" in acemq's manual."
 
       - alert: AcemqQueueStopped
         expr: sum by (namespace, job, queue) (acemq_consume_stopped) > 0

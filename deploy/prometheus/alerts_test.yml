@@ -43,6 +43,7 @@ tests:
       - { series: 'acemq_components{job="worker",instance="new",kind="consumer",name="q",status="down"}', values: _x718 1 1 0x720 }
       - { series: 'acemq_components{job="worker",instance="new",kind="consumer",name="q",status="degraded"}', values: _x718 0x99 1x2 0x619 }
       - { series: 'acemq_consume_waiting_for_store{job="worker",instance="new",queue="q"}', values: _x718 1 0x721 }
+      - { series: 'acemq_consume_backlog{job="worker",instance="new",queue="q"}', values: _x718 NaN 300 200 100 0x718 }
       - { series: 'acemq_consume_stalled{job="worker",instance="new",queue="q"}', values: _x718 0x99 1x2 0x619 }
       - { series: 'acemq_consume_halted{job="worker",instance="new",queue="q"}', values: _x718 0x722 }
       - { series: 'acemq_consume_stopped{job="worker",instance="new",queue="q"}', values: _x718 0x722 }
@@ -205,17 +206,17 @@ tests:
       - { series: 'acemq_saga_step_total{job="j",instance="a",saga="quiet",step="pack",outcome="timed_out"}', values: 0+0.3x50 }
     promql_expr_test:
       - { expr: *firing, eval_time: 30m, exp_samples: [] }
-      - expr: &failing count by (saga) (ALERTS{alertname="AcemqSagaFailing",alertstate="firing"})
+      - expr: &failing count by (alertname, saga) (ALERTS{alertstate="firing"})
         eval_time: 38m
         exp_samples:
-          - { labels: '{saga="burst"}', value: 1 }
-          - { labels: '{saga="busy"}', value: 1 }
-          - { labels: '{saga="quiet"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaFailing",saga="burst"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaFailing",saga="busy"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaTimingOut",saga="quiet"}', value: 1 }
       - expr: *failing
         eval_time: 42m
         exp_samples:
-          - { labels: '{saga="burst"}', value: 1 }
-          - { labels: '{saga="quiet"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaFailing",saga="burst"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaTimingOut",saga="quiet"}', value: 1 }
 
   - name: a revoked API key while earlier orders wait, and a broken webhook
     interval: 1m
@@ -228,8 +229,48 @@ tests:
       - expr: *failing
         eval_time: 38m
         exp_samples:
-          - { labels: '{saga="key"}', value: 1 }
-          - { labels: '{saga="webhook"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaFailing",saga="key"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaTimingOut",saga="webhook"}', value: 1 }
+
+  - name: unpaid orders time out at a first step while the bank is closed, and a quiet saga is refused
+    interval: 1m
+    input_series:
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="checkout",step="pay",outcome="completed"}', values: 0+4.75x60 285x120 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="checkout",step="pay",outcome="timed_out"}', values: 0+0.25x180 }
+      - { series: 'acemq_saga_step_total{job="j",instance="a",saga="quiet",step="charge",outcome="refused"}', values: 0+0.3x180 }
+    promql_expr_test:
+      - expr: count by (alertname, severity, saga) (count_over_time(ALERTS{alertstate="firing"}[3h]))
+        eval_time: 3h
+        exp_samples:
+          - { labels: '{alertname="AcemqSagaTimingOut",severity="warning",saga="checkout"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaFailing",severity="critical",saga="quiet"}', value: 1 }
+
+  - name: backlogs with missing samples
+    interval: 15s
+    input_series:
+      # Behind, with failed samples and scrapes.
+      - { series: 'acemq_consume_backlog{job="j",instance="a",queue="gaps"}', values: 500x20 NaN NaN NaN 500x40 stale _x3 500x10 NaN 500x40 }
+      # Behind through a deploy, beside a replica that cannot sample.
+      - { series: 'acemq_consume_backlog{job="j",instance="a",queue="deploy"}', values: 500x59 NaN stale }
+      - { series: 'acemq_consume_backlog{job="j",instance="b",queue="deploy"}', values: _x63 500x60 }
+      - { series: 'acemq_consume_backlog{job="j",instance="c",queue="deploy"}', values: _x70 NaN }
+      - { series: 'acemq_consume_total{job="j",instance="a",queue="deploy"}', values: 0+5x60 stale }
+      - { series: 'acemq_consume_total{job="j",instance="b",queue="deploy"}', values: _x62 0+5x60 }
+      # A backlog that two jobs keep moving, through a restart.
+      - { series: 'acemq_consume_backlog{job="j",instance="a",queue="moving"}', values: 500x59 NaN stale _ 500x60 }
+      - { series: 'acemq_consume_total{job="j",instance="a",queue="moving"}', values: 0+10x60 stale 0+10x60 }
+      - { series: 'acemq_consume_total{job="k",instance="d",queue="moving"}', values: 0+10x120 }
+      # A job that exits before it has sampled the empty queue, and a backlog that was unknown until lately.
+      - { series: 'acemq_consume_backlog{job="j",instance="a",queue="exited"}', values: 900-40x20 stale }
+      - { series: 'acemq_consume_total{job="j",instance="a",queue="exited"}', values: 0+40x20 stale }
+      - { series: 'acemq_consume_backlog{job="j",instance="a",queue="new"}', values: _x70 NaN _x19 500x30 }
+    promql_expr_test:
+      # They fire at every evaluation from the eleventh minute.
+      - expr: sum by (alertname, queue) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="AcemqQueueBehind",queue="gaps"}', value: 77 }
+          - { labels: '{alertname="AcemqQueueBehind",queue="deploy"}', value: 77 }
 
   - name: every instance misses its deadline, and few reach the last step
     interval: 1m
@@ -243,7 +284,7 @@ tests:
       - expr: *failing
         eval_time: 8m
         exp_samples:
-          - { labels: '{saga="slow"}', value: 1 }
+          - { labels: '{alertname="AcemqSagaTimingOut",saga="slow"}', value: 1 }
 
   - name: declined cards across a restart, cancellations, a few failures at night and an idle saga
     interval: 1m

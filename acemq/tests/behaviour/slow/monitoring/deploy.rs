@@ -156,6 +156,23 @@ async fn rules_and_dashboard_use_only_scraped_names() {
     }
 }
 
+/// Asserts the label sets that `query` returns after the rules have run on a [history](Scraper::history).
+pub(super) fn assert_alerts(history: &[Value], minutes: u32, query: &str, expected: &[String]) {
+    let samples = expected.iter().map(|labels| json!({ "labels": labels, "value": 1 }));
+    let test = json!({
+        "expr": query,
+        "eval_time": format!("{}m", minutes - 1),
+        "exp_samples": Vec::from_iter(samples),
+    });
+    let tests = json!({
+        "rule_files": [deploy().join("prometheus/alerts.yml")],
+        "tests": [{ "interval": "1m", "input_series": history, "promql_expr_test": [test] }],
+    });
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, tests.to_string()).unwrap();
+    promtool(&["test", "rules", file.path().to_str().unwrap()]);
+}
+
 pub(super) fn promtool(arguments: &[&str]) {
     let program = testkit::promtool();
     let mut command = Command::new(program);

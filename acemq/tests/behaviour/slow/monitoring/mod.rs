@@ -1,7 +1,9 @@
 //! The gauges that show trouble, and the alert rules and dashboard in `deploy/` that use them.
 
+mod backlog;
 mod components;
 mod deploy;
 mod gauges;
+mod queue_behind;
 mod saga_failing;
 mod scrape;

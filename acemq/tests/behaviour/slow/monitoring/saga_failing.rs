@@ -1,16 +1,12 @@
-//! `AcemqSagaFailing` on the scrapes of running sagas.
+//! `AcemqSagaFailing` and `AcemqSagaTimingOut` on the scrapes of running sagas.
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::time::Duration;
 
 use acemq::{MemoryOutboxStore, MemorySagaStore, Saga, StepContext};
 use futures_util::future::join_all;
-use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{
-    deploy::{deploy, promtool},
-    scrape::Scraper,
-};
+use super::{deploy::assert_alerts, scrape::Scraper};
 
 const MINUTES: u32 = 10;
 const ORDERS_PER_MINUTE: u32 = 23;
@@ -69,21 +65,6 @@ async fn trade(shop: Shop) {
     }
 }
 
-/// Scrapes once a minute, and returns the series as input for promtool.
-async fn scrapes(metrics: &Scraper) -> Vec<Value> {
-    let mut history = BTreeMap::new();
-    for minute in 0..MINUTES as usize {
-        sleep(Duration::from_mins(1)).await;
-        for series in metrics.scrape() {
-            let labels = series.labels.iter().map(|(name, value)| format!("{name}={value:?}"));
-            let name = format!("{}{{{}}}", series.name, Vec::from_iter(labels).join(","));
-            let values = history.entry(name).or_insert_with(|| vec!["_".to_owned(); minute]);
-            values.push(series.value.to_string());
-        }
-    }
-    history.iter().map(|(name, it)| json!({ "series": name, "values": it.join(" ") })).collect()
-}
-
 #[tokio::test(start_paused = true)]
 #[ignore = "needs promtool"]
 async fn alert_fires_for_failing_step_before_at_and_after_wait() {
@@ -95,21 +76,15 @@ async fn alert_fires_for_failing_step_before_at_and_after_wait() {
         Shop { name: "at", packed: 1, packing_timeout: Duration::from_mins(1), ..HEALTHY },
         Shop { name: "after", declined: 0, can_ship: false, ..HEALTHY },
     ];
-    let (series, _) = tokio::join!(scrapes(&metrics), join_all(shops.map(trade)));
+    let (series, _) = tokio::join!(metrics.history(MINUTES), join_all(shops.map(trade)));
 
-    let expected = [("before", "charge"), ("at", "pack"), ("after", "ship")].map(
-        |(saga, step)| json!({ "labels": format!("{{saga={saga:?},step={step:?}}}"), "value": 1 }),
-    );
-    let ever_fired = json!({
-        "expr": r#"count by (saga, step) (count_over_time(ALERTS{alertstate="firing"}[1h]))"#,
-        "eval_time": format!("{}m", MINUTES - 1),
-        "exp_samples": expected,
-    });
-    let tests = json!({
-        "rule_files": [deploy().join("prometheus/alerts.yml")],
-        "tests": [{ "interval": "1m", "input_series": series, "promql_expr_test": [ever_fired] }],
-    });
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, tests.to_string()).unwrap();
-    promtool(&["test", "rules", file.path().to_str().unwrap()]);
+    let expected = [
+        ("AcemqSagaFailing", "before", "charge"),
+        ("AcemqSagaTimingOut", "at", "pack"),
+        ("AcemqSagaFailing", "after", "ship"),
+    ]
+    .map(|(alert, saga, step)| format!("{{alertname={alert:?},saga={saga:?},step={step:?}}}"));
+    let ever_fired =
+        r#"count by (alertname, saga, step) (count_over_time(ALERTS{alertstate="firing"}[1h]))"#;
+    assert_alerts(&series, MINUTES, ever_fired, &expected);
 }

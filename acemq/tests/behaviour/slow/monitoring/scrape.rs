@@ -1,9 +1,11 @@
 //! Reads the Prometheus text of the current thread's metrics.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use acemq::Prometheus;
 use metrics::LocalRecorderGuard;
+use serde_json::{Value, json};
+use tokio::time::sleep;
 
 pub(super) struct Scraper {
     prometheus: &'static Prometheus,
@@ -40,6 +42,24 @@ impl Scraper {
             }
         };
         lines.map(parse).collect()
+    }
+
+    /// Scrapes once a minute, and returns the series as input for promtool.
+    pub(super) async fn history(&self, minutes: u32) -> Vec<Value> {
+        let mut history = BTreeMap::new();
+        for minute in 0..minutes as usize {
+            sleep(Duration::from_mins(1)).await;
+            for series in self.scrape() {
+                let labels = series.labels.iter().map(|(name, value)| format!("{name}={value:?}"));
+                let name = format!("{}{{{}}}", series.name, Vec::from_iter(labels).join(","));
+                let values = history.entry(name).or_insert_with(|| vec!["_".to_owned(); minute]);
+                values.push(series.value.to_string());
+            }
+        }
+        history
+            .iter()
+            .map(|(name, values)| json!({ "series": name, "values": values.join(" ") }))
+            .collect()
     }
 
     /// The one series of `acemq_{name}` that has these label values.

@@ -1,0 +1,207 @@
+//! The gauge `acemq.consume.backlog`.
+
+use std::{future::pending, time::Duration};
+
+use acemq::{
+    Client, HandlerError, HealthStatus, Message, Queue, Subscribe, consume::Router,
+    testing::MemoryBroker,
+};
+use futures_util::FutureExt as _;
+use testkit::{BrokerOptions, BrokerVersion, OwnBroker, VirtualHost, eventually};
+use tokio::time::sleep;
+
+use super::scrape::Scraper;
+
+/// The time until the next sample has been taken, on a paused clock.
+const SAMPLE: Duration = Duration::from_secs(16);
+const SOON: Duration = Duration::from_secs(90);
+
+async fn hang(_: Message<u32>) -> Result<(), HandlerError> {
+    pending().await
+}
+
+/// It holds 20 messages.
+fn subscribe(mq: &Client, queue: &str) -> Subscribe {
+    mq.subscribe(queue, Router::new().on(queue, hang)).handler_timeout(Duration::from_hours(1))
+}
+
+async fn send(mq: &Client, queue: &str, count: u32) {
+    mq.publisher::<u32>("", queue).send_all(&Vec::from_iter(0..count)).await.unwrap();
+}
+
+fn backlog(metrics: &Scraper, queue: &str) -> Option<u32> {
+    let mut scrape = metrics.scrape().into_iter();
+    let series = scrape
+        .find(|series| series.name == "acemq_consume_backlog" && series.labels["queue"] == queue)?;
+    (!series.value.is_nan()).then_some(series.value as u32)
+}
+
+async fn until_backlog(metrics: &Scraper, queue: &str, expected: Option<u32>) {
+    let what = format!("the backlog of {queue} is {expected:?}");
+    eventually(&what, SOON, async || backlog(metrics, queue) == expected).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn backlog_is_unknown_without_queue_consumer_or_client() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let queues = ["closed", "deleted", "open"];
+    let mut consumers = Vec::new();
+    for queue in queues {
+        consumers.push(subscribe(&mq, queue).await.unwrap());
+    }
+    let backlogs = async || {
+        sleep(SAMPLE).await;
+        queues.map(|queue| backlog(&metrics, queue))
+    };
+    assert_eq!(backlogs().await, [Some(0); 3]);
+    consumers[0].close().await.unwrap();
+    mq.delete_queue("deleted").await.unwrap();
+    assert_eq!(backlogs().await, [None, None, Some(0)]);
+    mq.close().await.unwrap();
+    assert_eq!(backlogs().await, [None; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn queues_of_one_label_add_up_and_count_once() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let mut groups = Vec::new();
+    for number in 0..2 {
+        let queue = format!("cache-00000000-0000-4000-8000-00000000000{number}");
+        mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
+        groups.push(mq.consumer(&*queue).prefetch(1).start(hang).group(2).await.unwrap());
+        send(&mq, &queue, 7).await;
+    }
+    sleep(SAMPLE).await;
+    assert_eq!(backlog(&metrics, "cache-*"), Some(10));
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn standby_and_paused_consumers_report_the_backlog() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    // It starts before the recorder, so it samples nothing.
+    let other = acemq::connect(host.url()).await.unwrap();
+    let _active = subscribe(&other, "standby").ordered().await.unwrap();
+    subscribe(&other, "undeclared").await.unwrap().close().await.unwrap();
+
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(host.url()).await.unwrap();
+    let _standby = subscribe(&mq, "standby").ordered().await.unwrap();
+    send(&mq, "standby", 23).await;
+    let paused = [
+        subscribe(&mq, "plain").await.unwrap(),
+        subscribe(&mq, "ordered").ordered().await.unwrap(),
+        subscribe(&mq, "undeclared").consumer(|consumer| consumer.declare(false)).await.unwrap(),
+    ];
+    for consumer in &paused {
+        consumer.pause().await.unwrap();
+        send(&mq, consumer.queue(), 3).await;
+    }
+    for queue in ["standby", "plain", "ordered", "undeclared"] {
+        until_backlog(&metrics, queue, Some(3)).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn sample_beside_health_checks_at_channel_limit_keeps_the_connection() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let user = host.node().add_user().await;
+    host.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
+    let metrics = Scraper::of_this_thread();
+    let mq =
+        acemq::connect(host.url().replace("guest:guest", &format!("{user}:secret"))).await.unwrap();
+    let _consumer = subscribe(&mq, "orders").await.unwrap();
+    send(&mq, "orders", 23).await;
+    host.node().ctl(&["set_user_limits", &user, r#"{"max-channels": 2}"#]).await;
+    let mut events = mq.events();
+    eventually("the backlog is sampled", SOON, async || {
+        for _ in 0..50 {
+            assert_eq!(mq.health().await.status, HealthStatus::Up);
+        }
+        backlog(&metrics, "orders") == Some(3)
+    })
+    .await;
+    assert!(events.next().now_or_never().is_none());
+}
+
+mod soak {
+    use super::*;
+
+    async fn own_broker() -> OwnBroker {
+        OwnBroker::start_with(BrokerOptions {
+            version: BrokerVersion::V4,
+            ..BrokerOptions::default()
+        })
+        .await
+    }
+
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn paused_consumer_lets_its_queue_expire() {
+        let broker = own_broker().await;
+        let _metrics = Scraper::of_this_thread();
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        mq.declare_queue(&Queue::new("cache").classic().expires(Duration::from_secs(25)))
+            .await
+            .unwrap();
+        let consumer = mq.consumer("cache").declare(false).start(hang).await.unwrap();
+        consumer.pause().await.unwrap();
+        // Unlike a passive declare, a publish does not renew the queue.
+        eventually("it expires", SOON, async || mq.send_to_queue("cache", &1).await.is_err()).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn unresponsive_queue_has_unknown_backlog_and_spares_health() {
+        let broker = own_broker().await;
+        let metrics = Scraper::of_this_thread();
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        for (name, queue) in
+            [("quorum", Queue::new("quorum")), ("classic", Queue::new("classic").classic())]
+        {
+            mq.declare_queue(&queue).await.unwrap();
+            let consumer = mq.consumer(name).start(hang).await.unwrap();
+            let call = async |function: &str| {
+                let code = format!(
+                    r#"{{ok, Queue}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, <<"{name}">>)),
+                    sys:{function}(amqqueue:get_pid(Queue))."#
+                );
+                broker.ctl(&["eval", &code]).await;
+            };
+            until_backlog(&metrics, name, Some(0)).await;
+            call("suspend").await;
+            until_backlog(&metrics, name, None).await;
+            assert_eq!(mq.health().await.status, HealthStatus::Up);
+            call("resume").await;
+            until_backlog(&metrics, name, Some(0)).await;
+            assert_eq!(consumer.counters().losses, 0);
+            consumer.close().await.unwrap();
+        }
+    }
+
+    /// RabbitMQ 4.2.5 needs no permission for a sample, but refuses one of a missing queue.
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn refused_samples_back_off() {
+        let broker = own_broker().await;
+        let metrics = Scraper::of_this_thread();
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        let _clock = subscribe(&mq, "clock").await.unwrap();
+        send(&mq, "clock", 20).await;
+        let paused = subscribe(&mq, "orders").ordered().await.unwrap();
+        paused.pause().await.unwrap();
+        acemq::connect(broker.url()).await.unwrap().delete_queue("orders").await.unwrap();
+        broker.ctl(&["set_permissions", "guest", "^$", "^amq.default$", "^clock$"]).await;
+        let refusals = || broker.log().matches("queue.declare caused a channel exception").count();
+        let before = refusals();
+        for round in 1..=10 {
+            send(&mq, "clock", 1).await;
+            until_backlog(&metrics, "clock", Some(round)).await;
+        }
+        assert!((1..=5).contains(&(refusals() - before)), "{}", broker.log());
+        assert_eq!(backlog(&metrics, "orders"), None);
+    }
+}
