@@ -20,6 +20,10 @@ impl Remote {
         Self(Arc::new(true.into()))
     }
 
+    pub(super) fn fail(&self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+
     pub(super) fn recover(&self) {
         self.0.store(false, Ordering::SeqCst);
     }

@@ -61,6 +61,12 @@ pub(crate) async fn seven_join(first: &Path) -> Result<()> {
     let mut fleet = slow_fleet(first, 1, None).await?;
     fleet.work(1).await?;
     fleet.start(7).await?;
+    // A replica of 0.1.7 keeps the partitions that return to it, until the upgrade replaces it.
+    if first != fleet.program {
+        fleet.work(10).await?;
+        fleet.stop_oldest(Signal::TERM).await?;
+        fleet.start(1).await?;
+    }
     fleet.until_all_work().await?;
     finish(fleet, 8).await
 }

@@ -266,4 +266,41 @@ mod soak {
             .await;
         assert_in_order(&handled, KEYS.chars(), 1);
     }
+
+    // promise: OR-11
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn store_outage_among_idle_replicas_requeues_at_most_twice() {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        let mq = acemq::connect(host.url()).await.unwrap();
+        let handled = Log::default();
+        let store = Remote::default();
+        let mut replicas = Vec::new();
+        for _ in 0..5 {
+            replicas.push(replica(&mq, "billing", &store, &handled).partitions(8).await.unwrap());
+        }
+        let until_handled = async |count| {
+            eventually("all are handled", SOON, async || handled.lock().unwrap().len() == count)
+                .await;
+            handled.lock().unwrap().clear();
+        };
+        eventually("the partitions have spread", SOON, async || {
+            for key in KEYS.chars() {
+                send_to(&mq, "billing", Changed(key, 0)).await;
+            }
+            until_handled(KEYS.len()).await;
+            replicas[3].counters().acknowledged > 0
+        })
+        .await;
+        host.ctl(&["set_policy", "limit", r"^billing\.p\d$", r#"{"delivery-limit": 2}"#]).await;
+        let (log, _guard) = testkit::logs::of_this_thread();
+
+        // With one message, most replicas do not notice the outage.
+        store.fail();
+        send_to(&mq, "billing", Changed('a', 1)).await;
+        let is_kept = async || !log.lines_with(&["keeping the queue"]).is_empty();
+        eventually("the partition comes to rest", 2 * SOON, is_kept).await;
+        store.recover();
+        until_handled(1).await;
+    }
 }
