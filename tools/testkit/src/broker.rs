@@ -58,7 +58,7 @@ pub struct BrokerOptions {
     /// The enabled plugins. `rabbitmq_management` listens at [`Node::management_url`], and uses TLS
     /// if the broker does.
     pub plugins: Vec<&'static str>,
-    /// The network namespace that it runs in, without TLS and management.
+    /// The network namespace that it runs in, without TLS.
     pub host: Option<Host>,
     /// Runs one Erlang scheduler per core, as in production, instead of a single one.
     /// Races inside the broker need this to show.
@@ -223,7 +223,7 @@ impl OwnBroker {
         let file = |name| home.join(name).display().to_string();
         if let Some(port) = &self.management {
             let kind = if self.amqps.is_some() { "ssl" } else { "tcp" };
-            lines.push(format!("management.{kind}.ip = 127.0.0.1"));
+            lines.push(format!("management.{kind}.ip = {}", self.address()));
             lines.push(format!("management.{kind}.port = {port}"));
             if self.amqps.is_some() {
                 lines
@@ -283,7 +283,7 @@ impl OwnBroker {
             return false;
         }
         for port in self.amqps.iter().chain(&self.management) {
-            if TcpStream::connect(("127.0.0.1", *port)).await.is_err() {
+            if TcpStream::connect((self.address(), *port)).await.is_err() {
                 return false;
             }
         }

@@ -26,6 +26,7 @@ mod h2;
 mod http;
 pub mod logs;
 mod mysql;
+pub mod network;
 mod nginx;
 mod pgbouncer;
 mod ports;

@@ -1,9 +1,9 @@
 //! The broker's nodes, each in a network namespace on one bridge, and their faults.
 
-use std::{net::Ipv4Addr, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use testkit::{BrokerOptions, BrokerVersion, Host, OwnBroker};
+use testkit::{BrokerOptions, BrokerVersion, OwnBroker, network};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -23,35 +23,27 @@ const HEARTBEAT: u8 = 3;
 const SLOW_LINK: &str = "tbf rate 256kbit burst 16kb latency 1s";
 /// The timeout for an expected line in a node's log.
 const LOG_TIMEOUT: Duration = Duration::from_secs(120);
-/// The last octet of the bridge's address, which the driver and the workers use.
-const BRIDGE: usize = 254;
 
 pub(crate) struct Cluster {
     nodes: Vec<OwnBroker>,
 }
 
-/// Nodes are numbered from 1.
-fn address(number: usize) -> Ipv4Addr {
-    Ipv4Addr::new(10, 0, 0, number as u8)
-}
-
 impl Cluster {
     pub(crate) async fn start(count: u8, rabbitmq4: bool) -> Result<Self> {
-        ip("link add name hub address 02:00:00:00:00:01 up type bridge").await?;
-        ip(&format!("address add {}/24 dev hub", address(BRIDGE))).await?;
+        network::add_bridge().await;
         let mut nodes: Vec<OwnBroker> = Vec::new();
         for number in 1..=count.into() {
             eprintln!("starting node {number}");
             let options = BrokerOptions {
                 version: if rabbitmq4 { BrokerVersion::V4 } else { BrokerVersion::V3 },
                 config: CONFIGURATION.to_owned(),
-                host: Some(host(number).await?),
+                host: Some(network::add_host(number).await),
                 ..BrokerOptions::default()
             };
             let node = OwnBroker::start_with(options).await;
             // A node that fails to join starts standalone, so check that it joined.
             if let Some(first) = nodes.first() {
-                logged(first, &format!("@{}' up", address(number)), 0).await?;
+                logged(first, &format!("@{}' up", network::address(number)), 0).await?;
             }
             nodes.push(node);
         }
@@ -110,9 +102,9 @@ impl Cluster {
                 ip("neighbour flush all").await?;
             }
             Fault::NodePartition => {
-                black_holes("add", number, count).await?;
+                network::split(number, count).await;
                 sleep(step.lasts).await;
-                black_holes("delete", number, count).await?;
+                network::heal(number, count).await;
             }
             Fault::NodeDisk => {
                 let from = node.log().len();
@@ -132,28 +124,6 @@ impl Cluster {
             run_log.keep(&format!("rabbitmq-{number}.log"), [node.log()])
         })
     }
-}
-
-/// Creates a node's namespace and connects it to the bridge.
-async fn host(number: usize) -> Result<Host> {
-    let name = format!("node{number}");
-    ip(&format!("netns add {name}")).await?;
-    ip(&format!("link add name {name} type veth peer name eth0 netns {name}")).await?;
-    ip(&format!("link set {name} master hub up")).await?;
-    ip(&format!("-n {name} address add {}/24 dev eth0", address(number))).await?;
-    ip(&format!("-n {name} link set eth0 up")).await?;
-    ip(&format!("-n {name} link set lo up")).await?;
-    Ok(Host { namespace: name, address: address(number), joins: (number > 1).then(|| address(1)) })
-}
-
-/// Adds or deletes the routes that keep a node and its peers apart. Clients reach all of them.
-async fn black_holes(verb: &str, number: usize, count: usize) -> Result<()> {
-    for peer in (1..=count).filter(|peer| *peer != number) {
-        for (from, to) in [(number, peer), (peer, number)] {
-            ip(&format!("-n node{from} route {verb} blackhole {}", address(to))).await?;
-        }
-    }
-    Ok(())
 }
 
 /// Waits for `text` in a node's log, after byte offset `from`.

@@ -39,12 +39,18 @@ impl Node {
     pub async fn ctl_as_documented(&self, text: &str, command: &str) {
         let start = text.find(&format!("rabbitmqctl {command} ")).expect("the command");
         let line = text[start..].split("```").next().unwrap_or_default();
-        let mut shell = self.command(Path::new("/bin/sh"));
-        let path = format!("{}/sbin:{}", self.install.home.display(), self.install.path);
-        shell.env("PATH", path).args(["-ec", line]);
+        let mut shell = self.script(Path::new("/bin/sh"));
+        shell.args(["-ec", line]);
         if let Err(output) = run(shell, "").await {
             panic!("{line}: {output}");
         }
+    }
+
+    /// A command for a script whose `rabbitmqctl` and other tools address this node.
+    pub fn script(&self, program: &Path) -> Command {
+        let mut command = self.command(program);
+        command.env("PATH", format!("{}/sbin:{}", self.install.home.display(), self.install.path));
+        command
     }
 
     async fn erl_call(&self, code: &str) -> Result<String, String> {

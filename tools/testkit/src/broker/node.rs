@@ -77,12 +77,10 @@ impl Node {
     /// When it was started without the plugin `rabbitmq_management`.
     pub fn management_url(&self) -> String {
         let port = self.management.expect("BrokerOptions::plugins is without it");
-        let at = if self.amqps.is_some() {
-            "https://guest:guest@localhost"
-        } else {
-            "http://guest:guest@127.0.0.1"
-        };
-        format!("{at}:{port}")
+        match self.amqps {
+            Some(_) => format!("https://guest:guest@localhost:{port}"),
+            None => format!("http://guest:guest@{}:{port}", self.address()),
+        }
     }
 
     /// The PEM file of the CA that signed the broker's certificate.
