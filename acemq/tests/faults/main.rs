@@ -26,5 +26,6 @@ mod load;
 mod network;
 mod node;
 mod queues;
+mod resigning;
 mod slow_broker;
 mod totals;

@@ -43,7 +43,8 @@ pub enum RelayState {
     /// Waiting to take over from the active relay, in an ordered mode.
     StandingBy,
     /// The broker or the store failed. The relay retries with exponential backoff, without using up
-    /// any record's attempts.
+    /// any record's attempts. An ordered relay stays in this state until its successor has published
+    /// the backlog, or has had time to fail too.
     Failing {
         /// The most recent error.
         reason: String,

@@ -18,6 +18,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     outbox::lock::RelayLock,
     runtime::{GRACE, store_call},
+    telemetry::SAMPLE_LIMIT,
 };
 
 /// The first poll delay after a record is armed. It doubles up to the configured interval.
@@ -65,6 +66,8 @@ struct RelayTask<'a> {
     lock: Option<RelayLock>,
     /// Whether another relay holds the leader lock.
     is_standby: bool,
+    /// When it failed to publish as the leader, for as long as it reports that.
+    failed_at: Option<Instant>,
     backoff: FailureBackoff,
     idle: IdleBudget,
     next_relay_check: Instant,
@@ -79,6 +82,7 @@ impl<'a> RelayTask<'a> {
             prefetched: None,
             lock: None,
             is_standby: false,
+            failed_at: None,
             backoff: FailureBackoff::new(relay.settings.retry_interval()),
             idle: IdleBudget::new(),
             next_relay_check: Instant::now(),
@@ -102,13 +106,15 @@ impl<'a> RelayTask<'a> {
             };
             self.backoff.reset();
             if self.is_standby {
-                relay.status.set_state(RelayState::StandingBy);
+                if !self.awaits_successor().await {
+                    self.report_healthy(RelayState::StandingBy);
+                }
                 // A standby ignores the signal, which wakes only one relay: the leader.
                 self.sleep_unless_closing(relay.settings.retry_interval().min(STANDBY_WAIT)).await;
                 delay = MIN_POLL_INTERVAL;
                 continue;
             }
-            relay.status.set_state(RelayState::Active);
+            self.report_healthy(RelayState::Active);
             self.check_stuck_records(!has_more).await;
             delay = if has_more { MIN_POLL_INTERVAL } else { self.wait_for_records(delay).await };
         }
@@ -117,6 +123,27 @@ impl<'a> RelayTask<'a> {
         if let Some(lock) = self.lock {
             lock.release().await;
         }
+    }
+
+    fn report_healthy(&mut self, state: RelayState) {
+        self.failed_at = None;
+        self.relay.status.set_state(state);
+    }
+
+    /// Whether this relay has failed as the leader, and its successor may still fail too. Relays that
+    /// take turns at failing would otherwise all look healthy.
+    async fn awaits_successor(&self) -> bool {
+        let relay = self.relay;
+        let Some(since_failure) = self.failed_at.map(|at| at.elapsed()) else { return false };
+        // The successor reports its own failure after a claim, a send and the wait for a confirm.
+        let publish = relay.client.options().confirm_timeout.saturating_mul(2);
+        if since_failure > relay.settings.lease.saturating_add(publish) {
+            return false;
+        }
+        let sample = || relay.store.sample(SAMPLE_LIMIT);
+        let sample = store_call::bounded_by(STANDBY_WAIT, "sample the outbox", sample);
+        let Some(Ok(sample)) = relay.lifecycle.unless_closing(sample).await else { return true };
+        sample.backlog > 0 && sample.oldest.is_none_or(|age| age >= since_failure)
     }
 
     /// One pass: lead, claim, publish, mark. Returns whether to start the next pass immediately.
@@ -290,6 +317,9 @@ impl<'a> RelayTask<'a> {
             ErrorKind::Connect | ErrorKind::LimitReached | ErrorKind::Lost | ErrorKind::Timeout
                 if relay.settings.order.is_ordered() =>
             {
+                if self.lock.is_some() {
+                    self.failed_at = Some(Instant::now());
+                }
                 self.resign("cannot reach the broker").await;
             }
             _ => {}
