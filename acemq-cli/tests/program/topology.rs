@@ -178,6 +178,40 @@ async fn export_is_accepted_when_a_policy_supplies_an_argument() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ"]
+async fn binding_without_its_queue_is_skipped_only_in_an_export() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let binding = |queue| serde_json::json!({ "source": "amq.topic", "destination": queue, "destination_type": "queue" });
+    let apply = |definitions: &serde_json::Value| {
+        let (_folder, file) = file("definitions.json", &definitions.to_string());
+        acemq(["topology", "apply", &file]).env("ACEMQ_URL", host.url()).ended()
+    };
+    let mq = acemq::connect(host.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("in-use").exclusive()).await.unwrap();
+    for exclusive in ["amq.gen-TsOtTHuu8n", "cache-7", "in-use"] {
+        let mut definitions = serde_json::json!({
+            "queues": [{ "name": "billing" }],
+            "bindings": [binding(exclusive), binding("billing")],
+        });
+        let handwritten = apply(&definitions);
+        assert_ne!(handwritten.code, Some(0), "{handwritten:?}");
+        assert!(handwritten.stderr.contains(exclusive), "{handwritten:?}");
+
+        definitions["rabbit_version"] = "4.3.6".into();
+        let exported = apply(&definitions).done();
+        assert_eq!(exported.stderr.matches(exclusive).count(), 1, "{exported:?}");
+        assert!(exported.text().contains("amq.topic"), "{exported:?}");
+    }
+    let trimmed =
+        serde_json::json!({ "rabbit_version": "4.3.6", "bindings": [binding("billing")] });
+    let applied = apply(&trimmed).done();
+    assert!(
+        applied.text().contains("billing") && !applied.stderr.contains("skipped"),
+        "{applied:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn topology_retries_default_to_quorum_queues() {
     on_every_broker("waits", async |broker: Arc<Broker>| {
         let queue = format!("{}.q", broker.queue);

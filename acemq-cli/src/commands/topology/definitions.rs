@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use acemq::{
-    Exchange, ExchangeKind, HeaderValue, Headers, Queue, Topology, management::Management,
+    Client, ErrorKind, Exchange, ExchangeKind, HeaderValue, Headers, Queue, Topology,
+    management::Management,
 };
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -194,13 +195,8 @@ impl Definitions {
         Ok(all)
     }
 
-    /// The objects for the virtual host `vhost`. `warn` is told of everything that is left out.
-    pub(super) fn topology(
-        mut self,
-        vhost: &str,
-        warn: impl Fn(String),
-    ) -> std::result::Result<Topology, String> {
-        self.select(vhost, &warn)?;
+    /// `warn` is told of everything that is left out.
+    pub(super) fn topology(self, warn: impl Fn(String)) -> std::result::Result<Topology, String> {
         let has_entries = |value: &Value| value.as_array().is_some_and(|list| !list.is_empty());
         let sections = self.others.iter().filter(|(_, value)| has_entries(value));
         let sections: Vec<_> = sections.map(|(name, _)| name.as_str()).collect();
@@ -252,8 +248,48 @@ impl Definitions {
         Ok(topology)
     }
 
+    /// Whether RabbitMQ wrote the file.
+    fn is_export(&self) -> bool {
+        ["rabbit_version", "rabbitmq_version"].iter().any(|key| self.others.contains_key(*key))
+    }
+
+    /// RabbitMQ 4.3 exports the bindings of exclusive queues, but not those queues. A queue that was
+    /// only deleted from the file keeps its bindings, because the broker has it.
+    pub(super) async fn skip_exclusive_bindings(
+        &mut self,
+        mq: &Client,
+        warn: impl Fn(String),
+    ) -> Result {
+        if !self.is_export() {
+            return Ok(());
+        }
+        let bound = self.bindings.iter().filter_map(BindingEntry::queue);
+        let mut unlisted: BTreeSet<_> = bound.map(str::to_owned).collect();
+        for queue in &self.queues {
+            unlisted.remove(&queue.name);
+        }
+        for name in unlisted {
+            let why = match mq.inspect_queue(&name).await {
+                Ok(Some(_)) => continue,
+                Ok(None) => "does not have it",
+                Err(error) if error.kind() == ErrorKind::Refused => "refuses access to it",
+                Err(error) => return Err(error.into()),
+            };
+            warn(format!(
+                "skipped the bindings of queue \"{name}\", which is probably exclusive: it is not \
+                 in the export, and the broker {why}"
+            ));
+            self.bindings.retain(|binding| binding.queue() != Some(&name));
+        }
+        Ok(())
+    }
+
     /// A file of several virtual hosts must have `vhost`. A file of one applies to any.
-    fn select(&mut self, vhost: &str, warn: impl Fn(String)) -> std::result::Result<(), String> {
+    pub(super) fn select(
+        &mut self,
+        vhost: &str,
+        warn: impl Fn(String),
+    ) -> std::result::Result<(), String> {
         let named = (self.exchanges.iter().map(|it| &it.vhost))
             .chain(self.queues.iter().map(|it| &it.vhost))
             .chain(self.bindings.iter().map(|it| &it.vhost));
@@ -330,6 +366,10 @@ impl QueueEntry {
 }
 
 impl BindingEntry {
+    fn queue(&self) -> Option<&str> {
+        (self.destination_type == Destination::Queue).then_some(&self.destination)
+    }
+
     /// RabbitMQ writes a void value, which matches any value of a header, as "undefined".
     fn restore_void_values(&mut self, warn: impl Fn(String)) {
         for (name, value) in &mut self.arguments.0 {

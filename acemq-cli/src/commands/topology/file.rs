@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use acemq::{
-    Exchange, ExchangeKind, HeaderMatch, HeaderValue, Overflow, Queue, RetryPolicy, Stream,
+    Client, Exchange, ExchangeKind, HeaderMatch, HeaderValue, Overflow, Queue, RetryPolicy, Stream,
     Topology,
 };
 use serde::{Deserialize, Deserializer, de::Error as _};
@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{definitions::Definitions, yaml};
 use crate::{
     failure::{Failure, Result},
-    input, outgoing,
+    input, management, outgoing,
     output::Output,
 };
 
@@ -207,13 +207,21 @@ pub(super) fn read(file: &Path) -> Result<Contents> {
 }
 
 impl Contents {
-    /// The topology for the virtual host `vhost`.
-    pub(super) fn topology(self, file: &Path, vhost: &str, output: &Output) -> Result<Topology> {
+    /// The topology for the client's virtual host.
+    pub(super) async fn topology(
+        self,
+        file: &Path,
+        mq: &Client,
+        output: &Output,
+    ) -> Result<Topology> {
         match self {
             Self::Topology(topology) => Ok(topology),
-            Self::Definitions(definitions) => {
-                let topology = definitions.topology(vhost, |warning| output.warn(warning));
-                let topology = topology.map_err(|why| invalid(file, &why))?;
+            Self::Definitions(mut definitions) => {
+                let warn = |warning| output.warn(warning);
+                let vhost = management::vhost_of(mq);
+                definitions.select(&vhost, warn).map_err(|why| invalid(file, &why))?;
+                definitions.skip_exclusive_bindings(mq, warn).await?;
+                let topology = definitions.topology(warn).map_err(|why| invalid(file, &why))?;
                 // Definitions describe a broker, whose policies may supply the missing arguments.
                 let lenient = checked(topology.clone().lenient(), file)?;
                 if let Err(doubt) = topology.check() {

@@ -138,8 +138,7 @@ impl FileArguments {
         let contents = file::read(&self.file)?;
         let management = self.management(context)?;
         let client = self.broker.connect(context).await?;
-        let vhost = management::vhost_of(&client);
-        let topology = contents.topology(&self.file, &vhost, &context.output)?;
+        let topology = contents.topology(&self.file, &client, &context.output).await?;
         let plan = match &management {
             Some(management) => client.plan_with(management, &topology).await?,
             None => client.plan(&topology).await?,
