@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::Management;
+use super::{Management, json};
 use crate::error::Result;
 
 /// The broker's default sampling interval, in seconds.
@@ -28,6 +28,8 @@ struct ConsumerDetails {
     /// Empty if the broker knows of no such channel.
     #[serde(default)]
     channel_details: serde_json::Value,
+    #[serde(default, deserialize_with = "json::number")]
+    prefetch_count: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -58,8 +60,19 @@ impl Series {
 }
 
 impl ConsumerDetails {
+    fn has_channel(&self) -> bool {
+        self.channel_details.get("name").is_some()
+    }
+
+    /// AMQP 1.0 has neither channels nor a prefetch, and the broker does not count its
+    /// acknowledgements. A dead consumer without a prefetch looks the same, but only until the
+    /// broker's statistics drop it.
+    fn receives_over_amqp_1_0(&self) -> bool {
+        self.active && !self.has_channel() && self.prefetch_count == Some(0)
+    }
+
     fn receives(&self) -> bool {
-        self.active && self.channel_details.get("name").is_some()
+        (self.active && self.has_channel()) || self.receives_over_amqp_1_0()
     }
 }
 
@@ -69,12 +82,14 @@ impl Management {
     #[doc(hidden)]
     pub async fn is_stalled(&self, queue: &str, period: Duration) -> Result<bool> {
         let Some(history) = self.history(queue, period).await? else { return Ok(false) };
+        let consumers = history.consumer_details.unwrap_or_default();
         Ok(history.messages_unacknowledged_details.is_never_zero()
+            && !consumers.iter().any(ConsumerDetails::receives_over_amqp_1_0)
             && history.message_stats.is_some_and(|totals| totals.ack_details.is_constant()))
     }
 
     /// Whether the queue had messages during the whole `period`, none was acknowledged, and no active
-    /// consumer has a channel. `false` without statistics. For the CLI; not part of the stable API.
+    /// consumer is connected. `false` without statistics. For the CLI; not part of the stable API.
     #[doc(hidden)]
     pub async fn lacks_live_consumer(&self, queue: &str, period: Duration) -> Result<bool> {
         let Some(history) = self.history(queue, period).await? else { return Ok(false) };

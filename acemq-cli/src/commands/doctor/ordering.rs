@@ -105,7 +105,8 @@ async fn of_dead_consumer(
         return None;
     }
     match management.lacks_live_consumer(&queue.name, STALLED_FOR).await {
-        Ok(is_lacking) => is_lacking.then_some(())?,
+        Ok(true) => {}
+        Ok(false) => return None,
         Err(error) => return Some(found(Status::Unknown, queue, &error.to_string())),
     }
     let text = "no live consumer gets its messages, because the broker keeps one that has ended";
@@ -124,7 +125,8 @@ async fn of_progress(
     let held = queue.messages_unacknowledged.filter(|held| *held > 0)?;
     let prefetch = consumers.iter().find(|consumer| consumer.active)?.prefetch;
     match management.is_stalled(&queue.name, STALLED_FOR).await {
-        Ok(is_stalled) => is_stalled.then_some(())?,
+        Ok(true) => {}
+        Ok(false) => return None,
         Err(error) => return Some(found(Status::Unknown, queue, &error.to_string())),
     }
     let waiting = format!("{} unacknowledged for over a minute", counted(held, "message"));

@@ -1,5 +1,6 @@
 //! The longest tests. Only `./test --all` runs them.
 
+mod amqp_1_0;
 mod interrupted;
 mod managed;
 pub(super) mod policies;
