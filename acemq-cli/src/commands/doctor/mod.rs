@@ -8,6 +8,7 @@ mod ordering;
 mod pipelines;
 mod policies;
 mod queues;
+mod read_only;
 mod retries;
 mod sagas;
 mod search_path;

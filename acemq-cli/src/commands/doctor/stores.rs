@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::{
     CLOSE_TIMEOUT, clock,
     finding::{Finding, Status},
-    sagas, search_path, snapshot, unpurged, vacuum,
+    read_only, sagas, search_path, snapshot, unpurged, vacuum,
 };
 use crate::{
     context::Context,
@@ -92,6 +92,7 @@ impl Stores {
         context: &Context,
     ) {
         findings.extend(clock::of_database(database).await);
+        findings.extend(read_only::check(database).await);
         // Before the tables, whose checks an old snapshot can make time out.
         findings.extend(snapshot::check(database).await);
         if let Database::Postgres(pool) = database {

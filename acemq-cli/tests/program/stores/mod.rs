@@ -5,6 +5,7 @@ mod history;
 mod idempotency;
 mod old_snapshot;
 mod outbox;
+mod read_only;
 mod recovery;
 mod saga;
 mod saga_cancel;
