@@ -25,7 +25,7 @@ pub struct Cluster {
 pub struct Node {
     /// The node name, such as `rabbit@host`.
     pub name: String,
-    /// Whether the node is running.
+    /// Whether the node is running, and the node that answered can reach it.
     pub running: bool,
     /// Whether a memory alarm is blocking publishers cluster-wide. `None` if the node is down or
     /// has not reported yet.
@@ -34,7 +34,7 @@ pub struct Node {
     /// Whether a disk alarm is blocking publishers. `None` in the same cases.
     #[serde(default, rename = "disk_free_alarm")]
     pub disk_alarm: Option<bool>,
-    /// The nodes that this node is partitioned from.
+    /// The nodes that this node is partitioned from. Always empty from RabbitMQ 4.3.
     #[serde(default)]
     pub partitions: Vec<String>,
 }
@@ -106,6 +106,14 @@ pub struct QueueDetails {
     /// The number of consumers.
     #[serde(default, deserialize_with = "json::number")]
     pub consumers: Option<u64>,
+    /// The nodes that replicate it. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    #[serde(default, deserialize_with = "json::names")]
+    pub members: Option<Vec<String>>,
+    /// The members that run. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    #[serde(default, deserialize_with = "json::names")]
+    pub online: Option<Vec<String>>,
 }
 
 /// An exchange. From [`Management::exchange`](super::Management::exchange).

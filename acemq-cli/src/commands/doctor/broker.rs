@@ -65,10 +65,12 @@ fn of_nodes(nodes: &[Node]) -> Option<Vec<Finding>> {
             let finding = Status::Problem.of("nodes", text).about(name);
             finding.advise(advice).command("rabbitmqctl cluster_status", &[])
         };
+        // With Khepri, a split shows only here, and `partitions` stays empty.
         if !node.running {
             findings.push(problem(
-                format!("{name} is not running"),
-                "check the node's log and start it",
+                format!("{name} is stopped, or cut off from the node that answered"),
+                "start it if it is stopped; if it runs, fix the network between the nodes, and until \
+                 then keep clients off any node without a majority",
             ));
         }
         if !node.partitions.is_empty() {
@@ -141,7 +143,10 @@ mod tests {
             let findings = of_nodes(&[from_value::<Node>(node).unwrap()]);
             json!(findings)[0]["message"].clone()
         };
-        assert_eq!(said(json!({ "name": "a", "running": false })), "a is not running");
+        assert_eq!(
+            said(json!({ "name": "a", "running": false })),
+            "a is stopped, or cut off from the node that answered"
+        );
         let cut_off = json!({ "name": "a", "running": true, "partitions": ["b"] });
         assert_eq!(said(cut_off), "a is partitioned from b");
         let full = json!({ "name": "a", "running": true, "disk_free_alarm": true });

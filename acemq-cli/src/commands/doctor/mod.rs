@@ -9,6 +9,7 @@ mod pipelines;
 mod policies;
 mod queues;
 mod read_only;
+mod replication;
 mod retries;
 mod sagas;
 mod search_path;

@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{
     finding::{Finding, Status, some_of},
-    ordering, pipelines, policies, retries,
+    ordering, pipelines, policies, replication, retries,
     settings::{delay_target, value},
 };
 use crate::{
@@ -82,9 +82,10 @@ pub(super) async fn check(
                 || names.iter().any(|it| *it == queue.name || owner == Some(it.as_str()))
         });
         findings.extend(retries::check(&selected));
-        let is_cluster = is_cluster(management).await;
+        let is_cluster = replication::is_cluster(listed, management).await;
         if is_cluster {
-            findings.extend(unreplicated(&selected));
+            findings.extend(replication::offline_members(&selected));
+            findings.extend(replication::unreplicated(&selected));
         }
         let version = mq.broker_version().unwrap_or_default();
         findings.extend(policies::check(&selected, &version));
@@ -93,30 +94,6 @@ pub(super) async fn check(
         }
     }
     Ok(findings)
-}
-
-/// Listing nodes needs the `monitoring` tag. Without it, this is `false`.
-async fn is_cluster(management: Option<&Management>) -> bool {
-    let Some(management) = management else { return false };
-    management.nodes().await.is_ok_and(|nodes| nodes.len() > 1)
-}
-
-/// Warns about classic dead-letter queues of quorum queues, unless RabbitMQ 3 mirrors them.
-fn unreplicated(queues: &[&QueueDetails]) -> Option<Finding> {
-    let of_quorum_queues: BTreeSet<_> = (queues.iter().filter(|it| it.kind == "quorum"))
-        .map(|it| format!("{}{DEAD_LETTERS}", it.name))
-        .collect();
-    let names: Vec<_> = (queues.iter())
-        .filter(|it| it.kind == "classic" && !it.effective_policy.contains_key("ha-mode"))
-        .map(|it| it.name.as_str())
-        .filter(|name| of_quorum_queues.contains(*name))
-        .collect();
-    let advice = "while its node is down, failed messages stay in their queue and are handled \
-                  again; once it is empty, delete it and declare `Queue::quorum_dead_letters()`";
-    (!names.is_empty()).then(|| {
-        let text = format!("not replicated in this cluster: {}", some_of(&names));
-        Status::Warning.of("dead letters", text).advise(advice)
-    })
 }
 
 /// All queues, with policies from the statistics and message counts from the queues themselves.
@@ -285,30 +262,4 @@ fn holding(Queue { name, ready, unacknowledged, .. }: &Queue, flags: &[&str]) ->
         .advise(advice)
         .command("acemq dlq list --summary", &arguments)
         .command("acemq dlq replay", &arguments)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{from_value, json};
-
-    use super::{QueueDetails, unreplicated};
-
-    #[test]
-    fn only_classic_dlq_of_quorum_queue_is_unreplicated() {
-        let message = |kind, dlq_kind, policy| {
-            let [queue, dlq] = [("orders", kind), ("orders.dlq", dlq_kind)].map(|(name, kind)| {
-                let queue = json!({
-                    "name": name, "type": kind, "durable": true, "auto_delete": false,
-                    "effective_policy_definition": policy,
-                });
-                from_value::<QueueDetails>(queue).unwrap()
-            });
-            json!(unreplicated(&[&queue, &dlq]))["message"].clone()
-        };
-        let warning = "not replicated in this cluster: orders.dlq";
-        assert_eq!(message("quorum", "classic", json!({})), warning);
-        assert!(message("quorum", "classic", json!({ "ha-mode": "all" })).is_null());
-        assert!(message("quorum", "quorum", json!({})).is_null());
-        assert!(message("classic", "classic", json!({})).is_null());
-    }
 }

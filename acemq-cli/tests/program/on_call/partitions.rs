@@ -109,6 +109,8 @@ mod soak {
         let mut nodes = OwnBroker::start_cluster(options, 3).await;
         let mut site = Site::new(nodes[0].url(), "orders".to_owned()).await;
         site.management = nodes[0].management_url();
+        // With this tag, doctor may not list the nodes.
+        nodes[0].ctl(&["set_user_tags", "guest", "management"]).await;
         let policy = json!({ "max-length": 99, "overflow": "reject-publish" }).to_string();
         nodes[0].ctl(&["set_policy", "bounded", "^ledger$", &policy]).await;
 
