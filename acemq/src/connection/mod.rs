@@ -22,6 +22,7 @@
 mod close;
 mod confirms;
 mod connect;
+mod deadlines;
 mod events;
 mod pause;
 mod probe;
@@ -54,8 +55,9 @@ pub(crate) use self::{
     close::HealthCheck,
     confirms::ConfirmQueue,
     connect::Options,
+    deadlines::WaitBudget,
     probe::{PROBE_TIMEOUT, ProbeResult},
-    publish::{PendingConfirm, WaitBudget},
+    publish::PendingConfirm,
     resubscribe::ResubscribeBackoff,
 };
 pub use self::{

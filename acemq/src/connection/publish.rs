@@ -2,9 +2,6 @@
 //!
 //! The stages are: acquire a permit, get a link, wait while it is blocked, write, and wait for the
 //! confirm. Each wait is boxed, so that a message which meets none does not reserve room for it.
-//!
-//! A message that times out is still written, so resending it only lengthens a slow broker's backlog.
-//! The library's own messages therefore keep waiting while the broker confirms those ahead of them.
 
 use std::{fmt, pin::pin, sync::Arc, time::Duration};
 
@@ -13,7 +10,10 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
-use super::Client;
+use super::{
+    Client,
+    deadlines::{BlockedDeadline, ConfirmDeadline, Sender, WaitBudget},
+};
 use crate::{
     error::{Error, ErrorKind, Result},
     transport::{
@@ -51,8 +51,10 @@ impl Client {
         let confirm_timeout = budget.allow(options.confirm_timeout);
         let started = async {
             let mut blocked = budget.blocked_deadline(options.blocked_timeout);
-            let permit = self.acquire_permit(&message, confirm_timeout, &mut blocked).await?;
-            self.write(message, permit, Instant::now() + confirm_timeout, blocked).await
+            let bound = ConfirmDeadline::new(confirm_timeout, budget.sender);
+            let permit = self.acquire_permit(&message, bound, &mut blocked).await?;
+            let deadline = Instant::now() + confirm_timeout;
+            self.write(message, budget.sender, permit, deadline, blocked).await
         }
         .await;
         budget.is_exhausted = started.is_err();
@@ -62,6 +64,7 @@ impl Client {
     async fn write(
         &self,
         message: Arc<Outgoing>,
+        sender: Sender,
         permit: OwnedSemaphorePermit,
         mut deadline: Instant,
         mut blocked: BlockedDeadline,
@@ -77,16 +80,24 @@ impl Client {
             Box::pin(self.wait_while_blocked(&*link, &mut blocked, &message)).await?;
             deadline = Instant::now() + self.options().confirm_timeout;
         }
-        let (sender, confirm) = oneshot::channel();
-        let answer = ConfirmSender { sender, permit: Some(permit) };
+        let (answer, confirm) = oneshot::channel();
+        let answer = ConfirmSender { sender: answer, permit: Some(permit) };
         link.publish(Publish::new(Arc::clone(&message), answer));
-        Ok(PendingConfirm { client: self.clone(), message, link, confirm, deadline, blocked })
+        Ok(PendingConfirm {
+            client: self.clone(),
+            message,
+            sender,
+            link,
+            confirm,
+            deadline,
+            blocked,
+        })
     }
 
     async fn acquire_permit(
         &self,
         message: &Arc<Outgoing>,
-        bound: Duration,
+        bound: ConfirmDeadline,
         blocked: &mut BlockedDeadline,
     ) -> Result<OwnedSemaphorePermit> {
         match Arc::clone(&self.0.permits).try_acquire_owned() {
@@ -99,14 +110,13 @@ impl Client {
     async fn wait_for_permit(
         &self,
         message: &Arc<Outgoing>,
-        bound: Duration,
+        mut bound: ConfirmDeadline,
         blocked: &mut BlockedDeadline,
     ) -> Result<OwnedSemaphorePermit> {
         let options = self.options();
         let blocked_link = || self.0.publishing.current().filter(|link| link.is_blocked());
         // A single future keeps this message's place in the semaphore's queue.
         let mut acquire = pin!(Arc::clone(&self.0.permits).acquire_owned());
-        let mut extended = None;
         let acquired = loop {
             if let Some(link) = blocked_link() {
                 tokio::select! {
@@ -115,8 +125,7 @@ impl Client {
                     unblocked = self.wait_while_blocked(&*link, blocked, message) => unblocked?,
                 }
             }
-            let deadline = extended.take().unwrap_or_else(|| Instant::now() + bound);
-            let acquired = timeout_at(deadline, &mut acquire).await;
+            let acquired = timeout_at(bound.restart(), &mut acquire).await;
             if acquired.is_ok() {
                 break acquired;
             }
@@ -124,8 +133,7 @@ impl Client {
                 continue;
             }
             let link = self.0.publishing.current();
-            extended = link.and_then(|link| blocked.sender.extension(&*link, message, bound));
-            if extended.is_none() {
+            if !link.is_some_and(|link| bound.extend(&*link, message)) {
                 break acquired;
             }
         };
@@ -169,6 +177,7 @@ impl Client {
 pub(crate) struct PendingConfirm {
     client: Client,
     message: Arc<Outgoing>,
+    sender: Sender,
     link: Arc<dyn Link>,
     confirm: oneshot::Receiver<Result<(), PublishFailure>>,
     /// Until then, an unwritten message is resent on a new link.
@@ -196,23 +205,23 @@ impl PendingConfirm {
             let why = format!("the connection was lost ({reason})");
             return Err(unpublished(ErrorKind::Lost, &why, &self.message));
         }
-        let Self { client, message, link, deadline, mut blocked, .. } = self;
+        let Self { client, message, sender, link, deadline, mut blocked, .. } = self;
         client.0.publishing.wait_for_replacement(&link, deadline).await;
-        let bound = client.options().confirm_timeout;
+        let bound = ConfirmDeadline::new(client.options().confirm_timeout, sender);
         let permit = client.acquire_permit(&message, bound, &mut blocked).await?;
-        client.write(message, permit, deadline, blocked).await
+        client.write(message, sender, permit, deadline, blocked).await
     }
 
     /// Waits on the current link. While that is blocked, the blocked timeout replaces the confirm
     /// timeout.
     async fn wait_for_confirm(&mut self) -> Result<Result<(), PublishFailure>> {
-        let Self { client, message, link, confirm, blocked, .. } = self;
+        let Self { client, message, sender, link, confirm, blocked, .. } = self;
         let confirm_timeout = client.options().confirm_timeout;
         let mut states = link.state();
         let mut restarted = false;
-        let mut extended = None;
+        let mut deadline = ConfirmDeadline::new(confirm_timeout, *sender);
         loop {
-            let confirm_by = extended.take().unwrap_or_else(|| Instant::now() + confirm_timeout);
+            let confirm_by = deadline.restart();
             let (blocked_reason, bound) = match &*states.borrow_and_update() {
                 LinkState::Blocked { reason, since } => {
                     (Some(reason.clone()), blocked.until(*since))
@@ -229,10 +238,7 @@ impl PendingConfirm {
                 }
                 Ok(()) = states.changed() => {}
                 () = sleep_until(bound) => {
-                    if blocked_reason.is_none() {
-                        extended = blocked.sender.extension(&**link, message, confirm_timeout);
-                    }
-                    if extended.is_some() {
+                    if blocked_reason.is_none() && deadline.extend(&**link, message) {
                         continue;
                     }
                     // A stalled runtime may have kept the message from being sent.
@@ -249,78 +255,6 @@ impl PendingConfirm {
                 }
             }
         }
-    }
-}
-
-/// Who handles a message's timeout.
-#[derive(Clone, Copy, Default)]
-enum Sender {
-    /// The application, which gets the error.
-    User,
-    /// The library, which sends the message again.
-    #[default]
-    Library,
-}
-
-impl Sender {
-    /// A new deadline for a message whose `timeout` has expired while it was waiting its turn. Only
-    /// so many messages are ahead of it, which bounds the wait.
-    fn extension(
-        self,
-        link: &dyn Link,
-        message: &Arc<Outgoing>,
-        timeout: Duration,
-    ) -> Option<Instant> {
-        let deadline = match self {
-            Self::User => return None,
-            Self::Library => link.last_confirm_ahead_of(message)? + timeout,
-        };
-        (deadline > Instant::now()).then_some(deadline)
-    }
-}
-
-/// The time that a sequence of messages may wait. After one has failed, the following ones do not
-/// wait until one succeeds, so that their timeouts do not add up.
-#[derive(Default)]
-pub(crate) struct WaitBudget {
-    is_exhausted: bool,
-    sender: Sender,
-}
-
-impl WaitBudget {
-    /// For the application's sends. They share one `blocked_timeout` per block, so that callers do
-    /// not pile up during a long alarm. The library's own messages each get the full timeout,
-    /// because failing them sooner would use up the delivery limit of their originals.
-    pub(crate) fn user() -> Self {
-        Self { is_exhausted: false, sender: Sender::User }
-    }
-
-    fn allow(&self, timeout: Duration) -> Duration {
-        if self.is_exhausted { Duration::ZERO } else { timeout }
-    }
-
-    fn blocked_deadline(&self, blocked_timeout: Duration) -> BlockedDeadline {
-        BlockedDeadline { timeout: self.allow(blocked_timeout), sender: self.sender, until: None }
-    }
-}
-
-/// Limits the total time that one message waits for a blocked connection.
-struct BlockedDeadline {
-    timeout: Duration,
-    sender: Sender,
-    until: Option<Instant>,
-}
-
-impl BlockedDeadline {
-    /// The first block that the message meets fixes the deadline.
-    fn until(&mut self, blocked_since: Instant) -> Instant {
-        let start = match self.sender {
-            Sender::User => blocked_since,
-            Sender::Library => Instant::now(),
-        };
-        // Failing without a wait would let a caller's retry loop starve the connection's task.
-        let earliest = Instant::now() + self.timeout.min(Duration::from_millis(10));
-        *self.until.get_or_insert_with(|| earliest.max(start + self.timeout))
     }
 }
 
