@@ -30,13 +30,18 @@ const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// The shared objects that the current connection has yet to restore.
 #[derive(Debug, Default)]
 pub(super) struct Missing {
-    objects: Mutex<Vec<Object>>,
-    /// Those that the user lacks a permission for. They are retried in turn, up to one refusal a pass.
-    refused: Mutex<VecDeque<Object>>,
-    /// The first error of the last pass, or what it has left untried.
-    reason: Mutex<Option<String>>,
+    remaining: Mutex<Remaining>,
     /// Held during each declaration, so that a removal cannot overtake one.
     declaring: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct Remaining {
+    objects: Vec<Object>,
+    /// Those that the user lacks a permission for. They are retried in turn, up to one refusal a pass.
+    refused: VecDeque<Object>,
+    /// The first error of the last pass, or what it has left untried.
+    reason: Option<String>,
 }
 
 /// What one pass over the missing objects has learned.
@@ -81,8 +86,11 @@ impl RecordedTopology {
             tracing::debug!(%error, "cannot tell which auto-delete exchanges are still in use");
         }
         let Plan { objects, awaited } = self.plan(self.lost_exchanges(link).await);
-        *self.missing.objects.lock() = objects;
-        self.missing.refused.lock().clear();
+        {
+            let mut remaining = self.missing.remaining.lock();
+            remaining.objects = objects;
+            remaining.refused.clear();
+        }
         self.restore_missing(link, awaited).await;
         if let Some(reason) = self.missing_reason() {
             tracing::warn!(reason, "still restoring the topology after reconnecting");
@@ -104,7 +112,7 @@ impl RecordedTopology {
 
     /// Why a shared object is still missing.
     pub(crate) fn missing_reason(&self) -> Option<String> {
-        self.missing.reason.lock().clone()
+        self.missing.remaining.lock().reason.clone()
     }
 
     /// Waits for a retry that is in flight. Call it between forgetting an object and deleting it.
@@ -130,9 +138,10 @@ impl RecordedTopology {
         let bindings = {
             let recorded = self.objects.lock();
             let mut bindings = recorded.bindings.clone();
-            bindings.retain(|it| recorded.exchange(&it.exchange).is_some_and(|it| it.auto_delete));
-            bindings.retain(|it| {
-                matches!(it.target, BindTarget::Queue(_)) && !recorded.has_queue_of(it)
+            bindings.retain(|binding| {
+                recorded.exchange(&binding.exchange).is_some_and(|exchange| exchange.auto_delete)
+                    && matches!(binding.target, BindTarget::Queue(_))
+                    && !recorded.has_queue_of(binding)
             });
             bindings
         };
@@ -150,7 +159,7 @@ impl RecordedTopology {
     async fn restore_missing(&self, link: &dyn Link, limit: usize) {
         let mut pass = Pass::default();
         let mut first_error = self.retry_refused(link, &mut pass).await.err();
-        let mut untried = mem::take(&mut *self.missing.objects.lock()).into_iter();
+        let mut untried = mem::take(&mut self.missing.remaining.lock().objects).into_iter();
         let mut failed = Vec::new();
         for object in untried.by_ref().take(limit) {
             if pass.postpones(&object) {
@@ -161,7 +170,7 @@ impl RecordedTopology {
             let kind = error.kind();
             first_error.get_or_insert(error);
             match kind {
-                ErrorKind::Refused => self.missing.refused.lock().push_back(object),
+                ErrorKind::Refused => self.missing.remaining.lock().refused.push_back(object),
                 _ => failed.push(object),
             }
             // Consumers wait for the first pass, and each further object could take as long.
@@ -174,15 +183,18 @@ impl RecordedTopology {
             (None, 0) => None,
             (None, left) => Some(format!("repeating {}", counted(left, "binding"))),
         };
-        *self.missing.objects.lock() = untried.chain(failed).collect();
-        *self.missing.reason.lock() = reason;
+        let mut remaining = self.missing.remaining.lock();
+        remaining.objects = untried.chain(failed).collect();
+        remaining.reason = reason;
     }
 
     async fn retry_refused(&self, link: &dyn Link, pass: &mut Pass) -> Result<()> {
         loop {
-            let Some(object) = self.missing.refused.lock().pop_front() else { return Ok(()) };
+            let Some(object) = self.missing.remaining.lock().refused.pop_front() else {
+                return Ok(());
+            };
             if let Err(error) = self.restore_object(link, &object, pass).await {
-                self.missing.refused.lock().push_back(object);
+                self.missing.remaining.lock().refused.push_back(object);
                 return Err(error);
             }
         }
