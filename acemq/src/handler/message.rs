@@ -181,7 +181,7 @@ impl<T> Message<T> {
         self.received.envelope.age(self.now())
     }
 
-    /// The current time on the client's clock.
+    /// The system time, to within a second. In a test, it follows tokio's paused clock.
     #[must_use]
     pub fn now(&self) -> SystemTime {
         self.received.clock.now()

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     error::{Error, ErrorKind, Result},
     util::{
-        clock::{CENTURY, Clock},
+        clock::{CENTURY, SteadyClock},
         sync::Mutex,
     },
 };
@@ -50,7 +50,7 @@ pub struct MemoryIdempotencyStore {
     lease: Duration,
     retention: Duration,
     capacity: usize,
-    clock: Clock,
+    clock: SteadyClock,
     keys: Arc<Mutex<Keys>>,
 }
 
@@ -79,7 +79,7 @@ impl MemoryIdempotencyStore {
             lease: DEFAULT_LEASE,
             retention: DEFAULT_RETENTION,
             capacity: DEFAULT_CAPACITY,
-            clock: Clock::start(),
+            clock: SteadyClock::start(),
             keys: Arc::default(),
         }
     }

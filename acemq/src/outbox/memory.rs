@@ -6,6 +6,7 @@ mod timers;
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::rows::{RecordRow, Rows};
@@ -171,6 +172,7 @@ impl OutboxStore for MemoryOutboxStore {
 
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<ClaimedRecord>> {
         let now = self.clock.now();
+        let lease_end = Instant::now() + request.lease.min(CENTURY);
         let token = format!("{}/{}", self.name, Uuid::new_v4().simple());
         let mut rows = self.rows.lock();
         let mut bytes = 0;
@@ -182,7 +184,8 @@ impl OutboxStore for MemoryOutboxStore {
                 break;
             }
             row.locked_by = Some(token.clone());
-            row.locked_until = Some(now + request.lease.min(CENTURY));
+            row.locked_until = Some(lease_end);
+            row.due_at = None;
             claimed.push(ClaimedRecord::new(
                 RecordClaim::new(id, token.as_str()),
                 row.attempts,
@@ -216,7 +219,7 @@ impl OutboxStore for MemoryOutboxStore {
     }
 
     async fn mark_failed(&self, failures: &[FailedRecord]) -> Result<()> {
-        let now = self.clock.now();
+        let now = Instant::now();
         let mut rows = self.rows.lock();
         for failure in failures {
             let Some(row) = rows.claimed_by(&failure.claim) else { continue };
@@ -244,7 +247,7 @@ impl OutboxStore for MemoryOutboxStore {
     }
 
     async fn renew(&self, claims: &[RecordClaim], lease: Duration) -> Result<()> {
-        let now = self.clock.now();
+        let now = Instant::now();
         let mut rows = self.rows.lock();
         for claim in claims {
             if let Some(row) = rows.claimed_by(claim) {

@@ -1,8 +1,7 @@
-//! The library's one clock.
+//! The library's clocks.
 //!
-//! Wall time is the system time at the clock's start plus tokio's elapsed time. A paused tokio
-//! clock therefore moves ages, due times and in-memory leases together with every wait (promise
-//! BX-10). Only `time_of_day` follows later changes to the system clock.
+//! Both advance with tokio's clock. Pausing that therefore moves ages, due times and in-memory
+//! leases together with every wait (promise BX-10).
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,33 +10,55 @@ use tokio::time::Instant;
 /// Caps a user's duration: effectively unlimited, but safe to add to a time, unlike `Duration::MAX`.
 pub(crate) const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// A wall clock that advances with tokio's.
+/// Clocks cannot be read at the same instant, so a smaller difference does not count as a step.
+const MIN_STEP: Duration = Duration::from_secs(1);
+
+/// A clock for in-memory leases, which ignores changes to the system clock after its start.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct SteadyClock {
     wall: SystemTime,
     started: Instant,
-    /// The same instant on the OS monotonic clock, which tests cannot pause.
+}
+
+impl SteadyClock {
+    pub(crate) fn start() -> Self {
+        Self { wall: SystemTime::now(), started: Instant::now() }
+    }
+
+    pub(crate) fn now(&self) -> SystemTime {
+        self.wall + self.started.elapsed()
+    }
+}
+
+/// A wall clock that follows the system clock through adjustments and suspends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Clock {
+    steady: SteadyClock,
+    /// Its start on the OS monotonic clock, which tests cannot pause.
     started_monotonic: std::time::Instant,
 }
 
 impl Clock {
     pub(crate) fn start() -> Self {
-        Self {
-            wall: SystemTime::now(),
-            started: Instant::now(),
-            started_monotonic: std::time::Instant::now(),
-        }
+        Self { steady: SteadyClock::start(), started_monotonic: std::time::Instant::now() }
     }
 
-    /// Returns the current wall time.
+    /// Returns the [time of day](Self::time_of_day) to within [`MIN_STEP`]. Unlike that, it is exact
+    /// on a paused clock.
     pub(crate) fn now(&self) -> SystemTime {
-        self.wall + self.started.elapsed()
+        let steady = self.steady.now();
+        let unstepped = steady - MIN_STEP..steady + MIN_STEP;
+        // The usual case, with neither a step nor a pause, needs no further readings.
+        if unstepped.contains(&SystemTime::now()) {
+            return steady;
+        }
+        let time_of_day = self.time_of_day();
+        if unstepped.contains(&time_of_day) { steady } else { time_of_day }
     }
 
-    /// Returns the system time, offset by how far tokio's clock is from real time. Unlike
-    /// [`now`](Self::now), it follows clock adjustments and time spent suspended.
+    /// Returns the system time, offset by how far tokio's clock is from real time.
     pub(crate) fn time_of_day(&self) -> SystemTime {
-        shifted(SystemTime::now(), self.started.elapsed(), self.started_monotonic.elapsed())
+        shifted(SystemTime::now(), self.steady.started.elapsed(), self.started_monotonic.elapsed())
     }
 }
 
@@ -83,7 +104,7 @@ mod tests {
         let hour = Duration::from_secs(3_600);
         let mut clock = Clock::start();
         // Simulates a forward step of the system clock.
-        clock.wall -= 100 * hour;
+        clock.steady.wall -= 100 * hour;
         let off = |expected: SystemTime| {
             let now = clock.time_of_day();
             let (early, late) = (now.duration_since(expected), expected.duration_since(now));

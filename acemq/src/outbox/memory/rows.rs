@@ -5,6 +5,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use tokio::time::Instant;
+
 use crate::{
     error::Result,
     outbox::{
@@ -31,7 +33,10 @@ pub(super) struct RecordRow {
     pub(super) last_error: Option<String>,
     pub(super) published_at: Option<SystemTime>,
     pub(super) locked_by: Option<String>,
-    pub(super) locked_until: Option<SystemTime>,
+    /// The end of a lease or retry delay, which a step of the system clock must not move.
+    pub(super) locked_until: Option<Instant>,
+    /// The due time of a delayed record, until its first claim.
+    pub(super) due_at: Option<SystemTime>,
 }
 
 impl Rows {
@@ -67,7 +72,8 @@ impl Rows {
                 last_error: None,
                 published_at: None,
                 locked_by: None,
-                locked_until: record.due().map(|due| due.time(now)),
+                locked_until: None,
+                due_at: record.due().map(|due| due.time(now)),
             };
             self.waiting.insert(row.sort_key());
             self.by_id.insert(record.id().to_owned(), row);
@@ -137,7 +143,7 @@ impl Rows {
 
 impl RecordRow {
     pub(super) fn is_free(&self, now: SystemTime) -> bool {
-        self.locked_until.is_none_or(|until| until <= now)
+        !self.is_scheduled(now) && self.locked_until.is_none_or(|until| until <= Instant::now())
     }
 
     pub(super) fn is_claimed(&self, now: SystemTime) -> bool {
@@ -146,16 +152,17 @@ impl RecordRow {
 
     /// Whether the row is delayed, and no relay has ever claimed it.
     pub(super) fn is_delayed(&self) -> bool {
-        self.locked_by.is_none() && self.attempts == 0 && self.locked_until.is_some()
+        self.due_at.is_some()
     }
 
     pub(super) fn is_scheduled(&self, now: SystemTime) -> bool {
-        self.is_delayed() && !self.is_free(now)
+        self.due_at.is_some_and(|due_at| due_at > now)
     }
 
     pub(super) fn unlock(&mut self) {
         self.locked_by = None;
         self.locked_until = None;
+        self.due_at = None;
     }
 
     pub(super) fn sort_key(&self) -> (SystemTime, String) {

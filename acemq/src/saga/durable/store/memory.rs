@@ -17,7 +17,7 @@ use crate::{
     error::Result,
     outbox::MemoryOutboxStore,
     util::{
-        clock::{CENTURY, Clock},
+        clock::{CENTURY, SteadyClock},
         sync::Mutex,
     },
 };
@@ -38,7 +38,7 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct MemorySagaStore {
-    clock: Clock,
+    clock: SteadyClock,
     outbox: Option<MemoryOutboxStore>,
     rows: Arc<Mutex<BTreeMap<String, InstanceRow>>>,
 }
@@ -52,7 +52,7 @@ impl MemorySagaStore {
     /// An empty store.
     #[must_use]
     pub fn new() -> Self {
-        Self { clock: Clock::start(), outbox: None, rows: Arc::default() }
+        Self { clock: SteadyClock::start(), outbox: None, rows: Arc::default() }
     }
 
     /// Sets the outbox. Required for steps that send messages.

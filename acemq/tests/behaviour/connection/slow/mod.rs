@@ -2,6 +2,8 @@
 
 mod blocked;
 mod certificates;
+#[cfg(target_os = "linux")]
+mod clock;
 mod limits;
 mod quotas;
 mod recovering;
