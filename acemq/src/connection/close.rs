@@ -27,6 +27,8 @@ pub(crate) struct ComponentRegistry {
     /// In the order of registration.
     checks: Vec<(Arc<str>, HealthCheck)>,
     closing: CancellationToken,
+    /// Cancelled when a call of `close` returns or is dropped.
+    close_ended: CancellationToken,
 }
 
 impl Client {
@@ -47,13 +49,18 @@ impl Client {
     /// could not be saved. Unfinished messages are redelivered. The client is closed even on error.
     ///
     /// # Cancellation
-    /// Dropping the future leaves the remaining components open. Call it again to finish.
+    /// Dropping the future leaves the remaining components open, and health is down. Call it again
+    /// to finish, as [`run_until_signal`](Self::run_until_signal) does.
+    ///
+    /// A handler or step that awaits `close` waits for itself, and is cancelled at the drain
+    /// timeout. Spawn the call there instead.
     pub async fn close(&self) -> Result<()> {
         self.close_by(Instant::now() + self.options().drain_timeout).await
     }
 
     pub(super) async fn close_by(&self, deadline: Instant) -> Result<()> {
         self.0.registry.lock().closing.cancel();
+        let _ended = self.close_ended_token().drop_guard();
         let mut first_error = None;
         for phases in STAGES {
             let components = self.components_in(phases);
@@ -114,6 +121,10 @@ impl Client {
 
     pub(super) fn closing_token(&self) -> CancellationToken {
         self.0.registry.lock().closing.clone()
+    }
+
+    pub(super) fn close_ended_token(&self) -> CancellationToken {
+        self.0.registry.lock().close_ended.clone()
     }
 
     /// The components of these phases whose handles still exist.

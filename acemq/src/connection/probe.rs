@@ -22,8 +22,8 @@ pub(crate) enum ProbeResult {
     Blocked(String),
     /// Connected, but no channel was free for the probe.
     NoFreeChannel(String),
-    /// Connected, but a part of the topology has not been restored.
-    Incomplete(String),
+    /// Connected, but the client is closing or a part of the topology has not been restored.
+    Degraded(String),
     Failed(String),
 }
 
@@ -34,14 +34,41 @@ impl Client {
         let named = |supervisor: &ConnectionSupervisor| supervisor.name().to_owned();
         let (publishing, consuming) = (&self.0.publishing, &self.0.consuming);
         let (published, consumed) =
-            tokio::join!(probe_within(publishing, bound), probe_within(consuming, bound));
+            tokio::join!(self.probe_one(publishing, bound), self.probe_one(consuming, bound));
         [(named(publishing), published), (named(consuming), consumed)]
     }
 
     /// Probes the connections that are in use. A lazy client does not start connecting.
     pub(super) async fn connection_reports(&self) -> Vec<Report> {
-        let reports = tokio::join!(report(&self.0.publishing), report(&self.0.consuming));
+        let reports = tokio::join!(
+            self.connection_report(&self.0.publishing),
+            self.connection_report(&self.0.consuming)
+        );
         reports.0.into_iter().chain(reports.1).collect()
+    }
+
+    async fn connection_report(&self, supervisor: &ConnectionSupervisor) -> Option<Report> {
+        if supervisor.watch().current() == ConnectionState::Idle {
+            return None;
+        }
+        let condition = match self.probe_one(supervisor, PROBE_TIMEOUT).await {
+            ProbeResult::Failed(reason) => Condition::Down(reason),
+            ProbeResult::Degraded(reason) => Condition::Degraded(reason),
+            _ => Condition::Up(None),
+        };
+        Some(Report::new(ComponentKind::Connection, supervisor.name(), condition))
+    }
+
+    /// Closing components leave the health report, so the connections must show the shutdown.
+    async fn probe_one(&self, supervisor: &ConnectionSupervisor, bound: Duration) -> ProbeResult {
+        match probe_within(supervisor, bound).await {
+            failed @ ProbeResult::Failed(_) => failed,
+            _ if self.close_ended_token().is_cancelled() => ProbeResult::Failed(
+                "the client's `close` was cancelled; call it again, outside any handler".to_owned(),
+            ),
+            _ if self.is_closed() => ProbeResult::Degraded("the client is closing".to_owned()),
+            probed => probed,
+        }
     }
 
     /// Whether both connections are up. A lazy client starts connecting, if there is a runtime.
@@ -65,18 +92,6 @@ impl Client {
     pub(crate) fn supervisor_exited(&self) -> bool {
         self.0.publishing.has_exited() || self.0.consuming.has_exited()
     }
-}
-
-async fn report(supervisor: &ConnectionSupervisor) -> Option<Report> {
-    if supervisor.watch().current() == ConnectionState::Idle {
-        return None;
-    }
-    let condition = match probe_within(supervisor, PROBE_TIMEOUT).await {
-        ProbeResult::Failed(reason) => Condition::Down(reason),
-        ProbeResult::Incomplete(reason) => Condition::Degraded(reason),
-        _ => Condition::Up(None),
-    };
-    Some(Report::new(ComponentKind::Connection, supervisor.name(), condition))
 }
 
 async fn probe_within(supervisor: &ConnectionSupervisor, bound: Duration) -> ProbeResult {
@@ -106,7 +121,7 @@ async fn probe(supervisor: &ConnectionSupervisor) -> ProbeResult {
         answer = link.ping() => match answer {
             Ok(()) => match supervisor.topology().missing_reason() {
                 None => ProbeResult::Answered(started.elapsed()),
-                Some(reason) => ProbeResult::Incomplete(format!("restoring the topology: {reason}")),
+                Some(reason) => ProbeResult::Degraded(format!("restoring the topology: {reason}")),
             },
             Err(error) if error.kind() == ErrorKind::LimitReached => {
                 ProbeResult::NoFreeChannel(error.to_string())

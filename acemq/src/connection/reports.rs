@@ -18,7 +18,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Client, HealthCheck, Inner};
+use super::{Client, ConnectionState, HealthCheck, Inner};
 use crate::{
     runtime::{ComponentKind, Condition, Report},
     telemetry::{ComponentGauges, SAMPLE_INTERVAL, is_recording},
@@ -43,12 +43,28 @@ impl Client {
         if is_recording()
             && let Ok(runtime) = Handle::try_current()
         {
-            self.0.health_sampler.get_or_init(|| {
-                let client = Arc::downgrade(&self.0);
-                let sampling = join(sample(client.clone()), backlog::sample(client));
-                let task = self.closing_token().run_until_cancelled_owned(sampling);
-                AbortOnDropHandle::new(runtime.spawn(task.map(drop)))
-            });
+            self.0
+                .health_sampler
+                .get_or_init(|| AbortOnDropHandle::new(runtime.spawn(self.sample_until_closed())));
+        }
+    }
+
+    /// Leaves out a graceful shutdown, which must fire no alert however long it drains. If `close`
+    /// is dropped, the components are sampled again.
+    fn sample_until_closed(&self) -> impl Future<Output = ()> + Send + use<> {
+        let client = Arc::downgrade(&self.0);
+        let closing = self.closing_token();
+        let close_ended = self.close_ended_token();
+        let mut connection = self.consuming();
+        async move {
+            let sampling = join(sample(client.clone()), backlog::sample(client.clone()));
+            closing.run_until_cancelled(sampling).await;
+            close_ended.cancelled().await;
+            tokio::select! {
+                biased;
+                () = connection.wait_for(|state| *state == ConnectionState::Closed) => {}
+                () = sample(client) => {}
+            }
         }
     }
 }

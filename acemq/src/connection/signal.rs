@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Client, ConnectionState,
+    Client,
     tasks::{ApplicationTasks, Server, Startup},
 };
 use crate::{
@@ -44,7 +44,7 @@ impl Client {
     ///
     /// A second signal aborts the shutdown with an error that lists the unfinished work.
     /// Unacknowledged messages are redelivered. If the client is closed elsewhere, the future
-    /// returns `Ok`.
+    /// returns too. It finishes a `close` that was cancelled.
     ///
     /// # Errors
     /// - The errors of [`close`](Self::close), such as [`ErrorKind::Timeout`].
@@ -208,12 +208,11 @@ impl Future for StopAsked {
     }
 }
 
-/// Waits until all clients were closed elsewhere.
+/// Waits until each client's `close`, called elsewhere, has returned or was dropped. The servers
+/// keep running until then, because a draining handler may need them.
 async fn closed(clients: &[Client]) {
-    let is_closed = |state: &ConnectionState| *state == ConnectionState::Closed;
     for client in clients {
-        client.publishing().wait_for(is_closed).await;
-        client.consuming().wait_for(is_closed).await;
+        client.close_ended_token().cancelled().await;
     }
 }
 

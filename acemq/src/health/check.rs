@@ -21,6 +21,9 @@ impl Client {
     /// checks](Self::health_check). The call takes at most 5 seconds. A component that times out is
     /// down.
     ///
+    /// The connections are degraded during [`close`](Self::close), and down once that has returned
+    /// or was cancelled.
+    ///
     /// Closed and dropped components are omitted. For Kubernetes probes, use
     /// [`is_ready`](Self::is_ready) and [`is_live`](Self::is_live), because a restart does not fix
     /// every failure.

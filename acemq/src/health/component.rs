@@ -20,7 +20,7 @@ pub(super) fn connection((name, probed): (String, ProbeResult)) -> HealthCompone
         )),
         ProbeResult::NoFreeChannel(reason) => of(HealthStatus::Up)
             .detail(format!("probe skipped because all channels are in use: {reason}")),
-        ProbeResult::Incomplete(reason) => of(HealthStatus::Degraded).detail(reason),
+        ProbeResult::Degraded(reason) => of(HealthStatus::Degraded).detail(reason),
         ProbeResult::Failed(reason) => of(HealthStatus::Down).detail(reason),
     }
 }

@@ -1,8 +1,9 @@
-//! The order in which a closing client stops its components.
+//! The order in which a closing client stops its components, and its health meanwhile.
 
 use std::time::Duration;
 
-use acemq::{HandlerError, Message, Queue};
+use acemq::{HandlerError, HealthStatus, Message, Queue};
+use futures_util::poll;
 
 use crate::{consumer::fixture::Fixture, support::Broker};
 
@@ -31,4 +32,24 @@ async fn draining_handler_gets_reply_from_responder_of_its_client() {
     has_started.recv().await.unwrap();
     mq.close().await.unwrap();
     assert_eq!(consumer.counters().acknowledged, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn closing_client_is_degraded_and_dropped_close_is_down() {
+    let broker = Broker::memory();
+    let Fixture { mq, queue } = Fixture::new(&broker).await;
+    let _consumer = mq.consumer::<String>(&*queue).start(async |_| Ok(())).await.unwrap();
+    let mut close = Box::pin(mq.close());
+    assert!(poll!(&mut close).is_pending());
+    assert_eq!(mq.health().await.status, HealthStatus::Degraded);
+
+    drop(close);
+    let health = mq.health().await;
+    assert_eq!(health.status, HealthStatus::Down);
+    assert!(health.to_string().contains("`close` was cancelled"), "{health}");
+    mq.send_to_queue(&queue, "the connections are still open").await.unwrap();
+
+    mq.close().await.unwrap();
+    let health = mq.health().await;
+    assert!(health.to_string().ends_with("is down: closed"), "{health}");
 }

@@ -14,7 +14,10 @@ use std::{
     time::Duration,
 };
 
-use acemq::{Client, ErrorKind, HandlerError, Message, Queue, StopAsked, testing::MemoryBroker};
+use acemq::{
+    Client, ConnectionState, ErrorKind, HandlerError, Message, Queue, StopAsked,
+    testing::MemoryBroker,
+};
 use futures_util::FutureExt as _;
 use testkit::{Signal, eventually};
 use tokio::{
@@ -204,6 +207,47 @@ async fn run_until_signal_ends_when_all_clients_close() {
         assert!(!running.is_finished(), "it serves the other one");
         other.close().await.unwrap();
         timeout(SOON, running).await.unwrap().unwrap().unwrap();
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_until_signal_finishes_close_that_handler_awaited() {
+    apart(async {
+        let broker = MemoryBroker::new();
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+        mq.send_to_queue("orders", "o-1").await.unwrap();
+        let close = async |mq: Client, _: Message<String>| mq.close().await;
+        let _consumer = mq.consumer("orders").with_state(mq.clone()).start(close).await.unwrap();
+        let error = timeout(SOON, mq.run_until_signal()).await.unwrap().unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");
+        assert_eq!(mq.consuming().current(), ConnectionState::Closed);
+        assert_eq!(broker.queue("orders").unwrap().len(), 1);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn spawned_close_drains_handlers_before_servers_stop() {
+    apart(async {
+        let mq = client().await;
+        mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+        mq.send_to_queue("orders", "o-1").await.unwrap();
+        let close = async |mq: Client, _: Message<String>| {
+            tokio::spawn(async move { mq.close().await });
+            sleep(Duration::from_secs(15)).await;
+            Ok::<_, HandlerError>(())
+        };
+        let consumer = mq.consumer("orders").with_state(mq.clone()).start(close).await.unwrap();
+        let connection = mq.consuming();
+        let running = mq.run_until_signal().serving(|stop| async move {
+            stop.await;
+            assert_eq!(connection.current(), ConnectionState::Closed);
+            Ok::<_, io::Error>(())
+        });
+        timeout(SOON, running).await.unwrap().unwrap();
+        assert_eq!(consumer.counters().acknowledged, 1);
     })
     .await;
 }

@@ -142,6 +142,27 @@ async fn component_gauge_neither_connects_nor_outlives_a_client() {
     assert_eq!(counts(), [0.0, 0.0]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn component_gauge_counts_dropped_close_but_not_long_drain() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).drain_timeout(10 * MINUTE).await.unwrap();
+    mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+    let close = async |mq: Client, _: Message<u32>| mq.close().await;
+    let _consumer = mq.consumer("orders").with_state(mq.clone()).start(close).await.unwrap();
+    let count = |status| metrics.value("components", &["acemq (consuming)", status]);
+    let counts = || ["up", "degraded", "down"].map(count);
+    sleep(MINUTE).await;
+    mq.send_to_queue("orders", &1).await.unwrap();
+    sleep(9 * MINUTE).await;
+    assert_eq!(counts(), [0.0; 3]);
+    sleep(2 * MINUTE).await;
+    assert_eq!(counts(), [0.0, 0.0, 1.0]);
+
+    mq.close().await.unwrap_err();
+    sleep(SECOND).await;
+    assert_eq!(counts(), [0.0; 3]);
+}
+
 // promise: HE-14
 #[tokio::test(start_paused = true)]
 #[ignore = "needs promtool"]
