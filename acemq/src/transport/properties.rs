@@ -139,8 +139,9 @@ impl Properties {
     }
 
     /// Makes this a reply to `request` for callers that match by the `correlation-id` property.
+    /// A caller that sends none expects its `message-id` there.
     pub(crate) fn correlate_with(&mut self, request: &Self) {
-        self.correlation_id.clone_from(&request.correlation_id);
+        self.correlation_id = request.correlation_id().or(request.message_id()).map(str::to_owned);
         self.binary_correlation_id.clone_from(&request.binary_correlation_id);
     }
 }

@@ -66,6 +66,8 @@ on_every_broker! {
         for reply in [works, fails] {
             assert_eq!((&*reply.exchange, &*reply.routing_key), ("", &*replies));
             assert!(reply.headers["x-acemq-correlation"].contains("the-business"));
+            // The request has a `message-id`, but no `correlation-id` property.
+            assert_eq!(reply.properties["correlation-id"], "the-request");
             assert!(reply.headers["x-acemq-causation"].contains("the-request"));
             assert!(reply.headers["x-acemq-type"].contains("reply"));
             assert!(!reply.headers["x-acemq-id"].contains("the-request"));
