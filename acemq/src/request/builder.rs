@@ -29,7 +29,7 @@ impl Client {
     /// zero timeout, [`ErrorKind::Closed`] on a closed client, or a connection error.
     ///
     /// # Cancellation
-    /// Dropping the future leaves nothing running.
+    /// If the future is dropped, its reply queue is removed in the background.
     pub fn requester(&self) -> RequesterBuilder {
         RequesterBuilder {
             client: self.clone(),

@@ -18,6 +18,7 @@ use std::{
 };
 
 use tokio::{sync::watch, time::Instant};
+use tracing::Instrument as _;
 
 use super::{RequesterCounters, pending::PendingRequests};
 use crate::{
@@ -190,7 +191,7 @@ impl Replies {
     }
 
     /// Declares the reply queue and subscribes, or starts direct reply-to.
-    pub(super) async fn subscribe(&self) -> Result<ReplySource> {
+    pub(super) async fn subscribe(self: &Arc<Self>) -> Result<ReplySource> {
         let source = if self.direct {
             let link = self.client.publishing_link().await?;
             ReplySource::Direct(link.direct_replies().await?)
@@ -202,10 +203,20 @@ impl Replies {
         Ok(source)
     }
 
-    async fn subscribe_to_queue(&self) -> Result<Box<dyn ConsumeChannel>> {
+    /// The broker auto-deletes only a queue that has had a consumer. So once the declaration has
+    /// begun, a task completes the subscription even if the caller is cancelled.
+    async fn subscribe_to_queue(self: &Arc<Self>) -> Result<Box<dyn ConsumeChannel>> {
         let link = self.client.consuming_link().await?;
+        let replies = Arc::clone(self);
+        let task = async move { replies.declare_and_subscribe(&*link).await };
+        tokio::spawn(task.in_current_span()).await.map_err(|cause| {
+            Error::new(ErrorKind::Lost, format!("cannot subscribe to the reply queue: {cause}"))
+        })?
+    }
+
+    async fn declare_and_subscribe(&self, link: &dyn Link) -> Result<Box<dyn ConsumeChannel>> {
         let mut name = self.queue();
-        match declare(&*link, &name).await {
+        match declare(link, &name).await {
             Err(error) if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Refused) => {
                 // The broker still holds the queue for the old connection, so replies to it are
                 // lost.
@@ -213,7 +224,7 @@ impl Replies {
                 name = new_name();
                 *self.name.lock() = Arc::clone(&name);
                 self.pending.abandon();
-                declare(&*link, &name).await?;
+                declare(link, &name).await?;
             }
             declared => declared?,
         }
@@ -223,10 +234,19 @@ impl Replies {
             exclusive: false,
             arguments: Headers::new(),
         };
-        link.subscribe(subscription).await
+        let subscribed = link.subscribe(subscription).await;
+        // A recovering requester tries again, and its queue collects the replies meanwhile.
+        let is_starting = self.losses() == 0;
+        if subscribed.is_err()
+            && is_starting
+            && let Err(error) = link.delete_queue(&name).await
+        {
+            tracing::debug!(queue = %name, %error, "cannot delete the unused reply queue");
+        }
+        subscribed
     }
 
-    async fn run(&self, first: ReplySource) {
+    async fn run(self: &Arc<Self>, first: ReplySource) {
         let mut next = Some(first);
         loop {
             let mut source = match next.take() {
@@ -251,7 +271,7 @@ impl Replies {
         }
     }
 
-    async fn resubscribe(&self) -> ReplySource {
+    async fn resubscribe(self: &Arc<Self>) -> ReplySource {
         let _recovering = self.client.recovering();
         let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {

@@ -146,3 +146,53 @@ async fn client_close_ignores_requester_dropped_early() {
     mq.close().await.unwrap();
     assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
 }
+
+mod slow {
+    use std::{future::poll_fn, task::Poll};
+
+    use testkit::{BrokerVersion, VirtualHost};
+
+    use super::*;
+
+    async fn assert_reply_queues_disappear(host: &VirtualHost) {
+        eventually("no reply queue is left", SOON, async || {
+            !host.ctl(&["list_queues", "name"]).await.contains("acemq-reply-")
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn cancelled_requester_start_leaves_no_queue() {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        let mq = acemq::connect(host.url()).await.unwrap();
+        // Cancels a start at each of its waits, until one finishes.
+        for mut polls in 1.. {
+            let mut start = mq.requester().into_future();
+            let started = poll_fn(|context| {
+                if polls == 0 {
+                    return Poll::Ready(None);
+                }
+                polls -= 1;
+                start.as_mut().poll(context).map(Some)
+            });
+            if let Some(requester) = started.await {
+                requester.unwrap().close().await.unwrap();
+                break;
+            }
+        }
+        assert_reply_queues_disappear(&host).await;
+        mq.close().await.unwrap();
+    }
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn refused_requester_start_leaves_no_queue() {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        host.ctl(&["set_permissions", "guest", ".*", ".*", "^$"]).await;
+        let mq = acemq::connect(host.url()).await.unwrap();
+        assert_eq!(mq.requester().await.unwrap_err().kind(), ErrorKind::Refused);
+        assert_reply_queues_disappear(&host).await;
+        mq.close().await.unwrap();
+    }
+}
