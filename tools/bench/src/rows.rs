@@ -26,6 +26,7 @@ mod saga;
 mod saga_commits;
 mod scheduler;
 mod sharing;
+mod slow_partitions;
 mod timer;
 mod transactional;
 
@@ -43,6 +44,7 @@ pub(crate) fn all() -> Vec<Row> {
         redelivered::rows(),
         ordered::rows(),
         partitions::rows(),
+        slow_partitions::rows(),
         retry::rows(),
         request::rows(),
         pipeline::rows(),
