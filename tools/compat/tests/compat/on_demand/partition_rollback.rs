@@ -3,7 +3,7 @@
 use std::{env, path::PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use testkit::{BrokerVersion, Signal, VirtualHost};
+use testkit::{BrokerVersion, Node, Signal, VirtualHost};
 
 use crate::{fleet::Fleet, slow_jobs};
 
@@ -31,6 +31,8 @@ async fn rolling_upgrade_and_rollback_handle_each_message_once_in_order() -> Res
 #[ignore = "needs the previous release; run scripts/check-rollback"]
 async fn slow_jobs_spread_in_order_beside_the_previous_release() -> Result<()> {
     let previous = previous()?;
+    // Waiting for its start blocks the thread that the scenarios share.
+    Node::managed(BrokerVersion::V4).await;
     tokio::try_join!(
         slow_jobs::burst(&previous),
         slow_jobs::deploy_with_overlap(&previous),
