@@ -15,6 +15,8 @@ use crate::shared::{missing, variable};
 /// Generous, for a machine whose cores are all compiling.
 const START: Duration = Duration::from_secs(120);
 
+const MARIADBD: &str = "/usr/sbin/mariadbd";
+
 /// The same user and database as on the shared MariaDB.
 const SETUP: &str = "CREATE DATABASE acemq_test;
 CREATE USER acemq_test IDENTIFIED BY 'acemq_test';
@@ -69,6 +71,22 @@ impl OwnMySql {
         root().map(|root| Self::run(&root, true))
     }
 
+    /// Starts the system's MariaDB instead of MySQL. Blocks for a few seconds.
+    ///
+    /// # Panics
+    ///
+    /// When it does not start, or is not installed.
+    pub fn start_mariadb() -> Self {
+        if !Path::new(MARIADBD).is_file() {
+            missing("an installed MariaDB", "install the package mariadb-server");
+        }
+        let process = Process::new();
+        let data = process.home().join("data");
+        let mut install = on_data(Path::new("mariadb-install-db"), &data);
+        succeed(install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]));
+        Self::serve(process, on_data(Path::new(MARIADBD), &data))
+    }
+
     /// The database `acemq_test`, as the user of that name.
     pub fn url(&self) -> String {
         format!("mysql://acemq_test:acemq_test@127.0.0.1:{}/acemq_test", self.port.number())
@@ -80,17 +98,13 @@ impl OwnMySql {
     }
 
     fn run(root: &Path, is_durable: bool) -> Self {
-        let (mut process, port) = (Process::new(), Port::lease());
+        let process = Process::new();
         let home = process.home().to_owned();
         succeed(Command::new("cp").arg("-R").arg(initial_data(root)).arg(home.join("data")));
-        fs::write(home.join("setup.sql"), SETUP).expect("write the setup of MySQL");
         let mut command = mysqld(root, &home.join("data"));
         // Oracle's default, which conda-forge's build changes.
         command.args(["--character-set-server=utf8mb4", "--collation-server=utf8mb4_0900_ai_ci"]);
-        command.args(["--bind-address=127.0.0.1", "--mysqlx=OFF"]);
-        command.arg(format!("--port={}", port.number()));
-        command.arg(format!("--socket={}/socket", home.display()));
-        command.arg(format!("--init-file={}/setup.sql", home.display()));
+        command.arg("--mysqlx=OFF");
         if !is_durable {
             // The data need not survive the machine.
             command.args(["--sync-binlog=0", "--innodb-flush-method=nosync"]);
@@ -98,6 +112,18 @@ impl OwnMySql {
             // As on MariaDB: a test fills a packet.
             command.arg("--max-allowed-packet=16M");
         }
+        Self::serve(process, command)
+    }
+
+    /// Runs the server on a free port, and waits for its setup.
+    fn serve(mut process: Process, mut command: Command) -> Self {
+        let port = Port::lease();
+        let home = process.home();
+        fs::write(home.join("setup.sql"), SETUP).expect("write the setup of MySQL");
+        command.arg("--bind-address=127.0.0.1");
+        command.arg(format!("--port={}", port.number()));
+        command.arg(format!("--socket={}/socket", home.display()));
+        command.arg(format!("--init-file={}/setup.sql", home.display()));
         process.start(&mut command);
         let end = Instant::now() + START;
         // It listens early, but sends its handshake only after the setup.
@@ -135,7 +161,11 @@ fn initial_data(root: &Path) -> PathBuf {
 }
 
 fn mysqld(root: &Path, data: &Path) -> Command {
-    let mut command = server_command(root.join("bin/mysqld"));
+    on_data(&root.join("bin/mysqld"), data)
+}
+
+fn on_data(program: &Path, data: &Path) -> Command {
+    let mut command = server_command(program);
     command.arg("--no-defaults").arg(format!("--datadir={}", data.display()));
     // At startup it deletes the temporary tables in this folder, even those of another server.
     command.arg(format!("--tmpdir={}", data.parent().expect("a folder").display()));

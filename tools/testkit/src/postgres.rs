@@ -61,6 +61,26 @@ impl OwnPostgres {
         format!("postgres://acemq_test@127.0.0.1:{}/postgres", self.port.number())
     }
 
+    /// Creates a second superuser, whose password the server checks, and returns its URL. It
+    /// restarts the server.
+    ///
+    /// # Panics
+    ///
+    /// When the user exists, or the server does not start.
+    pub async fn add_user(&mut self, name: &str, password: &str) -> String {
+        let path = self.data().join("pg_hba.conf");
+        let rules = std::fs::read_to_string(&path).expect("read pg_hba.conf");
+        // Unlike SCRAM, this method is quick in a debug build of the client.
+        let rules = format!("host all {name} 127.0.0.1/32 password\n{rules}");
+        std::fs::write(path, rules).expect("write pg_hba.conf");
+        self.restart().await;
+        let mut connection = PgConnection::connect(&self.url()).await.expect("connect");
+        let create = format!("CREATE USER {name} SUPERUSER PASSWORD '{password}'");
+        let create = sqlx::raw_sql(sqlx::AssertSqlSafe(create));
+        create.execute(&mut connection).await.expect("create a user");
+        self.url().replace("acemq_test@", &format!("{name}:{password}@"))
+    }
+
     /// Shuts the server down and closes its sessions, keeping its data and port.
     ///
     /// # Panics
