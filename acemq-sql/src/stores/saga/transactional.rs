@@ -12,6 +12,8 @@ use crate::{
     transaction::{life_cycle, owned::OwnedTransaction as _, source::TransactionSource},
 };
 
+const PRIVILEGES: &str = "SELECT and UPDATE";
+
 impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalSagaStore for SqlSagaStore<DB, D> {
     type Transaction = D::Transaction;
     type Hold = D::Hold;
@@ -79,37 +81,57 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
         write: &SagaWrite,
         context: &(dyn Fn() -> String + Sync),
     ) -> Result<bool, CommitError> {
-        let rolled_back = CommitError::RolledBack;
-        let refused =
-            |cause| rolled_back(failed_in_transaction("SELECT and UPDATE", context)(cause));
-        let mut refusal = None;
-        if connection.depth() > 0
-            && let Some(statement) = self.guarded_write(claim, write)
-        {
-            match connection.link().run(statement).await {
-                Ok(1) => return Ok(true),
-                unwritten => refusal = unwritten.err(),
-            }
+        let guarded = self.write_guarded(connection, claim, write).await;
+        if matches!(guarded, Ok(true)) {
+            return Ok(true);
         }
         // The check fails if any error has aborted the transaction on PostgreSQL. It also follows a
         // refusal, because nothing is rolled back if the step has committed.
-        match (connection.before_commit().await, refusal) {
-            (Ok(false), _) => {
-                return Err(CommitError::Unknown(life_cycle::already_ended(context(), "step")));
-            }
-            (_, Some(cause)) => return Err(refused(cause)),
-            (Err(cause), None) => return Err(rolled_back(failed(context)(cause))),
-            (Ok(true), None) => {}
+        let is_open = connection.before_commit().await;
+        if matches!(is_open, Ok(false)) {
+            return Err(CommitError::Unknown(life_cycle::already_ended(context(), "step")));
         }
-        let prepared = self.table.sql_on(&mut connection.link()).await.map_err(rolled_back)?;
-        prepared.check::<DB>(claim.key(), &write.state).map_err(rolled_back)?;
-        let statement = write_statement(&prepared, claim, write);
-        let statement = self.table.plan(statement, Planned::Uncached);
-        Ok(connection.link().run(statement).await.map_err(refused)? == 1)
+        guarded
+            .map_err(failed_in_transaction(PRIVILEGES, context))
+            .map_err(CommitError::RolledBack)?;
+        is_open.map_err(failed(context)).map_err(CommitError::RolledBack)?;
+        self.write_unguarded(connection, claim, write, context)
+            .await
+            .map_err(CommitError::RolledBack)
     }
 
-    /// A write that changes nothing outside the step's transaction, and so needs no check before it.
-    fn guarded_write(&self, claim: &SagaClaim, write: &SagaWrite) -> Option<Statement> {
+    /// Tries the write that needs no check before it. Returns whether it was applied.
+    async fn write_guarded(
+        &self,
+        connection: &mut D::Owned,
+        claim: &SagaClaim,
+        write: &SagaWrite,
+    ) -> sqlx::Result<bool> {
+        if connection.depth() == 0 {
+            return Ok(false);
+        }
+        let Some(statement) = self.guarded_statement(claim, write) else { return Ok(false) };
+        Ok(connection.link().run(statement).await? == 1)
+    }
+
+    /// Writes in a transaction that is known to be open. Returns `false` if the claim is lost.
+    async fn write_unguarded(
+        &self,
+        connection: &mut D::Owned,
+        claim: &SagaClaim,
+        write: &SagaWrite,
+        context: &(dyn Fn() -> String + Sync),
+    ) -> Result<bool> {
+        let prepared = self.table.sql_on(&mut connection.link()).await?;
+        prepared.check::<DB>(claim.key(), &write.state)?;
+        let statement = write_statement(&prepared, claim, write);
+        let statement = self.table.plan(statement, Planned::Uncached);
+        let written = connection.link().run(statement).await;
+        Ok(written.map_err(failed_in_transaction(PRIVILEGES, context))? == 1)
+    }
+
+    /// A write that changes nothing outside the step's transaction.
+    fn guarded_statement(&self, claim: &SagaClaim, write: &SagaWrite) -> Option<Statement> {
         let prepared = self.table.cached_sql()?;
         let sql = Arc::clone(prepared.sql.write_in_step.as_ref()?);
         prepared.check::<DB>(claim.key(), &write.state).ok()?;
