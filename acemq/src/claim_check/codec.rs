@@ -153,7 +153,7 @@ impl<C, S: ClaimCheckStore> ClaimCheck<C, S> {
     async fn check_in(&self, payload: Bytes) -> Result<Bytes> {
         let action = "put a payload into the claim-check store";
         let put = || self.store.put(payload.clone());
-        let key = with_retries(action, self.timeout, put).await?;
+        let key = with_retries(action, self.timeout, put).await.map_err(Error::in_codec_store)?;
         if !key::is_key(&key) {
             return Err(Error::new(
                 ErrorKind::Encode,

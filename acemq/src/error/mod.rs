@@ -145,6 +145,7 @@ struct Details {
     is_mismatch: bool,
     /// Overrides a kind that is usually permanent.
     is_transient: bool,
+    is_from_codec_store: bool,
     conflict: Option<Conflict>,
     cause: Option<Arc<dyn std::error::Error + Send + Sync>>,
     /// Whether the message quotes the cause.
@@ -170,6 +171,7 @@ impl Error {
             queue_is_down: false,
             is_mismatch: false,
             is_transient: false,
+            is_from_codec_store: false,
             conflict: None,
             cause: None,
             quotes_cause: false,
@@ -282,6 +284,26 @@ impl Error {
     pub(crate) fn transient(mut self) -> Self {
         self.0.is_transient = true;
         self
+    }
+
+    /// Whether this error of a store says that its server denies access to it, as after a rotated
+    /// password, a revoked grant or a renamed table. An operator can fix that without a restart.
+    pub(crate) fn denies_access(&self) -> bool {
+        matches!(
+            self.0.kind,
+            ErrorKind::Authentication | ErrorKind::NotFound | ErrorKind::Refused | ErrorKind::Tls
+        )
+    }
+
+    /// Marks the failed write of a claim-check store or schema registry.
+    pub(crate) fn in_codec_store(mut self) -> Self {
+        self.0.is_from_codec_store = true;
+        self
+    }
+
+    /// Whether a codec failed because its store is unavailable, and not because of the payload.
+    pub(crate) fn is_codec_outage(&self) -> bool {
+        self.is_transient() || (self.0.is_from_codec_store && self.denies_access())
     }
 
     pub(crate) fn with_conflict(mut self, conflict: Conflict) -> Self {

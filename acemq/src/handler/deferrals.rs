@@ -19,8 +19,8 @@ const OVERDUE: Duration = Duration::from_secs(30);
 const RECENT: Duration = Duration::from_secs(30);
 const CAPACITY: usize = 1_000;
 
-const CAUSES: &str = "check for a frozen or crashed consumer that holds the key, for locked rows \
-                      and for an exhausted connection pool";
+const CAUSES: &str = "check for a frozen or crashed consumer that holds the key, for locked rows, \
+                      for an exhausted connection pool and for a missing table or grant";
 
 #[derive(Default)]
 pub(super) struct Deferrals {

@@ -20,7 +20,7 @@ use crate::{
     error::{ErrorKind, Result},
     idempotency::{Claim, IdempotencyStore, Lease, SharedIdempotencyStore, TypedClaim, TypedKey},
     runtime::{
-        renew_periodically,
+        Backoff, renew_periodically,
         store_call::{self, bounded},
     },
     util::sync::Mutex,
@@ -129,14 +129,17 @@ impl Deduplicator {
     pub(super) async fn keep_renewing(&self, lease: &Lease) {
         let Some(length) = self.store.lease().filter(|length| !length.is_zero()) else { return };
         let renew = || async {
-            match bounded(|| self.store.renew(lease)).await {
-                Ok(true) => {}
-                Ok(false) => return ControlFlow::Break(()),
-                Err(error) => {
-                    tracing::warn!(key = lease.key(), %error, "failed to renew the idempotency claim");
+            let mut backoff = Backoff::for_renewal(length);
+            loop {
+                match bounded(|| self.store.renew(lease)).await {
+                    Ok(true) => return ControlFlow::Continue(()),
+                    Ok(false) => return ControlFlow::Break(()),
+                    Err(error) => {
+                        tracing::warn!(key = lease.key(), %error, "failed to renew the idempotency claim");
+                    }
                 }
+                backoff.pause().await;
             }
-            ControlFlow::Continue(())
         };
         renew_periodically(length, renew).await;
         tracing::warn!(

@@ -69,10 +69,11 @@ pub(crate) use self::{
     message::{OnAccept, Received, stream_offset},
     middleware::Middleware,
     on_failure::AfterFailure,
+    pacing::COMMIT,
     plain::{Invoke, PlainStages},
     sharing::InTurn,
     stages::{KeyError, MakeOrderKey, Processor, TypedProcessor, handle},
-    store_outage::{HAND_OVER_AFTER, Outage},
+    store_outage::{HAND_OVER_AFTER, Outage, wait_for_store},
     transactional::TransactionalStages,
-    verdict::{REJECTED, Verdict},
+    verdict::{OutputDelayed, REJECTED, Verdict},
 };

@@ -13,8 +13,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Longer than any backoff. The consumer may never see a success, if another gets the message.
 const REPORTED_FOR: Duration = Duration::from_secs(90);
 
-/// The target under which commits of unknown outcome are paced. No queue has this name.
-pub(super) const COMMIT: &str = "";
+/// The target under which failures are paced that a commit ends. No queue has this name.
+pub(crate) const COMMIT: &str = "";
 
 /// One consumer's consecutive failures, by target queue.
 #[derive(Debug, Default)]

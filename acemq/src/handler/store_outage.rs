@@ -19,7 +19,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(5);
 pub(crate) const HAND_OVER_AFTER: Duration = Duration::from_secs(10);
 
 /// Calls the store until it succeeds, the consumer closes or the broker takes the delivery back.
-pub(super) async fn wait_for_store<T, F: Future<Output = Result<T>>>(
+pub(crate) async fn wait_for_store<T, F: Future<Output = Result<T>>>(
     job: &Job<'_>,
     call: impl Fn() -> F,
 ) -> Result<T, Verdict> {

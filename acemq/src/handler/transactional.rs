@@ -279,9 +279,13 @@ async fn commit<S: TransactionalStore>(
         }
         Ok(Err(CommitError::RolledBack(error))) => {
             let reason = format!("its transaction was not committed: {}", chain(&error));
-            return match error.is_transient() {
-                true => Cause::of(store, &error).verdict(reason, None),
-                false => Ok(Verdict::Rejected(reason)),
+            return if error.is_transient() {
+                Cause::of(store, &error).verdict(reason, None)
+            } else if error.denies_access() {
+                // If the store is at fault, the claim of the rerun waits for it.
+                Cause::Conflict.verdict(reason, None)
+            } else {
+                Ok(Verdict::Rejected(reason))
             };
         }
         // The connection was lost. The claim of the rerun finds out whether it had committed.

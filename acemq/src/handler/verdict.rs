@@ -1,8 +1,11 @@
 //! The result of an attempt.
 
-use std::time::Duration;
+use std::{error::Error as StdError, fmt, time::Duration};
 
-use crate::{error::HandlerError, idempotency::Collision};
+use crate::{
+    error::{Error, HandlerError},
+    idempotency::Collision,
+};
 
 /// The prefix of the reason when a handler rejects a message.
 pub(crate) const REJECTED: &str = "the handler rejected it: ";
@@ -82,10 +85,32 @@ impl From<Collision> for Verdict {
     }
 }
 
+/// The error of a handler whose output could not be encoded, because the codec's store is
+/// unavailable. It becomes [`Verdict::ForwardFailed`].
+#[derive(Debug)]
+pub(crate) struct OutputDelayed {
+    pub(crate) target: String,
+    pub(crate) cause: Error,
+}
+
+impl fmt::Display for OutputDelayed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("it was handled, but its output could not be encoded")
+    }
+}
+
+impl StdError for OutputDelayed {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        Some(&self.cause)
+    }
+}
+
 impl From<HandlerError> for Verdict {
     fn from(error: HandlerError) -> Self {
         if error.is_fatal() {
             Self::Rejected(format!("{REJECTED}{error}"))
+        } else if let Some(OutputDelayed { target, .. }) = error.cause().downcast_ref() {
+            Self::ForwardFailed { target: target.clone(), reason: error.to_string() }
         } else {
             Self::Failed(error.to_string(), error.retry_after)
         }

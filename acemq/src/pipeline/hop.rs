@@ -13,7 +13,7 @@ use crate::{
     consume::ConsumerBuilder,
     envelope::Envelope,
     error::{Error, HandlerError},
-    handler::{Ack, Received, copies::is_dropped},
+    handler::{Ack, COMMIT, OutputDelayed, Received, copies::is_dropped},
     outbox::OutboxRecord,
     publish::Publisher,
     telemetry::RunOutcome,
@@ -167,7 +167,16 @@ impl<R> Hop<R> {
             end_run(RunOutcome::EndedEarly);
             return Ok(None);
         };
-        let content = content.await.map_err(failure)?;
+        let content = content.await.map_err(|cause| {
+            if !cause.is_codec_outage() {
+                return HandlerError::fatal(cause);
+            }
+            let target = match via {
+                Via::Broker => next.to_string(),
+                Via::Outbox => COMMIT.to_owned(),
+            };
+            OutputDelayed { target, cause }.into()
+        })?;
         let mut envelope = received.envelope.clone();
         envelope.attempt = 1;
         // A replayed message can still carry its dead-letter reason.

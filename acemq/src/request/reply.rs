@@ -20,7 +20,7 @@ use crate::{
     handler::{
         Invoke, Job, Message, REJECTED, Received, Verdict,
         copies::{MAX_REASON, put_reason},
-        invoke,
+        invoke, wait_for_store,
     },
     retry::RetryPolicy,
     runtime::Backoff,
@@ -91,6 +91,40 @@ pub(super) struct Replying<F, D> {
 }
 
 impl<F, D> Replying<F, D> {
+    fn expire(&self, job: &Job<'_>, request: &Received) -> Verdict {
+        self.counters.expired.fetch_add(1, Ordering::Relaxed);
+        tracing::debug!(
+            queue = %job.cx.queue, message_id = request.envelope.id(),
+            "skipping a request whose caller has timed out"
+        );
+        Verdict::Expired
+    }
+
+    /// Encodes the reply. It waits out an outage of a claim-check store or schema registry, for as
+    /// long as the caller waits.
+    async fn encode<R: Sync>(
+        &self,
+        job: &Job<'_>,
+        request: &Received,
+        payload: &R,
+    ) -> Result<Result<Bytes>, Verdict>
+    where
+        D: Encode<R>,
+    {
+        let call = || async {
+            match self.codec.encode(payload).await {
+                Err(error) if error.is_codec_outage() && !is_abandoned(request) => Err(error),
+                encoded => Ok(encoded),
+            }
+        };
+        // The first call is not a wait, however long a large reply takes to upload.
+        match call().await {
+            Ok(encoded) => Ok(encoded),
+            // Boxed, so that healthy requests do not carry room for it.
+            Err(_) => Box::pin(wait_for_store(job, call)).await,
+        }
+    }
+
     /// Sends the reply, and retries until it is confirmed and routed.
     async fn send(&self, job: &Job<'_>, mut reply: Arc<Outgoing>) -> Verdict {
         // Counted first, because the requester may read the counters as soon as it has the reply.
@@ -148,12 +182,7 @@ where
             return Verdict::Rejected(text);
         }
         if is_abandoned(&received) {
-            self.counters.expired.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(
-                queue = %job.cx.queue, message_id = received.envelope.id(),
-                "skipping a request whose caller has timed out"
-            );
-            return Verdict::Expired;
+            return self.expire(job, &received);
         }
         let handler = Arc::clone(&self.handler);
         let payload = match invoke(job, &received, async move { handler(message).await }).await {
@@ -161,7 +190,11 @@ where
             Ok(Err(error)) => return error.into(),
             Err(verdict) => return verdict,
         };
-        let body = self.codec.encode(&payload).await;
+        let body = match self.encode(job, &received, &payload).await {
+            Ok(Err(error)) if error.is_codec_outage() => return self.expire(job, &received),
+            Ok(body) => body,
+            Err(verdict) => return verdict,
+        };
         let content =
             body.and_then(|body| self.encryption.apply(&received, self.codec.content_type(), body));
         let (content_type, body) = match content {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::util::clock::CENTURY;
+
 /// Delays that double up to a limit. Jitter keeps clients that failed together from retrying
 /// together.
 #[derive(Debug)]
@@ -19,6 +21,13 @@ impl Backoff {
     /// Like [`new`](Self::new), but the first delay is zero.
     pub(crate) fn at_once(first: Duration, max: Duration) -> Self {
         Self { next: Duration::ZERO, first, max }
+    }
+
+    /// For the retries of a failed renewal. At least twenty fit into the rest of the lease, so that
+    /// it survives a store that fails only some calls.
+    pub(crate) fn for_renewal(lease: Duration) -> Self {
+        let max = (lease / 30).clamp(Duration::from_millis(1), CENTURY);
+        Self::new(max / 4, max)
     }
 
     pub(crate) async fn pause(&mut self) {

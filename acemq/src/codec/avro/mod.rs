@@ -323,7 +323,7 @@ impl Avro {
             let name = self.definition.name();
             let action = format!("register Avro schema {name}");
             let call = || registry.register(name, &SchemaFormat::Avro, text);
-            with_retries(&action, REGISTRY_TIMEOUT, call).await
+            with_retries(&action, REGISTRY_TIMEOUT, call).await.map_err(Error::in_codec_store)
         };
         let id = id.get_or_try_init(register).await?;
         body.extend(frame::of_schema(id.get()));
