@@ -34,6 +34,8 @@ mod request;
 mod saga;
 mod scheduler;
 mod slow;
+#[cfg(feature = "avro")]
+mod store_faults;
 mod stream;
 mod subscribe;
 #[path = "../support/mod.rs"]

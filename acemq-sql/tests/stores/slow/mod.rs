@@ -9,3 +9,5 @@
 mod clients;
 #[cfg(all(feature = "conformance", feature = "deadpool-postgres-0_15"))]
 mod drivers;
+#[cfg(all(feature = "_mysql", feature = "_postgres"))]
+mod rotation;

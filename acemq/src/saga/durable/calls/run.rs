@@ -103,7 +103,7 @@ impl<S: SagaStore> Run<S> {
             drop(active);
             let poll = async {
                 changes.wait(interval).await;
-                budget.retry("load a saga", || engine.store.find(key)).await
+                budget.retry(&engine.store_waits, "load a saga", || engine.store.find(key)).await
             };
             let Some(found) = self.stop.run_until_cancelled(poll).await else {
                 tracing::info!(key, "saga run dropped; leaving the instance to the workers");
@@ -127,7 +127,7 @@ impl<S: SagaStore> Run<S> {
             if !stored.is_held && stored.due_at.is_some_and(|due| due <= stored.read_at) {
                 let lease = definition.settings.lease;
                 let claim = || engine.claims.acquire(engine.store.claim(key, &stored.steps, lease));
-                let acquired = budget.retry("claim a saga", claim).await;
+                let acquired = budget.retry(&engine.store_waits, "claim a saga", claim).await;
                 claimed = acquired.map_err(|error| with_recovery_hint(key, error))?.pop();
             }
         }

@@ -2,10 +2,7 @@
 
 use std::{
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -29,6 +26,8 @@ use crate::{
 
 /// The number of times in a row that a write may fail while the store answers other calls.
 const MAX_REJECTIONS: u32 = 20;
+/// The same for an error that is not transient. It is lower, because the instance keeps its slot.
+const MAX_PERMANENT_REJECTIONS: u32 = 8;
 /// Bounds the renewals before an attempt, for a store whose every response is late.
 const MAX_REFRESHES: u32 = 3;
 /// The delay before an instance that cannot be resumed is due again.
@@ -124,7 +123,7 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
             if self.claim.leased_at().elapsed() < self.definition.settings.renewal_interval() {
                 break;
             }
-            if !budget.retry("renew a claim", || self.renew()).await? {
+            if !budget.retry(&self.engine.store_waits, "renew a claim", || self.renew()).await? {
                 self.warn_taken_over();
                 return Ok(false);
             }
@@ -184,6 +183,7 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         let is_fenced = fencing == Fencing::Fenced;
         let interval = self.definition.settings.renewal_interval();
         let mut next_renewal = claim.leased_at() + first;
+        let mut backoff = Backoff::for_renewal(lease);
         loop {
             // Unfenced work must end with the lease, even if the store hangs.
             let expires_at = claim.leased_at() + lease;
@@ -194,15 +194,19 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
                 return;
             }
             let renew = bounded_as("renew a claim", || self.renew());
-            match timeout_at(capped(sent_at + interval), renew).await {
-                Ok(Ok(true)) => {}
+            let delay = match timeout_at(capped(sent_at + interval), renew).await {
+                Ok(Ok(true)) => interval,
                 Ok(Ok(false)) => return,
                 Ok(Err(error)) => {
-                    tracing::debug!(key = claim.key(), %error, "lease renewal failed")
+                    tracing::debug!(key = claim.key(), %error, "lease renewal failed");
+                    backoff.next_delay()
                 }
-                Err(_) => tracing::debug!(key = claim.key(), "lease renewal timed out"),
-            }
-            next_renewal = Instant::now() + interval;
+                Err(_) => {
+                    tracing::debug!(key = claim.key(), "lease renewal timed out");
+                    backoff.next_delay()
+                }
+            };
+            next_renewal = Instant::now() + delay;
         }
     }
 
@@ -237,7 +241,7 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         let mut has_failed = false;
         let mut rejections = 0;
-        let mut unsaved = None;
+        let mut wait = None;
         loop {
             let error = match write_once(&engine.store, claim, write).await {
                 Ok(true) => return Ok(true),
@@ -249,7 +253,7 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
                 Ok(false) => return Ok(false),
                 Err(error) => error,
             };
-            if !error.is_transient() {
+            if rejects_content(&error) || !budget.covers(&error) {
                 return Err(SaveError::Rejected(error));
             }
             if !std::mem::replace(&mut has_failed, true) {
@@ -258,15 +262,17 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
                     "cannot save the saga; keeping the claim and retrying until the store recovers"
                 );
             }
-            unsaved.get_or_insert_with(|| UnsavedGuard::new(&engine.unsaved));
-            match self.verify_write(write, RetryBudget::For(Duration::ZERO)).await {
+            wait.get_or_insert_with(|| engine.store_waits.begin(&error));
+            match self.verify_write(write, RetryBudget::NONE).await {
                 Ok(WriteStatus::Applied) => return Ok(true),
                 Ok(WriteStatus::ClaimLost) => return Ok(false),
+                // The login precedes the write. Other calls succeed on the pool's open connections.
+                Ok(WriteStatus::NotApplied) if error.kind() == ErrorKind::Authentication => {}
                 // Other calls succeed, so this is no outage: the store rejects this write.
                 Ok(WriteStatus::NotApplied) => {
-                    unsaved = None;
+                    wait = None;
                     rejections += 1;
-                    if rejections == MAX_REJECTIONS {
+                    if rejections >= max_rejections(&error) {
                         return Err(SaveError::Rejected(error));
                     }
                 }
@@ -283,10 +289,11 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
         write: &SagaWrite,
         budget: RetryBudget,
     ) -> Result<WriteStatus> {
+        let waits = &self.engine.store_waits;
         // Renew first: a renewal waits for the row lock of a write in progress; a read does not.
-        let is_held = budget.retry("renew a claim", || self.renew()).await?;
+        let is_held = budget.retry(waits, "renew a claim", || self.renew()).await?;
         let found =
-            budget.retry("load a saga", || self.engine.store.find(self.claim.key())).await?;
+            budget.retry(waits, "load a saga", || self.engine.store.find(self.claim.key())).await?;
         let has_state = found.is_some_and(|stored| stored.state == write.state);
         let keeps_claim = matches!(write.next, SagaNext::Keep(_));
         Ok(match is_held {
@@ -299,20 +306,24 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
     /// Saves the journal and releases the instance with a delay, so that it does not block others.
     /// Returns `error`.
     pub(crate) async fn postpone(&self, error: Error) -> Error {
+        self.engine.postponed.raise(format!("the store rejects an instance's progress: {error}"));
         let write = self.journal.to_write(self.next_action(), SagaNext::After(POSTPONE_DELAY));
         release_after_error(self.engine, &self.claim, &write, error).await
     }
 
     /// Like [`postpone`](Self::postpone), for an instance that needs another release. It stores
     /// the `reason`, and reports the instance in the worker's health.
-    pub(crate) async fn strand(&self, reason: &str) -> Error {
+    pub(crate) async fn strand(&self, reason: &str, budget: RetryBudget) -> Error {
         let key = self.claim.key();
         let error = Error::new(ErrorKind::Decode, format!("cannot resume saga {key}: {reason}"));
         let now = self.now();
         let delay = stranded::delay(now.duration_since(self.updated_at).unwrap_or_default());
         let mut write = self.journal.hand_over(self.cap_at_deadline(&self.journal, delay, now));
         write.state = self.journal.to_stranded_json(reason);
-        let error = release_after_error(self.engine, &self.claim, &write, error).await;
+        log_postponement(self.engine, key, &error);
+        if let Err(unsaved) = self.write_with_retries(&write, budget).await {
+            log_failed_release(key, &unsaved.into_error());
+        }
         // After the write, so that a concurrent recheck finds the mark.
         self.engine.unreadable.insert(key, &error);
         error
@@ -335,6 +346,15 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
     }
 }
 
+/// Whether the store has refused what the write contains, so that no retry can succeed.
+pub(super) fn rejects_content(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::Conflict)
+}
+
+fn max_rejections(error: &Error) -> u32 {
+    if error.is_transient() { MAX_REJECTIONS } else { MAX_PERMANENT_REJECTIONS }
+}
+
 async fn write_once<S: SagaStore>(store: &S, claim: &HeldClaim, write: &SagaWrite) -> Result<bool> {
     claim.record_sent(write);
     let send = || claim.call(|claim| async move { store.write(&claim, write).await });
@@ -348,17 +368,22 @@ async fn release_after_error<S: SagaStore>(
     write: &SagaWrite,
     error: Error,
 ) -> Error {
-    tracing::error!(
-        saga = %engine.saga, id = key::id_or_key(&engine.saga, claim.key()), %error,
-        "cannot resume the saga; leaving it unchanged and retrying within {POSTPONE_DELAY:?}"
-    );
+    log_postponement(engine, claim.key(), &error);
     if let Err(error) = write_once(&engine.store, claim, write).await {
-        tracing::debug!(
-            key = claim.key(), %error,
-            "failed to release the saga; its lease will expire"
-        );
+        log_failed_release(claim.key(), &error);
     }
     error
+}
+
+fn log_postponement<S>(engine: &Engine<S>, key: &str, error: &Error) {
+    tracing::error!(
+        saga = %engine.saga, id = key::id_or_key(&engine.saga, key), %error,
+        "cannot resume the saga; leaving it unchanged and retrying within {POSTPONE_DELAY:?}"
+    );
+}
+
+fn log_failed_release(key: &str, error: &Error) {
+    tracing::debug!(key, %error, "failed to release the saga; its lease will expire");
 }
 
 /// Whether the fencing token protects the effects of some work.
@@ -373,7 +398,7 @@ pub(crate) enum Fencing {
 pub(crate) enum SaveError {
     /// The outage outlasted the retry budget.
     Unavailable(Error),
-    /// The error is permanent, or only this write kept failing.
+    /// The error is not retried, or only this write kept failing.
     Rejected(Error),
 }
 
@@ -391,20 +416,4 @@ pub(crate) enum WriteStatus {
     /// The claim is still held, so the write can be retried.
     NotApplied,
     ClaimLost,
-}
-
-/// Counts an instance in [`Engine::unsaved`] until dropped.
-struct UnsavedGuard<'a>(&'a AtomicUsize);
-
-impl<'a> UnsavedGuard<'a> {
-    fn new(count: &'a AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
-    }
-}
-
-impl Drop for UnsavedGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
 }

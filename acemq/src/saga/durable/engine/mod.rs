@@ -9,13 +9,17 @@ pub(super) mod retry_budget;
 pub(super) mod runner;
 pub(super) mod signal;
 pub(super) mod stopping;
+pub(super) mod store_waits;
 pub(super) mod stranded;
 mod transactional_attempt;
 mod transition;
 
-use std::sync::{Arc, atomic::AtomicUsize};
+use std::{sync::Arc, time::Duration};
 
-use self::{claims::Claims, signal::Signal, stopping::ActiveRuns, stranded::Unreadable};
+use self::{
+    claims::Claims, signal::Signal, stopping::ActiveRuns, store_waits::StoreWaits,
+    stranded::Unreadable,
+};
 use super::{
     journal::{Journal, journal_json::unreadable_state},
     steps::definition::Definition,
@@ -23,9 +27,13 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
+    runtime::RecentFault,
     transport::MemoryBroker,
     util::sync::Mutex,
 };
+
+/// Longer than a postponed instance waits. Another process may be the one that resumes it.
+const POSTPONEMENT_REPORTED_FOR: Duration = Duration::from_secs(90);
 
 pub(crate) struct Engine<S> {
     pub(crate) saga: Arc<str>,
@@ -36,8 +44,9 @@ pub(crate) struct Engine<S> {
     pub(crate) store: S,
     pub(crate) signal: Signal,
     pub(crate) claims: Arc<Claims>,
-    /// The number of instances that are retrying a save while the store is unavailable.
-    pub(crate) unsaved: AtomicUsize,
+    pub(crate) store_waits: StoreWaits,
+    /// Raised when an instance is released because the store does not take its writes.
+    pub(crate) postponed: Arc<RecentFault>,
     pub(crate) unreadable: Arc<Unreadable>,
     pub(crate) active_runs: ActiveRuns,
     /// The broker that may inject reruns in a test.
@@ -58,7 +67,8 @@ impl<S> Engine<S> {
             store,
             signal: Signal::new(),
             claims: Arc::default(),
-            unsaved: AtomicUsize::new(0),
+            store_waits: StoreWaits::default(),
+            postponed: Arc::new(RecentFault::lasting(POSTPONEMENT_REPORTED_FOR)),
             unreadable: Arc::default(),
             active_runs: ActiveRuns::default(),
             faults: Mutex::default(),

@@ -11,12 +11,12 @@ use tokio_util::sync::CancellationToken;
 use super::{
     attempt::{Attempt, AttemptOutcome},
     endings,
-    lease::{LeasedInstance, SaveError},
+    lease::{LeasedInstance, SaveError, rejects_content},
     retry_budget::RetryBudget,
     transactional_attempt::TransactionalAttempt,
     transition::{Transition, after_failure},
 };
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::saga::durable::{
     journal::{Journal, NextAction, cause::FailureCause, halt::Halt, progress::Failure},
     steps::step_fn::StepFn,
@@ -54,7 +54,7 @@ impl<S: SagaStore> Runner<'_, S> {
                  makes no call and has no undo",
                 step.name()
             );
-            return Err(self.instance.strand(&reason).await);
+            return Err(self.instance.strand(&reason, self.budget).await);
         }
         loop {
             let action = self.instance.next_action();
@@ -160,7 +160,7 @@ impl<S: SagaStore> Runner<'_, S> {
                     self.instance.journal.cancel_attempt(action);
                     self.instance.journal.record_unsaved(action, in_doubt);
                 }
-                Err(self.instance.strand(&reason).await)
+                Err(self.instance.strand(&reason, self.budget).await)
             }
             AttemptOutcome::LeaseLost => Ok(None),
             AttemptOutcome::StoreFailed(error) => Err(error),
@@ -178,8 +178,7 @@ impl<S: SagaStore> Runner<'_, S> {
             match (self.instance.save(&transition.write, self.budget).await, action) {
                 (Ok(is_saved), _) => return Ok(is_saved.then_some(transition)),
                 (Err(SaveError::Rejected(error)), Some(action))
-                    if matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::Conflict)
-                        && !action.is_compensation() =>
+                    if rejects_content(&error) && !action.is_compensation() =>
                 {
                     (action, error)
                 }

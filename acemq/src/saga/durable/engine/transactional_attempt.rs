@@ -48,6 +48,11 @@ enum RunOutcome {
     Failed(HandlerError),
     /// The database rolled it back. A rerun uses no attempt.
     Conflict(HandlerError),
+    /// The commit was denied, although the store answers other calls. If that repeats, the step is
+    /// the cause, for example by setting a role.
+    Denied(Error),
+    /// The commit failed in an outage of the store, which is over.
+    Outage,
 }
 
 impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
@@ -65,37 +70,50 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         let Attempt { instance, action, .. } = self.attempt;
         let engine = instance.engine;
         let (mut runs, mut backoff) = (1, Backoff::new(MIN_BACKOFF, MAX_BACKOFF));
-        let error = loop {
+        loop {
             let started = Instant::now();
-            let error = match self.run_once().await {
-                None => return AttemptOutcome::LeaseLost,
-                Some(RunOutcome::Ended(outcome)) => return outcome,
-                Some(RunOutcome::Failed(error)) => break error,
-                Some(RunOutcome::Conflict(error)) => error,
-            };
-            if runs == MAX_RUNS {
-                // A longer run may have conflicted with its own lease renewal, and always will.
-                if started.elapsed() < instance.definition.settings.renewal_interval()
-                    && self.function.is_contention(&engine.store, error.cause())
-                {
-                    return self.defer();
+            let Some(outcome) = self.run_once().await else { return AttemptOutcome::LeaseLost };
+            match outcome {
+                RunOutcome::Ended(outcome) => return outcome,
+                RunOutcome::Failed(error) => return self.attempt.fail_with(&error, false),
+                RunOutcome::Conflict(error) if runs == MAX_RUNS => {
+                    return self.after_last_conflict(&error, started.elapsed());
                 }
-                break error;
+                RunOutcome::Denied(error) if runs == MAX_RUNS => {
+                    return self.fail_for_good(chain(&error), false);
+                }
+                RunOutcome::Conflict(error) => {
+                    tracing::info!(
+                        saga = %engine.saga, id = %instance.id, runs, reason = %error,
+                        "the database rolled back the transaction of {}; retrying", action.noun()
+                    );
+                    runs += 1;
+                }
+                RunOutcome::Denied(_) => runs += 1,
+                RunOutcome::Outage => runs = 1,
             }
-            tracing::info!(
-                saga = %engine.saga, id = %instance.id, runs, reason = %error,
-                "the database rolled back the transaction of {}; retrying", action.noun()
-            );
             backoff.pause().await;
-            runs += 1;
             // Like the first run, a rerun starts with a lease that covers it.
             match instance.refresh(self.budget).await {
                 Ok(true) => {}
                 Ok(false) => return AttemptOutcome::LeaseLost,
                 Err(error) => return AttemptOutcome::StoreFailed(error),
             }
-        };
-        self.attempt.fail_with(&error, false)
+        }
+    }
+
+    fn after_last_conflict(&self, error: &HandlerError, run_time: Duration) -> AttemptOutcome {
+        // A longer run may have conflicted with its own lease renewal, and always will.
+        if run_time < self.attempt.instance.definition.settings.renewal_interval()
+            && self.is_contention(error.cause())
+        {
+            return self.defer();
+        }
+        self.attempt.fail_with(error, false)
+    }
+
+    fn is_contention(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        self.function.is_contention(&self.attempt.instance.engine.store, error)
     }
 
     /// Runs one transaction. Returns `None` if the lease is lost.
@@ -103,7 +121,7 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         let instance = self.attempt.instance;
         let began_at = instance.now();
         let begin = || self.function.begin(&instance.engine.store, self.timeout);
-        let begun = self.budget.retry("begin a transaction", begin);
+        let begun = self.budget.retry(&instance.engine.store_waits, "begin a transaction", begin);
         let begun = unless_stopped(self.attempt.stop, begun);
         let transaction = match instance.while_renewing(Fencing::Fenced, begun).await? {
             Some(Ok(transaction)) => transaction,
@@ -139,15 +157,21 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             }
             Ok(CallOutcome::UnwritableOutput(error)) => {
                 roll_back(transaction).await;
-                self.fail_for_good(format!("the step's output cannot be stored: {error}"), false)
+                let reason = format!("the step's output cannot be stored: {error}");
+                RunOutcome::Ended(self.fail_for_good(reason, false))
             }
             Err(AttemptError { error, in_doubt: was_interrupted }) => {
                 let is_conflict = transaction.is_conflict(error.cause());
+                let is_contention = self.is_contention(error.cause());
                 // After a timeout or panic a statement may be running, so it is only dropped.
                 let is_lost = !was_interrupted && roll_back(transaction).await;
                 // A rerun would forget the doubt.
-                if (is_conflict || is_lost) && !error.is_fatal() && !error.is_in_doubt() {
+                if error.is_fatal() || error.is_in_doubt() {
+                    RunOutcome::Failed(error)
+                } else if is_conflict || is_lost {
                     RunOutcome::Conflict(error)
+                } else if is_contention {
+                    RunOutcome::Ended(self.postpone(&error))
                 } else {
                     RunOutcome::Failed(error)
                 }
@@ -172,16 +196,15 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
         );
         let transition = Transition { journal, write };
         let sent_at = Instant::now();
-        let committed = |transition| RunOutcome::Ended(AttemptOutcome::Committed(transition));
         let claim = instance.claim.current();
         instance.claim.record_sent(&transition.write);
         let commit = || transaction.commit(&claim, &transition.write).map(Ok);
         let error = match bounded_as("commit a step", commit).await {
             Ok(Ok(true)) => {
                 instance.claim.record_lease(sent_at);
-                return committed(transition);
+                return RunOutcome::Ended(AttemptOutcome::Committed(transition));
             }
-            // The check below finds out whether this process has the newer token.
+            // The verification finds out whether this process has the newer token.
             Ok(Ok(false)) => CommitError::Unknown(Error::new(
                 ErrorKind::Store,
                 "cannot commit a step: the lease has expired or was revoked",
@@ -194,30 +217,68 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
             saga = %engine.saga, id = %instance.id, error = %cause,
             "the commit of {} failed or has an unknown outcome", action.noun()
         );
-        let (error, in_doubt) = match error {
-            CommitError::RolledBack(error) => (error, false),
+        match error {
+            CommitError::RolledBack(error)
+                if error.is_transient() && self.is_contention(&error) =>
+            {
+                RunOutcome::Conflict(HandlerError::transient(error))
+            }
+            CommitError::RolledBack(error) => self.verify_commit(transition, error, false).await,
+            // After a permanent error, the step may have ended the transaction itself.
             CommitError::Unknown(error) => {
-                match instance.verify_write(&transition.write, self.budget).await {
-                    Ok(WriteStatus::Applied) => return committed(transition),
-                    // After a permanent error, the step may have ended the transaction itself.
-                    Ok(WriteStatus::NotApplied) => (error, true),
-                    Ok(WriteStatus::ClaimLost) => {
-                        return RunOutcome::Ended(AttemptOutcome::LeaseLost);
-                    }
-                    Err(error) => return RunOutcome::Ended(AttemptOutcome::StoreFailed(error)),
+                self.verify_commit(transition, error, !action.is_compensation()).await
+            }
+        }
+    }
+
+    /// Finds out whether a failed commit was applied, and whether the store or the step is at fault.
+    async fn verify_commit(
+        &self,
+        transition: Transition,
+        error: Error,
+        in_doubt: bool,
+    ) -> RunOutcome {
+        let instance = self.attempt.instance;
+        let mut status = instance.verify_write(&transition.write, RetryBudget::NONE).await;
+        let is_outage = status.is_err();
+        if is_outage {
+            status = instance.verify_write(&transition.write, self.budget).await;
+        }
+        match status {
+            Err(error) => RunOutcome::Ended(AttemptOutcome::StoreFailed(error)),
+            Ok(WriteStatus::Applied) => RunOutcome::Ended(AttemptOutcome::Committed(transition)),
+            Ok(WriteStatus::ClaimLost) => RunOutcome::Ended(AttemptOutcome::LeaseLost),
+            Ok(WriteStatus::NotApplied) => {
+                if !error.is_transient() && !error.denies_access() {
+                    RunOutcome::Ended(self.fail_for_good(chain(&error), in_doubt))
+                } else if is_outage {
+                    RunOutcome::Outage
+                } else if error.denies_access() {
+                    RunOutcome::Denied(error)
+                } else {
+                    RunOutcome::Conflict(HandlerError::transient(error))
                 }
             }
-        };
-        if error.is_transient() {
-            RunOutcome::Conflict(HandlerError::transient(error))
-        } else {
-            self.fail_for_good(chain(&error), in_doubt && !action.is_compensation())
         }
     }
 
     /// Fails without a retry, although the function has not refused.
-    fn fail_for_good(&self, reason: String, in_doubt: bool) -> RunOutcome {
-        RunOutcome::Ended(self.attempt.fail(Failure::fatal(FailureCause::Failed, reason, in_doubt)))
+    fn fail_for_good(&self, reason: String, in_doubt: bool) -> AttemptOutcome {
+        self.attempt.fail(Failure::fatal(FailureCause::Failed, reason, in_doubt))
+    }
+
+    /// Like [`defer`](Self::defer), for a step that lacks a connection or one of acemq's tables.
+    /// Unlike a conflict, that may need an operator.
+    fn postpone(&self, error: &HandlerError) -> AttemptOutcome {
+        const REASON: &str = "a step is deferred; check for a missing table or grant, and for an \
+                              exhausted connection pool";
+        let instance = self.attempt.instance;
+        let engine = instance.engine;
+        if engine.postponed.condition().is_none() {
+            tracing::warn!(saga = %engine.saga, id = %instance.id, %error, "{REASON}");
+        }
+        engine.postponed.raise(REASON.to_owned());
+        self.attempt.release(DEFERRAL)
     }
 
     /// Releases the instance briefly, without using an attempt.

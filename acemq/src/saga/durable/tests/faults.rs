@@ -138,6 +138,45 @@ async fn unwritable_instance_does_not_stop_worker() {
     }
 }
 
+// promise: SG-7
+#[tokio::test(start_paused = true)]
+async fn refused_login_at_every_write_fails_run_but_only_delays_worker() {
+    let store = Spy::new();
+    let trace = Trace::default();
+    let saga = three_steps(store.clone(), &trace);
+    store.refuses(|call, _, _| (call == "write").then_some(ErrorKind::Authentication));
+    let run = tokio::time::timeout(SECOND, saga.run("awaited", &10)).await;
+    assert_eq!(run.unwrap().unwrap_err().kind(), ErrorKind::Authentication);
+
+    let _ = saga.start("o-1", &1).await.unwrap();
+    let worker = saga.worker().start();
+    tokio::time::sleep(10 * LEASE).await;
+    assert!(format!("{:?}", worker.state()).contains("it is refused"), "{:?}", worker.state());
+    store.refuses_nothing();
+    until(&saga, "o-1", SagaStatus::Completed).await;
+    assert_eq!(trace.count("pay 1 #"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_refused_for_one_instance_frees_its_slot_and_degrades_health() {
+    let store = Spy::new();
+    let saga = three_steps(store.clone(), &Trace::default());
+    store.refuses(|_, key, write| {
+        (key == "order/bad" && !is_put_aside(write?)).then_some(ErrorKind::Refused)
+    });
+    let broker = crate::transport::MemoryBroker::new();
+    let mq = crate::connect(broker.url()).await.unwrap();
+    let _ = saga.start("bad", &1).await.unwrap();
+    let _worker = saga.worker().concurrency(1).owned_by(&mq).start();
+    tokio::time::sleep(MINUTE / 2).await;
+    assert_eq!(mq.health().await.status, crate::HealthStatus::Degraded);
+    let _ = saga.start("good", &1).await.unwrap();
+    until(&saga, "good", SagaStatus::Completed).await;
+    store.refuses_nothing();
+    tokio::time::sleep(2 * MINUTE).await;
+    assert_eq!(mq.health().await.status, crate::HealthStatus::Up);
+}
+
 // promise: SG-10
 #[tokio::test(start_paused = true)]
 async fn crashing_step_does_not_exhaust_other_instances() {

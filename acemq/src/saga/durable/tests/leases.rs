@@ -133,7 +133,9 @@ async fn budget_retries_only_transient_errors_until_spent() {
     for (kind, seconds) in [(ErrorKind::Config, 0..1), (ErrorKind::Store, 10..16)] {
         let began = Instant::now();
         let fail = || std::future::ready(Err::<(), _>(Error::new(kind, "refused")));
-        let result = timeout(LEASE, RetryBudget::For(10 * SECOND).retry("call", fail)).await;
+        let waits = engine::store_waits::StoreWaits::default();
+        let result =
+            timeout(LEASE, RetryBudget::For(10 * SECOND).retry(&waits, "call", fail)).await;
         assert_eq!(result.unwrap().unwrap_err().kind(), kind);
         assert!(seconds.contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
     }

@@ -176,9 +176,11 @@ impl<S: SagaStore> Poller<S> {
 
     /// A full worker does not call the store, so only its instances notice an outage.
     fn state_after_poll(&self) -> SagaWorkerState {
-        match self.engine.unsaved.load(Ordering::Relaxed) {
-            0 => SagaWorkerState::Active,
-            _ => SagaWorkerState::Failing { reason: "cannot save a saga's progress".to_owned() },
+        match self.engine.store_waits.cause() {
+            None => SagaWorkerState::Active,
+            Some(cause) => SagaWorkerState::Failing {
+                reason: format!("cannot save a saga's progress: {cause}"),
+            },
         }
     }
 

@@ -16,7 +16,7 @@ use crate::saga::durable::engine::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    runtime::{Component, ComponentKind, Condition, Lifecycle, Report},
+    runtime::{Component, ComponentKind, Condition, Lifecycle, RecentFault, Report},
     util::{BoxFuture, counted, sync::Mutex},
 };
 
@@ -104,6 +104,7 @@ pub(crate) struct Shared {
     /// How long the earliest due instance had been due at the last check, if that is too long.
     pub(crate) behind: Mutex<Option<Duration>>,
     unreadable: Arc<Unreadable>,
+    postponed: Arc<RecentFault>,
 }
 
 impl Shared {
@@ -116,6 +117,7 @@ impl Shared {
             counters: Counters::default(),
             behind: Mutex::default(),
             unreadable: Arc::clone(&engine.unreadable),
+            postponed: Arc::clone(&engine.postponed),
         }
     }
 
@@ -154,6 +156,9 @@ impl Shared {
                  example with `#[serde(default)]` on a new field",
                 instances(count as u64)
             ));
+        }
+        if let Some(Condition::Degraded(reason)) = self.postponed.condition() {
+            reasons.push(reason);
         }
         (!reasons.is_empty()).then(|| Condition::Degraded(reasons.join("; ")))
     }
