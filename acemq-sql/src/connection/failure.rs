@@ -7,7 +7,7 @@ use sqlx::error::DatabaseError;
 use super::bridge::{NoTransaction, Refusal};
 use crate::database::{
     DialectOf,
-    fault::Retryable,
+    fault::{Inaccessible, Retryable},
     transaction::{Fault, TransactionDialect as _},
 };
 
@@ -48,7 +48,13 @@ pub(crate) fn failed_in_transaction(
         ),
         _ => None,
     };
-    move |cause| error(&context(), cause, advice)
+    move |cause| {
+        let error = error(&context(), cause, advice);
+        match error.kind() {
+            ErrorKind::Refused | ErrorKind::NotFound => error.with_hint(Inaccessible),
+            _ => error,
+        }
+    }
 }
 
 fn error(

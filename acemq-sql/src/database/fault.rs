@@ -47,6 +47,25 @@ impl fmt::Display for Retryable {
 
 impl StdError for Retryable {}
 
+/// The source of an error of ours, if the caller's transaction could not use one of our tables. The
+/// same refusal for a table of the application is the handler's own failure.
+#[derive(Debug)]
+pub(crate) struct Inaccessible;
+
+impl Inaccessible {
+    pub(crate) fn is_behind(error: &(dyn StdError + 'static)) -> bool {
+        std::iter::successors(Some(error), |&error| error.source()).any(<dyn StdError>::is::<Self>)
+    }
+}
+
+impl fmt::Display for Inaccessible {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the table is inaccessible")
+    }
+}
+
+impl StdError for Inaccessible {}
+
 /// Recognizes an error without a source, of which a wrapper may leave only the text.
 pub(crate) fn displays_as(error: &dyn StdError, sample: &dyn fmt::Display) -> bool {
     error.source().is_none() && error.to_string() == sample.to_string()

@@ -22,6 +22,7 @@ use crate::{
     connection::failure::failed,
     database::{
         DialectOf, SqlDatabase,
+        fault::Inaccessible,
         transaction::{Fault, TransactionDialect as _},
     },
     sql::table::Table,
@@ -251,12 +252,13 @@ pub(crate) fn is_conflict<DB: SqlDatabase, D: TransactionSource<DB>>(
 }
 
 /// Whether a handler failed only because others held the rows or the connections that it needed,
-/// or because the server is unavailable.
+/// or because the server or one of our tables is unavailable.
 pub(crate) fn is_contention<DB: SqlDatabase, D: TransactionSource<DB>>(
     error: &(dyn StdError + 'static),
     source: &D,
     pool: &Pool<DB>,
 ) -> bool {
     matches!(D::fault(error), Fault::Conflict | Fault::LockTimeout | Fault::Unavailable)
+        || Inaccessible::is_behind(error)
         || source.is_exhausted(pool, error)
 }

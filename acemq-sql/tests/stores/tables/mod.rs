@@ -12,6 +12,8 @@ mod search_path;
 mod mariadb {
     use crate::support::mariadb as database;
 
+    #[path = "missing.rs"]
+    mod missing;
     #[path = "setup.rs"]
     mod setup;
 }
@@ -21,6 +23,8 @@ mod mariadb {
 mod postgres {
     use crate::support::postgres as database;
 
+    #[path = "missing.rs"]
+    mod missing;
     #[path = "setup.rs"]
     mod setup;
 }
@@ -29,6 +33,8 @@ mod postgres {
 mod sqlite {
     use crate::support::sqlite as database;
 
+    #[path = "missing.rs"]
+    mod missing;
     #[path = "setup.rs"]
     mod setup;
 }
