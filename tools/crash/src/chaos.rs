@@ -68,7 +68,7 @@ pub(crate) struct Settings {
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..))]
     rate: u32,
     /// The maximum duration of a fault, in milliseconds. The time between faults grows with it.
-    /// A node is slow for four times as long.
+    /// A slow node and a rotated password last four times as long.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u64).range(100..=20_000))]
     outage: u64,
     /// The lease of claims, in milliseconds.

@@ -19,7 +19,8 @@ mod writer;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use acemq::{
-    Client, ConsumeContext, ConsumeInterceptor, HandlerError, RelayOrder, SharedOutboxStore,
+    Client, ConsumeContext, ConsumeInterceptor, ErrorKind, HandlerError, RelayOrder,
+    SharedOutboxStore,
 };
 use acemq_sql::PostgresIdempotency;
 use anyhow::Result;
@@ -302,7 +303,7 @@ impl Worker {
     }
 
     /// Connects, calls `start` and keeps its result alive until shutdown. Transient start errors
-    /// are retried.
+    /// are retried. So is a refused login, after which an orchestrator would restart the process.
     async fn serve<T>(&self, start: impl AsyncFn(&Client) -> acemq::Result<T>) -> Result<()> {
         let Some(mq) = self.connect().await else { return Ok(()) };
         loop {
@@ -311,7 +312,9 @@ impl Worker {
                     self.stop.cancelled().await;
                     return Ok(mq.close().await?);
                 }
-                Err(error) if error.is_transient() => eprintln!("{error}"),
+                Err(error) if error.is_transient() || error.kind() == ErrorKind::Authentication => {
+                    eprintln!("{error}")
+                }
                 Err(error) => return Err(error.into()),
             }
             if !self.sleep_unless_stopping(RECONNECT_DELAY).await {

@@ -377,6 +377,7 @@ mod soak {
                 "fault: node-cut",
                 "fault: node-slow",
                 "fault: database-disk",
+                "fault: database-password",
                 "messages doubled by the proxy",
                 "messages reordered by the proxy",
                 "effects under a shifted clock",

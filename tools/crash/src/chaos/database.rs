@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use sqlx::{Connection as _, PgConnection};
 use testkit::{Direction, OwnPostgres, Proxy};
@@ -14,9 +14,16 @@ use super::{
     sandbox::TEMPORARY,
 };
 
+/// Every other session also ends, as at a pool's `max_lifetime`, so that the pools need new ones.
+const ROTATE_PASSWORD: &str = "BEGIN; ALTER USER shop PASSWORD 'rotated'; COMMIT;
+    SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'shop' AND pid % 2 = 0";
+const RESTORE_PASSWORD: &str = "ALTER USER shop PASSWORD 'shop'";
+
 pub(super) struct Database {
     server: OwnPostgres,
     line: Proxy,
+    /// The URL of the workers' user, without the proxy.
+    workers_url: String,
 }
 
 impl Database {
@@ -26,9 +33,9 @@ impl Database {
         let mut connection = PgConnection::connect(&server.url()).await?;
         sqlx::raw_sql("ALTER SYSTEM SET max_connections = 300").execute(&mut connection).await?;
         connection.close().await?;
-        server.stop().await;
-        server.restart().await;
-        Ok(Self { line: Proxy::in_front_of(&server.url()).await, server })
+        // Its restart also applies that setting.
+        let workers_url = server.add_user("shop", "shop").await;
+        Ok(Self { line: Proxy::in_front_of(&server.url()).await, server, workers_url })
     }
 
     pub(super) fn url(&self) -> String {
@@ -36,7 +43,7 @@ impl Database {
     }
 
     pub(super) fn url_for_workers(&self) -> String {
-        self.line.url_for(&self.url())
+        self.line.url_for(&self.workers_url)
     }
 
     /// Injects the fault and reverts it. Returns the target's name.
@@ -81,6 +88,14 @@ impl Database {
                 if self.processes().await.is_err() {
                     self.server.restart().await;
                 }
+            }
+            Fault::DatabasePassword => {
+                let mut connection = PgConnection::connect(&self.url()).await?;
+                sqlx::raw_sql(ROTATE_PASSWORD).execute(&mut connection).await?;
+                let login = PgConnection::connect(&self.workers_url).await;
+                ensure!(login.is_err(), "the database still accepts the old password");
+                sleep(step.lasts).await;
+                sqlx::raw_sql(RESTORE_PASSWORD).execute(&mut connection).await?;
             }
             other => bail!("{} is no fault of the database", other.name()),
         }

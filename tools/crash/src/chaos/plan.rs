@@ -26,6 +26,7 @@ pub(super) enum Fault {
     DatabaseCut,
     DatabaseMute,
     DatabaseDisk,
+    DatabasePassword,
 }
 
 impl Fault {
@@ -68,6 +69,7 @@ impl Target {
                 Fault::DatabaseCut,
                 Fault::DatabaseMute,
                 Fault::DatabaseDisk,
+                Fault::DatabasePassword,
             ],
         }
     }
@@ -122,8 +124,9 @@ impl Plan {
         }
         self.dealt += 1;
         let fault = self.deck.pop()?;
-        // A backlog needs time to grow beyond the confirm timeout.
-        let longest = if fault == Fault::NodeSlow { self.outage * 4 } else { self.outage };
+        // A backlog needs time to outgrow the confirm timeout, and refused logins must span leases.
+        let is_long = matches!(fault, Fault::NodeSlow | Fault::DatabasePassword);
+        let longest = if is_long { self.outage * 4 } else { self.outage };
         Some(Step {
             fault,
             after: self.calm.mul_f64(0.5 + self.random.f64()),
