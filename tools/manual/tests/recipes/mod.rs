@@ -1,5 +1,6 @@
-//! Runs the recipes for sagas, parallel work and timers, on PostgreSQL and the in-memory broker.
+//! Runs the recipes for sagas, parallel work, timers and passwords, on PostgreSQL.
 
+mod rotation;
 mod sagas;
 
 use acemq::{Client, OutboxRelay, consume::Router, testing::MemoryBroker};
