@@ -115,7 +115,8 @@ pub trait TransactionalSagaStore: SagaStore {
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool;
 
     /// Whether other transactions caused the error, as with a serialization failure, a deadlock or
-    /// a lock timeout. If reruns do not help, the step is deferred and uses no attempt.
+    /// a lock timeout. If reruns do not help, the step is deferred and uses no attempt. An error
+    /// that is no [conflict](Self::is_conflict) is deferred without reruns, and degrades health.
     /// Default: `false`.
     fn is_contention(&self, _error: &(dyn std::error::Error + 'static)) -> bool {
         false
