@@ -2,7 +2,7 @@
 
 use std::{error::Error as _, io};
 
-use acemq::ErrorKind;
+use acemq::{ErrorDetail, ErrorKind};
 use sqlx::{error::DatabaseError, mysql::MySqlDatabaseError};
 
 use crate::exit::Exit;
@@ -169,20 +169,13 @@ fn help(error: &acemq::Error) -> Option<&'static str> {
             "check the URL and that the server is running; `acemq doctor` runs more checks"
         }
         ErrorKind::Refused => "grant this user the permission, or connect as another user",
-        // No CA helps with a certificate that has to be reissued.
-        ErrorKind::Tls if !error.to_string().contains("reissue it") => {
+        ErrorKind::Tls if error.detail() != Some(ErrorDetail::UnusableCertificate) => {
             "pass the server's CA certificate with --ca FILE"
         }
-        ErrorKind::TooLarge if is_about_body(error) => {
+        ErrorKind::TooLarge if error.detail() == Some(ErrorDetail::BodyTooLarge) => {
             "put the payload into a claim-check store, or raise the broker's max_message_size and \
              pass it as --max-message-size"
         }
         _ => return None,
     })
-}
-
-/// Whether the client or the broker refused a body. Names, keys and headers can be too large too.
-fn is_about_body(error: &acemq::Error) -> bool {
-    let text = error.to_string();
-    text.contains("max_message_size") || text.contains("message size")
 }

@@ -196,4 +196,4 @@ pub use self::{
 };
 
 #[doc(hidden)]
-pub use self::root_paths::*;
+pub use self::{error::ErrorDetail, root_paths::*};

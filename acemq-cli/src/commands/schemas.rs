@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use acemq::{Avro, RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry};
+use acemq::{Avro, ErrorDetail, RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry};
 use acemq_sql::{SqlDatabase, SqlSchemaRegistry};
 use clap::{Args, Subcommand};
 use serde::de::IgnoredAny;
@@ -169,11 +169,14 @@ impl Register {
             let text = checked_json(path, Avro::without_comments(&read(path).await?))?;
             files.push(AvroFile { path, text });
         }
-        files[0].combine(&files[1..]).map_err(|fault| {
+        files[0].combine(&files[1..]).map_err(|error| {
+            let fault = error.to_string();
             let failure = invalid(at_fault(&files, &fault).unwrap_or(&self.file), &fault);
-            match fault.contains("is not defined") {
-                true => failure.help("if it uses types from other files, name those after --with"),
-                false => failure,
+            match error.detail() {
+                Some(ErrorDetail::UndefinedType) => {
+                    failure.help("if it uses types from other files, name those after --with")
+                }
+                _ => failure,
             }
         })
     }
@@ -201,26 +204,23 @@ struct AvroFile<'a> {
 }
 
 impl AvroFile<'_> {
-    fn combine<'o>(
-        &self,
-        others: impl IntoIterator<Item = &'o Self>,
-    ) -> std::result::Result<String, String>
+    fn combine<'o>(&self, others: impl IntoIterator<Item = &'o Self>) -> acemq::Result<String>
     where
         Self: 'o,
     {
         let others = Vec::from_iter(others.into_iter().map(|other| &*other.text));
-        Avro::combine(&self.text, &others).map_err(|error| error.to_string())
+        Avro::combine(&self.text, &others)
     }
 }
 
 /// The file that contains a fault. Every file that uses its types fails in the same way, but only
 /// together with it.
 fn at_fault<'a>(files: &[AvroFile<'a>], fault: &str) -> Option<&'a Path> {
+    let is_same = |error: acemq::Error| error.to_string() == fault;
     let (failing, sound): (Vec<_>, Vec<_>) =
-        files.iter().partition(|file| file.combine(files).is_err_and(|found| found == fault));
-    let fails_alone = |file: &&AvroFile<'a>| {
-        file.combine(sound.iter().copied()).is_err_and(|found| found == fault)
-    };
+        files.iter().partition(|file| file.combine(files).is_err_and(is_same));
+    let fails_alone =
+        |file: &&AvroFile<'a>| file.combine(sound.iter().copied()).is_err_and(is_same);
     failing.into_iter().find(fails_alone).map(|file| file.path)
 }
 

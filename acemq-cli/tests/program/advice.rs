@@ -45,6 +45,8 @@ fn claim_check_is_advised_only_for_large_body() {
     };
     let said = publish(&"k".repeat(256), "1");
     assert!(said.contains("255") && !said.contains("claim-check"), "{said}");
+    let said = publish(&"message size".repeat(22), "1");
+    assert!(said.contains("255") && !said.contains("claim-check"), "{said}");
     let said = publish(&testkit::unique("orders"), &"x".repeat(1025));
     assert!(said.contains("claim-check"), "{said}");
 }
@@ -56,4 +58,36 @@ fn empty_password_file_is_named() {
     let mut command = acemq(["publish", "--queue", "q", "1", "--user", "guest", "--password-file"]);
     let said = command.arg(file.path()).env("ACEMQ_URL", testkit::amqp4_url()).ended().stderr;
     assert!(said.contains("--password-file is empty"), "{said}");
+}
+
+mod slow {
+    use testkit::{Authority, BrokerOptions, BrokerVersion, OwnBroker};
+
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn advice_follows_the_brokers_certificate_and_size_limit() {
+        let authority = Authority::new("advice");
+        let broker = OwnBroker::start_with(BrokerOptions {
+            version: BrokerVersion::V4,
+            config: "max_message_size = 1024".to_owned(),
+            tls_files: Some(authority.files_of(authority.server(&[]))),
+            ..BrokerOptions::default()
+        })
+        .await;
+        let publish = |url: &str| {
+            let mut command = acemq(["publish", "--queue", "orders", &"x".repeat(1025)]);
+            command.env("ACEMQ_URL", url);
+            command
+        };
+        let said = publish(&broker.url()).ended().stderr;
+        assert!(said.contains("--max-message-size"), "{said}");
+        for urls in [broker.tls_url(), format!("{0},{0}", broker.tls_url())] {
+            let said = publish(&urls).ended().stderr;
+            assert!(said.contains("--ca"), "{said}");
+            let said = publish(&urls).arg("--ca").arg(broker.ca_file()).ended().stderr;
+            assert!(said.contains("reissue it") && !said.contains("--ca"), "{said}");
+        }
+    }
 }

@@ -5,6 +5,7 @@
 //! the object, the cause and the fix. A cause that the message quotes is not repeated as the
 //! [`source`](std::error::Error::source).
 
+mod detail;
 mod handler;
 mod marked;
 mod text;
@@ -14,6 +15,7 @@ use std::{fmt, iter::successors, sync::Arc};
 
 pub(crate) use self::text::{chain, panic_text};
 pub use self::{
+    detail::ErrorDetail,
     handler::HandlerError,
     marked::{MarkedError, fatal, in_doubt, retry_after, ruled_out},
     try_fn::{TryFn, try_fn},
@@ -147,6 +149,7 @@ struct Details {
     is_transient: bool,
     is_from_codec_store: bool,
     conflict: Option<Conflict>,
+    detail: Option<ErrorDetail>,
     cause: Option<Arc<dyn std::error::Error + Send + Sync>>,
     /// Whether the message quotes the cause.
     quotes_cause: bool,
@@ -173,6 +176,7 @@ impl Error {
             is_transient: false,
             is_from_codec_store: false,
             conflict: None,
+            detail: None,
             cause: None,
             quotes_cause: false,
             hint: None,

@@ -10,7 +10,7 @@ pub(crate) use self::methods::{check_exchange_name, check_queue_name};
 use super::{Limits, Outgoing, Properties};
 use crate::{
     envelope::{HeaderValue, Headers},
-    error::{Error, ErrorKind, Result},
+    error::{Error, ErrorDetail, ErrorKind, Result},
     util::counted,
 };
 
@@ -60,7 +60,7 @@ pub(super) fn body_too_large(message: &Outgoing, limit: usize) -> Error {
          max_message_size on the broker and any largest_body of the client",
         counted(message.body.len(), "byte")
     );
-    about(message, ErrorKind::TooLarge, &why)
+    about(message, ErrorKind::TooLarge, &why).with_detail(ErrorDetail::BodyTooLarge)
 }
 
 /// The size of the content header frame, in bytes.

@@ -11,7 +11,7 @@ use super::{
     lenient, mismatch,
     variants::MatchCache,
 };
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorDetail, ErrorKind, Result};
 
 #[derive(Debug)]
 pub(super) struct Definition {
@@ -63,7 +63,7 @@ impl Definition {
         let others = others.collect::<Result<_>>()?;
         Self::parse(text).or_else(|_| {
             let json = json_of(text).map_err(|fault| invalid(&fault))?;
-            let combined = combine(json, others).map_err(|fault| invalid(&fault.to_string()))?;
+            let combined = combine(json, others).map_err(|fault| not_combined(&fault))?;
             Self::parse(&combined.to_string())
         })
     }
@@ -95,6 +95,14 @@ fn json_of(text: &str) -> Result<Json, String> {
     serde_json::from_str(&without_comments(text)).map_err(|cause| {
         format!("invalid JSON: {cause}; pass the schema text, with type names in double quotes")
     })
+}
+
+fn not_combined(fault: &Fault) -> Error {
+    let error = invalid(&fault.to_string());
+    match fault {
+        Fault::Undefined(_) => error.with_detail(ErrorDetail::UndefinedType),
+        Fault::Ambiguous(_) | Fault::TooDeep => error,
+    }
 }
 
 fn invalid(fault: &str) -> Error {

@@ -5,7 +5,7 @@ use std::io;
 use rustls::{AlertDescription, CertificateError, Error as Rustls, InvalidMessage};
 
 use crate::{
-    error::{Error, ErrorKind},
+    error::{Error, ErrorDetail, ErrorKind},
     security::{DevelopmentCertificate, VERSION_1, is_version_1},
 };
 
@@ -37,8 +37,19 @@ pub(in super::super) fn of_tls(peer: &str, name: &str, error: &io::Error) -> Err
     };
     let quoted = why.contains(&error.to_string());
     let source = io::Error::new(error.kind(), error.to_string());
-    let failed = Error::new(kind, format!("cannot {action}: {why}"));
+    let mut failed = Error::new(kind, format!("cannot {action}: {why}"));
+    if cause(error).is_some_and(needs_reissue) {
+        failed = failed.with_detail(ErrorDetail::UnusableCertificate);
+    }
     if quoted { failed.with_quoted_source(source) } else { failed.with_source(source) }
+}
+
+fn needs_reissue(error: &Rustls) -> bool {
+    let Rustls::InvalidCertificate(problem) = error else { return false };
+    match problem {
+        CertificateError::NotValidForNameContext { presented, .. } => presented.is_empty(),
+        problem => is_version_1(problem),
+    }
 }
 
 fn advice(error: &Rustls, name: &str) -> String {
