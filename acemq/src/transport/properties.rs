@@ -141,7 +141,8 @@ impl Properties {
     /// Makes this a reply to `request` for callers that match by the `correlation-id` property.
     /// A caller that sends none expects its `message-id` there.
     pub(crate) fn correlate_with(&mut self, request: &Self) {
-        self.correlation_id = request.correlation_id().or(request.message_id()).map(str::to_owned);
+        self.correlation_id =
+            request.correlation_id().or_else(|| request.message_id()).map(str::to_owned);
         self.binary_correlation_id.clone_from(&request.binary_correlation_id);
     }
 }
