@@ -3,8 +3,9 @@
 use std::fmt;
 
 use crate::{
-    error::{BoxError, HandlerError},
+    error::{BoxError, Error, HandlerError},
     publish::Prepared,
+    util::BoxFuture,
 };
 
 /// How to settle a message after its handler returns.
@@ -17,21 +18,34 @@ pub struct Ack(pub(super) AckKind);
 pub(super) enum AckKind {
     Accept,
     Forward(Box<Forward>),
+    ForwardAfterOutage(HeldOutput),
     Retry(BoxError),
     Reject(BoxError),
     Park(BoxError),
 }
 
 /// A handler's output. Its input is acknowledged once the broker has confirmed this message.
-pub(super) struct Forward {
-    pub(super) message: Prepared,
+pub(crate) struct Forward {
+    pub(crate) message: Prepared,
     /// The destination, as logs and reasons name it.
-    pub(super) target: String,
+    pub(crate) target: String,
 }
 
 impl fmt::Debug for Forward {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Forward").field("target", &self.target).finish_non_exhaustive()
+    }
+}
+
+/// Fails with `Err` while the codec's store is unavailable.
+type Encoding = BoxFuture<'static, Result<Result<Forward, HandlerError>, Error>>;
+
+/// A handler's output that has yet to be encoded.
+pub(super) struct HeldOutput(pub(super) Box<dyn Fn() -> Encoding + Send + Sync>);
+
+impl fmt::Debug for HeldOutput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HeldOutput").finish_non_exhaustive()
     }
 }
 
@@ -59,9 +73,14 @@ impl Ack {
         Self(AckKind::Park(reason.into()))
     }
 
-    /// Acknowledges the message once `message` has reached `target`.
-    pub(crate) fn after(message: Prepared, target: String) -> Self {
-        Self(AckKind::Forward(Box::new(Forward { message, target })))
+    /// Acknowledges the message once `output` has reached its target.
+    pub(crate) fn after(output: Forward) -> Self {
+        Self(AckKind::Forward(Box::new(output)))
+    }
+
+    /// Like [`after`](Self::after), but first waits for the codec's store, outside the handler's timeout.
+    pub(crate) fn after_outage(encode: impl Fn() -> Encoding + Send + Sync + 'static) -> Self {
+        Self(AckKind::ForwardAfterOutage(HeldOutput(Box::new(encode))))
     }
 }
 

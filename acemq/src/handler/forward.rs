@@ -1,10 +1,23 @@
 //! Publishing a handler's output before its input is acknowledged.
 
-use super::{ack::Forward, job::Job, verdict::Verdict};
+use super::{
+    ack::{Forward, HeldOutput},
+    job::Job,
+    store_outage::wait_for_store,
+    verdict::Verdict,
+};
 use crate::{
     connection::WaitBudget,
     error::{ErrorKind, chain},
 };
+
+pub(super) async fn forward_after_outage(job: &Job<'_>, HeldOutput(encode): HeldOutput) -> Verdict {
+    match wait_for_store(job, encode).await {
+        Ok(Ok(output)) => forward(job, output).await,
+        Ok(Err(error)) => error.into(),
+        Err(verdict) => verdict,
+    }
+}
 
 pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward) -> Verdict {
     // The redelivery will be forwarded instead.

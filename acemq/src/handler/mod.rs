@@ -54,6 +54,7 @@ pub use self::{
     },
 };
 pub(crate) use self::{
+    ack::Forward,
     attempt::Attempt,
     batch::{BatchProcessor, BatchStages, Member, TypedBatchProcessor},
     context::HandlerContext,
@@ -69,7 +70,6 @@ pub(crate) use self::{
     message::{OnAccept, Received, stream_offset},
     middleware::Middleware,
     on_failure::AfterFailure,
-    pacing::COMMIT,
     plain::{Invoke, PlainStages},
     sharing::InTurn,
     stages::{KeyError, MakeOrderKey, Processor, TypedProcessor, handle},

@@ -14,7 +14,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 const REPORTED_FOR: Duration = Duration::from_secs(90);
 
 /// The target under which failures are paced that a commit ends. No queue has this name.
-pub(crate) const COMMIT: &str = "";
+pub(super) const COMMIT: &str = "";
 
 /// One consumer's consecutive failures, by target queue.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use super::{
     attempt::Attempt,
     batch::BatchStages,
     erased::UserHandler,
-    forward::forward,
+    forward::{forward, forward_after_outage},
     idempotency::Deduplicator,
     invoke::invoke,
     job::Job,
@@ -51,6 +51,9 @@ impl<T: Send + 'static> Invoke<T> for UserHandler<T> {
             AckKind::Accept => Verdict::Accepted,
             // Boxed, because the future is large and most handlers forward nothing.
             AckKind::Forward(output) => Box::pin(forward(job, *output)).await,
+            AckKind::ForwardAfterOutage(output) => {
+                Box::pin(forward_after_outage(job, output)).await
+            }
             AckKind::Retry(reason) => Verdict::failed(chain(&*reason)),
             AckKind::Reject(reason) => Verdict::Rejected(format!("{REJECTED}{}", chain(&*reason))),
             AckKind::Park(reason) => {

@@ -2,6 +2,7 @@
 
 use std::{error::Error as StdError, fmt, time::Duration};
 
+use super::pacing::COMMIT;
 use crate::{
     error::{Error, HandlerError},
     idempotency::Collision,
@@ -85,13 +86,10 @@ impl From<Collision> for Verdict {
     }
 }
 
-/// The error of a handler whose output could not be encoded, because the codec's store is
+/// The error of a transaction whose output could not be encoded, because the codec's store is
 /// unavailable. It becomes [`Verdict::ForwardFailed`].
 #[derive(Debug)]
-pub(crate) struct OutputDelayed {
-    pub(crate) target: String,
-    pub(crate) cause: Error,
-}
+pub(crate) struct OutputDelayed(pub(crate) Error);
 
 impl fmt::Display for OutputDelayed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -101,7 +99,7 @@ impl fmt::Display for OutputDelayed {
 
 impl StdError for OutputDelayed {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        Some(&self.cause)
+        Some(&self.0)
     }
 }
 
@@ -109,8 +107,8 @@ impl From<HandlerError> for Verdict {
     fn from(error: HandlerError) -> Self {
         if error.is_fatal() {
             Self::Rejected(format!("{REJECTED}{error}"))
-        } else if let Some(OutputDelayed { target, .. }) = error.cause().downcast_ref() {
-            Self::ForwardFailed { target: target.clone(), reason: error.to_string() }
+        } else if error.cause().is::<OutputDelayed>() {
+            Self::ForwardFailed { target: COMMIT.to_owned(), reason: error.to_string() }
         } else {
             Self::Failed(error.to_string(), error.retry_after)
         }

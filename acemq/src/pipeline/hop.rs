@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use super::{
     hop_id,
-    output::{Content, Output},
+    output::{Content, Output, Source},
     slip::{Slip, retype},
     step::{RunEnd, StepCore},
 };
@@ -13,7 +13,7 @@ use crate::{
     consume::ConsumerBuilder,
     envelope::Envelope,
     error::{Error, HandlerError},
-    handler::{Ack, COMMIT, OutputDelayed, Received, copies::is_dropped},
+    handler::{Ack, Forward, OutputDelayed, Received, copies::is_dropped},
     outbox::OutboxRecord,
     publish::Publisher,
     telemetry::RunOutcome,
@@ -31,13 +31,53 @@ enum Via {
     Outbox,
 }
 
-/// The message for the next stop.
+/// The message for the next stop, without its body.
+#[derive(Clone)]
 struct Onward {
     publisher: Publisher<()>,
     /// The stop, as logs and reasons name it.
     stop: String,
     envelope: Envelope,
-    content: Content,
+}
+
+impl Onward {
+    /// Fails with `Err` while the codec's store is unavailable, and with `Ok(Err)` for good.
+    async fn try_again(
+        self,
+        received: Arc<Received>,
+        content: impl Future<Output = Result<Content, Error>>,
+    ) -> Result<Result<Forward, HandlerError>, Error> {
+        match content.await {
+            Err(error) if error.is_codec_outage() => Err(error),
+            content => Ok(self.prepare(&received, content)),
+        }
+    }
+
+    fn prepare(
+        self,
+        received: &Received,
+        content: Result<Content, Error>,
+    ) -> Result<Forward, HandlerError> {
+        let Self { publisher, stop, mut envelope } = self;
+        let prepared = match content.map_err(HandlerError::fatal)? {
+            Content::Encoded { content_type, body } => {
+                remove_compression_header(&mut envelope.headers);
+                publisher.prepare(envelope, (content_type, body), |message| {
+                    received.carry_over(message);
+                })
+            }
+            Content::Unchanged => {
+                let content = (String::new(), received.body.clone());
+                publisher.prepare(envelope, content, |message| {
+                    received.carry_over(message);
+                    let own = &mut message.properties;
+                    own.content_type.clone_from(&received.properties.content_type);
+                    own.content_encoding.clone_from(&received.properties.content_encoding);
+                })
+            }
+        };
+        Ok(Forward { message: prepared?, target: stop })
+    }
 }
 
 impl<R> Hop<R> {
@@ -84,27 +124,18 @@ impl<R> Hop<R> {
         slip: Slip,
         result: R,
     ) -> Result<Ack, HandlerError> {
-        let onward = self.onward(received, slip, result, Via::Broker).await?;
-        let Some(Onward { publisher, stop, envelope, content }) = onward else {
+        let Some((onward, source)) = self.onward(received, slip, result, Via::Broker) else {
             return Ok(Ack::accept());
         };
-        let prepared = match content {
-            Content::Encoded { content_type, body } => {
-                publisher.prepare(envelope, (content_type, body), |message| {
-                    received.carry_over(message);
-                })
+        match source().await {
+            Err(error) if error.is_codec_outage() => {
+                let received = Arc::clone(received);
+                Ok(Ack::after_outage(move || {
+                    Box::pin(onward.clone().try_again(Arc::clone(&received), source()))
+                }))
             }
-            Content::Unchanged => {
-                let content = (String::new(), received.body.clone());
-                publisher.prepare(envelope, content, |message| {
-                    received.carry_over(message);
-                    let own = &mut message.properties;
-                    own.content_type.clone_from(&received.properties.content_type);
-                    own.content_encoding.clone_from(&received.properties.content_encoding);
-                })
-            }
-        };
-        Ok(Ack::after(prepared?, stop))
+            content => onward.prepare(received, content).map(Ack::after),
+        }
     }
 
     /// Returns the output as an outbox record, if there is one.
@@ -114,12 +145,22 @@ impl<R> Hop<R> {
         slip: Slip,
         result: R,
     ) -> Result<Option<OutboxRecord>, HandlerError> {
-        let onward = self.onward(received, slip, result, Via::Outbox).await?;
-        let Some(Onward { publisher, mut envelope, content, .. }) = onward else { return Ok(None) };
+        let Some((onward, source)) = self.onward(received, slip, result, Via::Outbox) else {
+            return Ok(None);
+        };
+        let Onward { publisher, mut envelope, .. } = onward;
+        let content = match source().await {
+            // A transaction must not hold its locks through an outage.
+            Err(error) if error.is_codec_outage() => return Err(OutputDelayed(error).into()),
+            content => content.map_err(HandlerError::fatal)?,
+        };
         envelope.headers.retain(|name, _| !is_dropped(name));
         envelope.unknown.retain(|name, _| !is_dropped(name));
         let (content_type, body) = match content {
-            Content::Encoded { content_type, body } => (content_type, body),
+            Content::Encoded { content_type, body } => {
+                remove_compression_header(&mut envelope.headers);
+                (content_type, body)
+            }
             Content::Unchanged => {
                 let content_type = received.properties.content_type.as_deref();
                 (content_type.unwrap_or_default().to_owned(), received.body.clone())
@@ -133,13 +174,13 @@ impl<R> Hop<R> {
     }
 
     /// Builds the message for the next stop, or records the end of the run.
-    async fn onward(
+    fn onward(
         &self,
         received: &Arc<Received>,
         slip: Slip,
         result: R,
         via: Via,
-    ) -> Result<Option<Onward>, HandlerError> {
+    ) -> Option<(Onward, Source)> {
         let StepCore { plan, queue, .. } = &*self.core;
         received.set_on_accept(None);
         let end_run = |outcome| {
@@ -159,24 +200,14 @@ impl<R> Hop<R> {
                 );
             }
             end_run(RunOutcome::Completed);
-            return Ok(None);
+            return None;
         };
         // An outbox has no column for the content encoding.
         let must_encode = via == Via::Outbox && has_encoding(&received.properties);
-        let Some(content) = (self.output)(result, received, must_encode) else {
+        let Some(source) = (self.output)(result, received, must_encode) else {
             end_run(RunOutcome::EndedEarly);
-            return Ok(None);
+            return None;
         };
-        let content = content.await.map_err(|cause| {
-            if !cause.is_codec_outage() {
-                return HandlerError::fatal(cause);
-            }
-            let target = match via {
-                Via::Broker => next.to_string(),
-                Via::Outbox => COMMIT.to_owned(),
-            };
-            OutputDelayed { target, cause }.into()
-        })?;
         let mut envelope = received.envelope.clone();
         envelope.attempt = 1;
         // A replayed message can still carry its dead-letter reason.
@@ -186,16 +217,13 @@ impl<R> Hop<R> {
         if plan.derives_hop_ids || via == Via::Outbox {
             envelope.id = hop_id::derive(&envelope.id, queue, slip.position(), next);
         }
-        if matches!(content, Content::Encoded { .. }) {
-            remove_compression_header(&mut envelope.headers);
-        }
         if envelope.route.is_none() && matches!(slip, Slip::Declared(_)) {
             plan.stamp(&mut envelope);
         }
         retype(&mut envelope, &plan.name, &plan.steps, next);
         let (stop, publisher) = (next.to_string(), plan.publisher(next.exchange, next.routing_key));
         slip.advance(&mut envelope, received.clock.now());
-        Ok(Some(Onward { publisher, stop, envelope, content }))
+        Some((Onward { publisher, stop, envelope }, source))
     }
 }
 

@@ -23,20 +23,28 @@ pub(super) enum Content {
     Unchanged,
 }
 
-/// Converts a result `R`, or returns `None` to end the run. The future runs only if the route
-/// continues. The flag rules out [`Content::Unchanged`].
-pub(super) type Output<R> = Box<
-    dyn Fn(R, &Arc<Received>, bool) -> Option<BoxFuture<'static, Result<Content>>> + Send + Sync,
->;
+/// Produces the body. It is called again while the codec's store is unavailable.
+pub(super) type Source = Box<dyn Fn() -> BoxFuture<'static, Result<Content>> + Send + Sync>;
+
+/// Converts a result `R`, or returns `None` to end the run. The flag rules out [`Content::Unchanged`].
+pub(super) type Output<R> = Box<dyn Fn(R, &Arc<Received>, bool) -> Option<Source> + Send + Sync>;
 
 /// Forwards the handler's output.
 pub(super) fn encoded<N: Send + Sync + 'static>(encoder: Arc<dyn Encoder<N>>) -> Output<Option<N>> {
-    Box::new(move |output, _, _| Some(encode(Arc::clone(&encoder), output?).boxed()))
+    Box::new(move |output, _, _| {
+        let output = Arc::new(output?);
+        let encoder = Arc::clone(&encoder);
+        Some(Box::new(move || encode(Arc::clone(&encoder), Arc::clone(&output)).boxed()))
+    })
 }
 
 /// Forwards the input as it arrived, if the result `passes`. Not for steps in a transaction.
 pub(super) fn unchanged<R: 'static>(passes: fn(R) -> bool) -> Output<R> {
-    Box::new(move |result, _, _| passes(result).then(|| async { Ok(Content::Unchanged) }.boxed()))
+    Box::new(move |result, _, _| passes(result).then(received_body))
+}
+
+fn received_body() -> Source {
+    Box::new(|| async { Ok(Content::Unchanged) }.boxed())
 }
 
 /// Forwards the input, if the result `passes`. It keeps its bytes, including unknown fields, unless
@@ -48,20 +56,31 @@ pub(super) fn input<T: Send + Sync + 'static, R: 'static>(
 ) -> Output<R> {
     let is_same_codec = std::ptr::addr_eq(Arc::as_ptr(&codec), Arc::as_ptr(&encoder));
     Box::new(move |result, received, must_encode| {
-        let (codec, encoder) = (Arc::clone(&codec), Arc::clone(&encoder));
+        if !passes(result) {
+            return None;
+        }
+        if is_same_codec && !must_encode {
+            return Some(received_body());
+        }
+        let codec = Arc::clone(&codec);
+        let encoder = Arc::clone(&encoder);
         let received = Arc::clone(received);
-        let content = async move {
-            if is_same_codec && !must_encode {
-                return Ok(Content::Unchanged);
-            }
-            // The handler has consumed the first copy.
-            encode(encoder, payload_of(&*codec, &received).await?).await
-        };
-        passes(result).then(|| content.boxed())
+        Some(Box::new(move || {
+            transcode(Arc::clone(&codec), Arc::clone(&encoder), Arc::clone(&received)).boxed()
+        }))
     })
 }
 
-async fn encode<T>(encoder: Arc<dyn Encoder<T>>, payload: T) -> Result<Content> {
+/// Decodes the input again, because the handler has consumed the first copy.
+async fn transcode<T: Send + Sync + 'static>(
+    codec: Arc<impl Decode<T>>,
+    encoder: Arc<dyn Encoder<T>>,
+    received: Arc<Received>,
+) -> Result<Content> {
+    encode(encoder, Arc::new(payload_of(&*codec, &received).await?)).await
+}
+
+async fn encode<T>(encoder: Arc<dyn Encoder<T>>, payload: Arc<T>) -> Result<Content> {
     let body = encoder.encode(&payload).await?;
     Ok(Content::Encoded { content_type: encoder.content_type().to_owned(), body })
 }

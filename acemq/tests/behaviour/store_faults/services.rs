@@ -165,10 +165,10 @@ impl Setup {
         let responder = self.mq.consumer("orders").respond_in(codec(), quote).await?;
         self.send_orders().await?;
 
-        // A step runs again if its output was not forwarded, so only its attempt is checked.
-        let pack = async |order: Message<Order>| {
+        let pack = async |effects: Effects, order: Message<Order>| {
+            effects.add(effect("pack", &order));
             work().await;
-            anyhow::Ok((order.attempt() == 1).then(|| order.into_payload()))
+            anyhow::Ok(Some(order.into_payload()))
         };
         let ship = async |effects: Effects, order: Message<Order>| {
             effects.add(effect("ship", &order));
