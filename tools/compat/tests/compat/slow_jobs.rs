@@ -60,13 +60,10 @@ pub(crate) async fn deploy_without_overlap(first: &Path) -> Result<()> {
 pub(crate) async fn seven_join(first: &Path) -> Result<()> {
     let mut fleet = slow_fleet(first, 1, None).await?;
     fleet.work(1).await?;
+    // They join at once. Otherwise partitions return to the first replica, and 0.1.7 keeps those.
+    fleet.signal_oldest(Signal::STOP);
     fleet.start(7).await?;
-    // A replica of 0.1.7 keeps the partitions that return to it, until the upgrade replaces it.
-    if first != fleet.program {
-        fleet.work(10).await?;
-        fleet.stop_oldest(Signal::TERM).await?;
-        fleet.start(1).await?;
-    }
+    fleet.signal_oldest(Signal::CONT);
     fleet.until_all_work().await?;
     finish(fleet, 8).await
 }
