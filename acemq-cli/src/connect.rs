@@ -115,7 +115,8 @@ impl BrokerArguments {
                 context.output.warn("--password-file is empty; write the password into that file");
             }
             return Ok(Some(CredentialsProvider::function(move || {
-                let (user, password) = (user.clone(), password.clone());
+                let user = user.clone();
+                let password = password.clone();
                 async move { Ok(Credentials::new(user, password.reread().await.expose())) }
             })));
         }
@@ -124,7 +125,8 @@ impl BrokerArguments {
         let first = credentials_in(&url.latest()).filter(|_| url.can_change() && !is_external);
         Ok(first.map(|first| {
             CredentialsProvider::function(move || {
-                let (url, first) = (url.clone(), first.clone());
+                let url = url.clone();
+                let first = first.clone();
                 async move { Ok(credentials_in(&url.reread().await).unwrap_or(first)) }
             })
         }))

@@ -9,7 +9,8 @@ use clap::{Arg, ArgAction, Command};
 type Surface = BTreeMap<String, BTreeSet<String>>;
 
 fn surface() -> Surface {
-    let (mut command, mut surface) = (crate::command_line(), Surface::new());
+    let mut command = crate::command_line();
+    let mut surface = Surface::new();
     command.build();
     describe(&command, "acemq", &mut surface);
     surface

@@ -85,7 +85,8 @@ impl MemoryBroker {
     pub async fn wait_until_idle(&self, timeout: Duration) -> Result<()> {
         let started = Instant::now();
         loop {
-            let (busy, elapsed) = (self.busy(SagaDelays::Busy).await?, started.elapsed());
+            let busy = self.busy(SagaDelays::Busy).await?;
+            let elapsed = started.elapsed();
             if busy.is_empty() {
                 return Ok(());
             }

@@ -163,7 +163,8 @@ fn imports(source: &str, module: &[String]) -> Vec<ModulePath> {
 
 /// Expands the `use` tree at the start of `source` into absolute paths.
 fn expand(source: &str, module: &[String]) -> Vec<ModulePath> {
-    let (mut prefixes, mut paths) = (vec![module.to_vec()], Vec::new());
+    let mut prefixes = vec![module.to_vec()];
+    let mut paths = Vec::new();
     for part in source[..source.find(';').unwrap()].split_inclusive(['{', ',', '}']) {
         let mut path = prefixes.last().unwrap().clone();
         let names = part.trim_end_matches(['{', ',', '}']).trim();

@@ -100,7 +100,8 @@ fn print(counts: IdempotencyCounts, store: &Store<'_>) -> Result {
     if let Some(language) = language {
         store.advise(format!("this is the table of AceMQ for {language}, which acemq only reads"));
     } else if abandoned + expired > 0 {
-        let (purge, keys) = (store.command("purge"), counted(abandoned + expired, "key"));
+        let purge = store.command("purge");
+        let keys = counted(abandoned + expired, "key");
         store.advise(format!("{purge} deletes {keys} that no consumer needs"));
     }
     Ok(())

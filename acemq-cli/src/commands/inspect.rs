@@ -111,7 +111,8 @@ pub(super) fn explain_frames(body: &[u8], content_type: Option<&str>, output: &O
 
 /// A body's layers, outermost first, and the innermost bytes.
 fn layers<'a>(body: &'a [u8], content_type: Option<&str>) -> (Vec<Layer>, &'a [u8]) {
-    let (mut layers, mut rest) = (Vec::new(), body);
+    let mut layers = Vec::new();
+    let mut rest = body;
     while let Some(payload) = ClaimCheck::inline_payload_of(rest) {
         layers.push(Layer::InlineClaimCheck { bytes: payload.len() });
         rest = payload;

@@ -99,7 +99,8 @@ fn dump(bytes: &[u8], columns: Option<usize>) -> String {
             .iter()
             .map(|&byte| if byte.is_ascii_graphic() || byte == b' ' { byte.into() } else { '.' })
             .collect();
-        let (at, hex) = (index * per_line, hex.join(" "));
+        let at = index * per_line;
+        let hex = hex.join(" ");
         _ = writeln!(dump, "{at:0digits$x}  {hex:<width$} {text}", width = 3 * per_line);
     }
     if bytes.len() > shown.len() {

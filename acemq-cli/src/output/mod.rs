@@ -69,7 +69,8 @@ pub(crate) struct Output {
 
 impl Output {
     pub(crate) fn new(arguments: &OutputArguments) -> Self {
-        let (terminal, error_terminal) = (io::stdout().is_terminal(), io::stderr().is_terminal());
+        let terminal = io::stdout().is_terminal();
+        let error_terminal = io::stderr().is_terminal();
         let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
         let coloured = |terminal: bool| match arguments.color {
             Colours::Always => true,

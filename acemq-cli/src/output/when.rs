@@ -19,7 +19,9 @@ pub(crate) fn timestamp(at: SystemTime) -> String {
 /// A duration for people: `45s`, `2h 5m`, and from two days on `9 days`.
 pub(crate) fn elapsed(duration: Duration) -> String {
     let seconds = duration.as_secs();
-    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
+    let minutes = seconds / 60;
+    let hours = seconds / 3_600;
+    let days = seconds / 86_400;
     let (whole, unit, rest, rest_unit) = match (hours, minutes) {
         (48.., _) => return format!("{days} days"),
         (1.., _) => (hours, 'h', minutes % 60, 'm'),

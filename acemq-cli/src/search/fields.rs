@@ -32,7 +32,8 @@ impl<'a> Fields<'a> {
 
     /// Covers at most `limit` bytes of the decoded body.
     pub(crate) fn of_message_up_to(message: &'a QueuedMessage, limit: usize) -> Self {
-        let (mut fields, envelope) = (Self::default(), message.envelope());
+        let mut fields = Self::default();
+        let envelope = message.envelope();
         // A generated id differs at each read, and is also the default correlation id.
         let is_stable = |id: &&str| message.has_id() || *id != message.id();
         fields.add("id", Some(message.id()).filter(is_stable));
@@ -149,7 +150,8 @@ pub(crate) fn readable_body(body: &[u8], limit: usize) -> Option<String> {
 
 /// The start of a body without its compression and claim-check frame, and whether more follows.
 pub(crate) fn unwrapped(body: &[u8], limit: usize) -> (Vec<u8>, bool) {
-    let (body, mut bytes) = (ClaimCheck::inline_payload_of(body).unwrap_or(body), Vec::new());
+    let body = ClaimCheck::inline_payload_of(body).unwrap_or(body);
+    let mut bytes = Vec::new();
     if body.starts_with(&[0x1f, 0x8b]) {
         // The text before a damaged or missing end is still useful.
         _ = MultiGzDecoder::new(body).take(limit as u64 + 1).read_to_end(&mut bytes);

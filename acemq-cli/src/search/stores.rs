@@ -36,7 +36,8 @@ pub(crate) async fn stuck_records(
     term: &Term,
 ) -> Result<Findings<StuckRecord>> {
     let mut stuck = outbox.stuck(SCANNED + 1).await?;
-    let (is_partial, mut matches) = (stuck.len() > SCANNED, HashMap::new());
+    let is_partial = stuck.len() > SCANNED;
+    let mut matches = HashMap::new();
     stuck.truncate(SCANNED);
     let mut unreadable = 0;
     for records in stuck.chunks(RECORDS_PER_READ) {
@@ -61,8 +62,8 @@ pub(crate) async fn sagas(
     statuses: &[SagaStatus],
     term: &Term,
 ) -> Result<Findings<SagaInstance>> {
-    let (mut findings, mut sagas) =
-        (Findings { rows: Vec::new(), is_partial: false, unreadable: 0 }, BTreeSet::new());
+    let mut findings = Findings { rows: Vec::new(), is_partial: false, unreadable: 0 };
+    let mut sagas = BTreeSet::new();
     let matching = |instance: SagaInstance| {
         let found = Fields::of_saga(&instance).find(term)?;
         Some((instance, found))

@@ -83,7 +83,10 @@ impl Term {
             .map(|(at, term)| (at, Fit::between(&haystack[..at], &haystack[at + term.len()..])));
         let (found, fit) = fits.min_by_key(|(_, fit)| Reverse(*fit))?;
         // Folding changes lengths, so the offsets have to be translated.
-        let (text, mut offset, mut start, mut end) = (readable(text), 0, 0, 0);
+        let text = readable(text);
+        let mut offset = 0;
+        let mut start = 0;
+        let mut end = 0;
         fold(&text, |source, c| {
             if offset <= found {
                 start = source;
@@ -156,7 +159,8 @@ fn fold(text: &str, mut emit: impl FnMut(usize, char)) {
 /// A text on one line, with single spaces and with JSON's escapes of printable characters decoded.
 /// A run of backslashes becomes one, so that it matches however often it was escaped.
 pub(super) fn readable(text: &str) -> String {
-    let (mut readable, mut rest) = (String::with_capacity(text.len()), text.chars());
+    let mut readable = String::with_capacity(text.len());
+    let mut rest = text.chars();
     while let Some(mut c) = rest.next() {
         if c == '\\' && rest.as_str().starts_with('\\') {
             continue;

@@ -152,7 +152,8 @@ impl Store<'_> {
     }
 
     fn explain(&self, error: acemq::Error) -> Failure {
-        let (kind, text) = (error.kind(), error.to_string());
+        let kind = error.kind();
+        let text = error.to_string();
         let Some(fault) = TableFault::of(&error) else {
             return match kind {
                 ErrorKind::TooLarge | ErrorKind::Encode => Failure::usage(text),

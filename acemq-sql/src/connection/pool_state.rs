@@ -134,7 +134,8 @@ pub(crate) async fn on_extra_connection<DB: SqlDatabase, T>(
 ) -> sqlx::Result<T> {
     use sqlx::{ConnectOptions as _, Connection as _};
 
-    let (state, options) = (PoolState::of(pool), pool.connect_options());
+    let state = PoolState::of(pool);
+    let options = pool.connect_options();
     let run = async {
         let _permit = state.extra_connection.acquire().await;
         let mut connection = options.connect().await?;

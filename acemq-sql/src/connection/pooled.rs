@@ -79,7 +79,8 @@ impl<DB: SqlDatabase> Pooled<DB> {
 /// Waits for a ping, for as long as a statement sent since `acquired` may be what delays it.
 /// Closing that connection would let the pool replace a session that is still in use on the server.
 async fn unless_silent<DB: SqlDatabase>(pool: &Pool<DB>, acquired: Instant, ping: impl Future) {
-    let (mut ping, released) = (pin!(ping), Instant::now());
+    let mut ping = pin!(ping);
+    let released = Instant::now();
     while timeout(PING_TIMEOUT, &mut ping).await.is_err() {
         if pool.is_closed()
             || !Box::pin(DialectOf::<DB>::may_be_running(pool, acquired..released)).await
@@ -113,7 +114,8 @@ impl<DB: SqlDatabase> Drop for Pooled<DB> {
         {
             // This is the future that sqlx would spawn. Dropping it closes the connection.
             let release = self.connection.return_to_pool();
-            let (pool, acquired) = (self.pool.clone(), self.acquired);
+            let pool = self.pool.clone();
+            let acquired = self.acquired;
             runtime.spawn(async move { unless_silent(&pool, acquired, release).await });
         }
     }

@@ -102,7 +102,10 @@ impl Dialect<MySql> for MySqlDialect {
     }
 
     fn failures(failures: Vec<Failure>) -> Vec<Value> {
-        let (mut ids, mut tokens, mut reasons, mut waits) = (vec![], vec![], vec![], vec![]);
+        let mut ids = vec![];
+        let mut tokens = vec![];
+        let mut reasons = vec![];
+        let mut waits = vec![];
         for Failure { id, token, reason, wait } in failures {
             ids.push(id);
             tokens.push(token);

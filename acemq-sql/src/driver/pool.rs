@@ -23,7 +23,8 @@ pub(super) struct DriverPool<D> {
 
 impl<D: Driver> DriverPool<D> {
     pub(super) fn new(driver: D) -> Self {
-        let (id, size) = ((TypeId::of::<D>(), driver.pool_id()), driver.pool_size());
+        let id = (TypeId::of::<D>(), driver.pool_id());
+        let size = driver.pool_size();
         let mut pools = POOLS.lock();
         pools.retain(|(_, state)| state.strong_count() > 0);
         let known = pools.iter().filter(|(known, _)| *known == id).find_map(|it| it.1.upgrade());

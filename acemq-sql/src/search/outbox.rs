@@ -129,7 +129,8 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
     }
 
     fn new(table: &Table, layout: &Layout, options: &OutboxOptions) -> Self {
-        let (syntax, variant) = (DialectOf::<DB>::syntax(table, layout), Variant::of(layout));
+        let syntax = DialectOf::<DB>::syntax(table, layout);
+        let variant = Variant::of(layout);
         let Terms { unpublished, scheduled, oldest_first, entry, .. } =
             Terms::new(&syntax, layout, options.max_attempts);
         let claimed = match variant.lease {

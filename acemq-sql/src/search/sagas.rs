@@ -197,7 +197,8 @@ impl<DB: SqlDatabase> SagaSearch for Searched<DB, Sql> {
     fn existing<'a>(&'a self, keys: &'a [String]) -> Query<'a, Vec<String>> {
         let keys = Vec::from_iter(keys.iter().filter(|key| !key.contains('\0')).cloned());
         Box::pin(async move {
-            let (sql, count) = (self.table.inspected("search").await?, keys.len());
+            let sql = self.table.inspected("search").await?;
+            let count = keys.len();
             if keys.is_empty() {
                 return Ok(keys);
             }

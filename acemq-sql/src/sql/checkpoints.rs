@@ -55,8 +55,11 @@ pub struct CheckpointsSql {
 
 impl CheckpointsSql {
     pub(crate) fn build<S: CheckpointsSyntax>(syntax: &S) -> Self {
-        let (t, now, isolation) = (syntax.table(), syntax.written(), S::ISOLATION);
-        let (offset, last_offset) = (syntax.integer("$3"), syntax.integer("last_offset"));
+        let t = syntax.table();
+        let now = syntax.written();
+        let isolation = S::ISOLATION;
+        let offset = syntax.integer("$3");
+        let last_offset = syntax.integer("last_offset");
         let values = format!("{COLUMNS} VALUES ($1, $2, {offset}, {now})");
         let or_ignore = syntax.or_ignore(KEY, "last_offset");
         Self {

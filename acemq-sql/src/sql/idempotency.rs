@@ -88,8 +88,11 @@ pub(crate) struct IdempotencySql {
 
 impl IdempotencySql {
     pub(crate) fn build<S: IdempotencySyntax>(syntax: &S) -> Self {
-        let (t, now, isolation) = (syntax.table(), syntax.written(), S::ISOLATION);
-        let (retention, lease) = (syntax.after("$2"), syntax.after("$3"));
+        let t = syntax.table();
+        let now = syntax.written();
+        let isolation = S::ISOLATION;
+        let retention = syntax.after("$2");
+        let lease = syntax.after("$3");
         let insert = format!(
             "{isolation}INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at)"
         );

@@ -133,8 +133,11 @@ pub(crate) struct SagaSql {
 
 impl SagaSql {
     pub(crate) fn build<S: SagaSyntax>(syntax: &S) -> Self {
-        let (t, now, written) = (syntax.table(), syntax.now(), syntax.written());
-        let (isolation, columns) = (S::ISOLATION, instance_columns(syntax));
+        let t = syntax.table();
+        let now = syntax.now();
+        let written = syntax.written();
+        let isolation = S::ISOLATION;
+        let columns = instance_columns(syntax);
         let [mode, delay, deadline] = ["$6", "$5", "$7"].map(|it| syntax.integer(it));
         let insert = format!(
             "INSERT INTO {t} (instance, saga, steps, status, state, version, claims, locked_by, \

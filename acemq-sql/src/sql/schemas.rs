@@ -68,7 +68,8 @@ pub(crate) struct SchemasSql {
 
 impl SchemasSql {
     pub(crate) fn build<S: SchemasSyntax>(syntax: &S, table: &Table) -> Self {
-        let (t, now) = (syntax.table(), syntax.written());
+        let t = syntax.table();
+        let now = syntax.written();
         let sequence = table.with_suffix(SEQUENCE).quoted(S::QUOTE);
         let is_version = syntax.same_subject("e.subject", "s.subject");
         let schema = SchemaColumns {
@@ -82,8 +83,8 @@ impl SchemasSql {
         };
         let schemas = format!("SELECT {schema} FROM {t} AS s");
         let found = FoundColumns { id: &syntax.integer("id"), format: &syntax.text("format") };
-        let (last_id, subject) =
-            (syntax.integer("last_id"), syntax.same_subject("s.subject", "$1"));
+        let last_id = syntax.integer("last_id");
+        let subject = syntax.same_subject("s.subject", "$1");
         Self {
             find: format!("SELECT {found} FROM {t} WHERE fingerprint = $1").into(),
             by_id: format!("{schemas} WHERE s.id = $1").into(),

@@ -58,7 +58,8 @@ impl<DB: SqlDatabase> Guarded<DB> {
         pool: &Pool<DB>,
         timeout: Option<Duration>,
     ) -> sqlx::Result<Self> {
-        let (size, wait) = (pool_state::size(pool), pool.options().get_acquire_timeout());
+        let size = pool_state::size(pool);
+        let wait = pool.options().get_acquire_timeout();
         let permit = PoolState::of(pool).handler_permit(size, wait).await?;
         Self::acquire(pool, timeout, Some(permit)).await
     }
@@ -97,19 +98,22 @@ impl<DB: SqlDatabase> OwnedTransaction<DB> for Guarded<DB> {
     }
 
     async fn begin(&mut self) -> sqlx::Result<()> {
-        let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
+        let pool = self.pooled().pool().clone();
+        let timeout = self.timeout;
         self.scope = Some(DialectOf::<DB>::begin(self, &pool, timeout).await?);
         Ok(())
     }
 
     async fn begin_step(&mut self) -> sqlx::Result<()> {
-        let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
+        let pool = self.pooled().pool().clone();
+        let timeout = self.timeout;
         self.scope = Some(DialectOf::<DB>::begin_step(self, &pool, timeout).await?);
         Ok(())
     }
 
     async fn begin_shared(&mut self) -> sqlx::Result<()> {
-        let (pool, timeout) = (self.pooled().pool().clone(), self.timeout);
+        let pool = self.pooled().pool().clone();
+        let timeout = self.timeout;
         self.scope = Some(DialectOf::<DB>::begin_shared(self, &pool, timeout).await?);
         Ok(())
     }
@@ -191,7 +195,8 @@ impl<DB: SqlDatabase> DerefMut for Guarded<DB> {
 impl<DB: SqlDatabase> Drop for Guarded<DB> {
     fn drop(&mut self) {
         let Some(mut connection) = self.connection.take() else { return };
-        let (ended, permit) = (self.ended, self.permit.take().map(|handler| handler.permit));
+        let ended = self.ended;
+        let permit = self.permit.take().map(|handler| handler.permit);
         let is_open = !ended || DB::TransactionManager::get_transaction_depth(&connection) > 0;
         let scope =
             self.scope.take().filter(|scope| is_open || DialectOf::<DB>::needs_restore(scope));

@@ -180,7 +180,8 @@ struct Connection {
 impl Connection {
     fn start(stream: TcpStream, router: Router) -> Self {
         let has_request = Arc::new(AtomicBool::new(false));
-        let (router, received) = (TowerToHyperService::new(router), Arc::clone(&has_request));
+        let router = TowerToHyperService::new(router);
+        let received = Arc::clone(&has_request);
         let service = service_fn(move |request| {
             received.store(true, Ordering::Relaxed);
             router.call(request)

@@ -100,7 +100,8 @@ impl ClaimCheckStore for FileClaimCheckStore {
         let path = self.path(key)?;
         let largest = self.largest_object;
         let action = format!("read {}", path.display());
-        let (root, key) = (Arc::clone(&self.root), key.to_owned());
+        let root = Arc::clone(&self.root);
+        let key = key.to_owned();
         blocking(action, move |action| {
             let payload = root.while_mounted(action, || read(action, &path, largest))?;
             checksum::verify(action, &key, &payload)?;

@@ -316,7 +316,8 @@ async fn claim_check_nests_with_encryption_both_ways() {
 
     let keys = Keyring::new("2026-01", [7; 32]).unwrap();
     let secret = "not for everybody";
-    let (store, encrypted) = (MemoryClaimCheckStore::new(), Encrypted::new(Text, keys.clone()));
+    let store = MemoryClaimCheckStore::new();
+    let encrypted = Encrypted::new(Text, keys.clone());
     let around = ClaimCheck::new(encrypted, store.clone()).threshold(0);
     let body = around.encode(secret).await.unwrap();
     let stored = store.get(ClaimCheck::key_of(&body).unwrap()).await.unwrap();

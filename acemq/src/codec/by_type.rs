@@ -178,7 +178,8 @@ impl<T, C> ByType<T, C> {
         }));
         self.readers(message_type).others =
             Some(Box::new(move |_, body, content_type, envelope| {
-                let (codec, into) = (codec.clone(), into.clone());
+                let codec = codec.clone();
+                let into = into.clone();
                 Box::pin(async move {
                     check_accepts(&codec, content_type)?;
                     Ok(into(codec.decode_message(body, content_type, envelope).await?))

@@ -46,7 +46,9 @@ pub(crate) async fn decode_encoded<T>(
             None => decoded,
         };
     };
-    let (mut with_charset, mut suspect, mut is_inflated) = (None, None, false);
+    let mut with_charset = None;
+    let mut suspect = None;
+    let mut is_inflated = false;
     for label in labels(properties) {
         if is_any(label, &UNSUPPORTED) || is_any(label, &UNSUPPORTED_KOMBU) {
             let text = format!("{} is not supported; use gzip or deflate", describe(label));

@@ -139,7 +139,8 @@ impl EventSender {
         let events = self.events.lock();
         if let Some(events) = events.as_ref().filter(|events| events.receiver_count() > 0) {
             let address = address.map(str::to_owned);
-            let (state, at) = (state.clone(), self.clock.now());
+            let state = state.clone();
+            let at = self.clock.now();
             // The last receiver may have been dropped since the check.
             let _ = events.send(ConnectionEvent { connection, state, address, at, missed: 0 });
         }

@@ -32,7 +32,8 @@ impl Client {
     /// A lazy client starts connecting.
     pub(crate) async fn probe(&self, bound: Duration) -> [(String, ProbeResult); 2] {
         let named = |supervisor: &ConnectionSupervisor| supervisor.name().to_owned();
-        let (publishing, consuming) = (&self.0.publishing, &self.0.consuming);
+        let publishing = &self.0.publishing;
+        let consuming = &self.0.consuming;
         let (published, consumed) =
             tokio::join!(self.probe_one(publishing, bound), self.probe_one(consuming, bound));
         [(named(publishing), published), (named(consuming), consumed)]

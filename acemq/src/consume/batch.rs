@@ -57,7 +57,8 @@ impl Shared {
         if let Fill::Fixed { size, wait } = fill {
             return Some((size.into(), wait));
         }
-        let (ready, broker) = (self.dispatcher.ready_len(), self.cx.client.memory_broker());
+        let ready = self.dispatcher.ready_len();
+        let broker = self.cx.client.memory_broker();
         if ready > 0 && broker.is_some_and(|broker| broker.injects_batch(&self.cx.queue)) {
             return Some((MAX_SIZE.into(), INJECTED_WAIT));
         }

@@ -40,7 +40,8 @@ impl Component for Shared {
         if self.cx.lifecycle.is_closing() {
             return None;
         }
-        let (keys, partition) = (self.dispatcher.halted(), self.control.desired().halted);
+        let keys = self.dispatcher.halted();
+        let partition = self.control.desired().halted;
         let is_stopped = partition.is_some() || self.is_stopped_by(&keys);
         let condition = match (self.cx.condition(), partition) {
             (up @ Condition::Up(_), _) => {

@@ -92,7 +92,8 @@ impl Crashes {
         }
         let integer = |name| headers.get(name).and_then(HeaderValue::as_i64);
         let count = |name| integer(name).and_then(|count| u32::try_from(count).ok());
-        let (recorded, deliveries) = (count(CRASHES).unwrap_or(0), count("x-delivery-count"));
+        let recorded = count(CRASHES).unwrap_or(0);
+        let deliveries = count("x-delivery-count");
         // It was found in progress after the last crash, and cannot run until that lease expires.
         let deferred_at = integer(DEFERRED_AT).and_then(from_epoch_millis);
         let is_leased = self.lease.zip(deferred_at).is_some_and(|(lease, deferred_at)| {

@@ -212,7 +212,8 @@ impl ConsumerGroup {
         };
         let start =
             |_| self.spec.start(Control::new(prefetch, paused), Some(Arc::clone(&self.counters)));
-        let (mut started, mut failed) = (Vec::with_capacity(count), None);
+        let mut started = Vec::with_capacity(count);
+        let mut failed = None;
         for member in join_all((0..count).map(start)).await {
             match member {
                 Ok(member) => started.push(Arc::new(member)),

@@ -63,7 +63,8 @@ pub(super) async fn isolate(
     started: Instant,
 ) -> Result<bool, ConsumeEnd> {
     let Shared { cx, dispatcher, crashes, .. } = &**shared;
-    let (bound, moving) = (cx.client.options().connect_timeout, cx.client.moving_suspects());
+    let bound = cx.client.options().connect_timeout;
+    let moving = cx.client.moving_suspects();
     let token = moving.token();
     let arrived = collect(shared, subscribed, first, bound).await?;
     subscribed.is_screened = true;
@@ -71,7 +72,8 @@ pub(super) async fn isolate(
     let settler = subscribed.channel.settler();
     let has_suspects = has_suspects(shared);
     let mut permit = cx.client.suspect_lock().try_lock();
-    let (mut ready, mut moved) = (Vec::new(), Vec::new());
+    let mut ready = Vec::new();
+    let mut moved = Vec::new();
     for (mut screening, mut delivery) in arrived {
         if screening == Screening::Redelivered && has_suspects && crashes.promote(&mut delivery) {
             screening = Screening::Record;
@@ -142,7 +144,8 @@ async fn collect(
         (screening, delivery)
     };
     note(&first.1);
-    let (mut arrived, deadline) = (vec![first], Instant::now() + COLLECT);
+    let mut arrived = vec![first];
+    let deadline = Instant::now() + COLLECT;
     while arrived.last().is_some_and(|(screening, _)| screening.is_clear()) {
         match timeout_at(deadline, poll_fn(|cx| subscribed.channel.poll_next(cx))).await {
             Ok(ConsumeEvent::Delivery(delivery)) => arrived.push(screen(delivery)),

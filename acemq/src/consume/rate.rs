@@ -19,7 +19,8 @@ const PREFETCH_SPAN: Duration = Duration::from_secs(60);
 ///
 /// ```
 /// let bank_api = acemq::consume::RateLimit::per_second(50);
-/// let (for_charges, for_refunds) = (bank_api.clone(), bank_api); // 50 a second together
+/// let for_charges = bank_api.clone();
+/// let for_refunds = bank_api; // 50 a second together
 /// # let _ = (for_charges, for_refunds);
 /// ```
 #[derive(Clone, Debug)]
@@ -53,7 +54,8 @@ impl RateLimit {
 
     /// Reserves the next start for `messages`, and returns how long to wait for it.
     pub(crate) fn reserve(&self, messages: u32) -> Duration {
-        let (now, interval) = (Instant::now(), self.interval.unwrap_or_default());
+        let now = Instant::now();
+        let interval = self.interval.unwrap_or_default();
         let slack = TIMER_SLACK.saturating_sub(interval);
         let mut next = self.next.lock();
         let start = next.filter(|next| *next + slack >= now).unwrap_or(now);

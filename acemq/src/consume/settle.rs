@@ -51,7 +51,8 @@ pub(super) struct AckToken<'a> {
 
 impl<'t> AckToken<'t> {
     pub(super) fn new(consumer: &'t Shared, settler: &'t dyn Settler, tag: u64) -> Self {
-        let (Shared { cx, settings, .. }, used) = (consumer, AtomicBool::new(false));
+        let Shared { cx, settings, .. } = consumer;
+        let used = AtomicBool::new(false);
         let keeps_place = settings.is_ordered() || settings.rejects;
         Self {
             consumer,
@@ -72,7 +73,8 @@ impl<'t> AckToken<'t> {
             let copy = make(received, &target, reason, cx.client.frame_max());
             Box::pin(self.dead_letter(received, copy, reason, settlement))
         };
-        let (dlq, parked) = (|| dead_letter_queue(&cx.queue), || parking_queue(&cx.queue));
+        let dlq = || dead_letter_queue(&cx.queue);
+        let parked = || parking_queue(&cx.queue);
         let pending: BoxFuture<'a, Settlement> = match verdict {
             Verdict::Accepted => {
                 self.consumer.failures.record_success(cx, &received.envelope);
@@ -138,7 +140,8 @@ impl<'t> AckToken<'t> {
         delay: Option<Duration>,
         exhausted: Settlement,
     ) -> BoxFuture<'a, Settlement> {
-        let (cx, envelope) = (self.cx, &received.envelope);
+        let cx = self.cx;
+        let envelope = &received.envelope;
         let is_last = !self
             .settings
             .policy
@@ -169,7 +172,8 @@ impl<'t> AckToken<'t> {
         delay: Option<Duration>,
         exhausted: Option<Settlement>,
     ) -> Settlement {
-        let (cx, policy) = (self.cx, &self.settings.policy);
+        let cx = self.cx;
+        let policy = &self.settings.policy;
         let attempt = received.envelope.attempt();
         if let Some(settlement) = exhausted {
             let reason = if attempt < policy.max_attempts() {
@@ -220,7 +224,8 @@ impl<'t> AckToken<'t> {
     /// Moves the message to the tail of its queue without using an attempt or a delivery. One that
     /// `has_run` without a crash loses its crash count and its precedence. Returns `false` if the copy failed.
     pub(super) async fn move_to_tail(&self, received: &Received, has_run: bool) -> bool {
-        let (cx, mut copy) = (self.cx, copies::raw(received, &self.cx.queue));
+        let cx = self.cx;
+        let mut copy = copies::raw(received, &self.cx.queue);
         if has_run {
             priority::demote(&mut copy.properties);
         } else {

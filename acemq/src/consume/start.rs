@@ -90,7 +90,8 @@ impl StartConsumer {
     /// Only a permanent store error fails the start, because a service may come up before its
     /// database.
     async fn check_store(&self) -> Result<()> {
-        let (queue, bound) = (&self.settings.queue, self.settings.client.options().connect_timeout);
+        let queue = &self.settings.queue;
+        let bound = self.settings.client.options().connect_timeout;
         match tokio::time::timeout(bound, self.processor.check_store()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) if !error.is_transient() => return Err(error),
@@ -190,7 +191,8 @@ impl StartConsumer {
         counters: Option<Arc<Counters>>,
     ) -> Result<Consumer> {
         let settings = &self.settings;
-        let (client, queue) = (settings.client.clone(), Arc::clone(&settings.queue));
+        let client = settings.client.clone();
+        let queue = Arc::clone(&settings.queue);
         let mut cx = HandlerContext::new(client, queue, settings.handler_timeout);
         cx.in_progress_wait = settings.in_progress_wait;
         cx.waits_for_reader = settings.waits_for_reader;

@@ -219,7 +219,8 @@ impl WorkerSlot<'_> {
             requeues: requeues.and_then(HeaderValue::as_i64).unwrap_or(0),
             _gauged: cx.meter.halted(),
         });
-        let (settler, delivery) = (Arc::clone(self.settler), received.delivery());
+        let settler = Arc::clone(self.settler);
+        let delivery = received.delivery();
         let mut task = Task::new(delivery, settler, OrderKey::Key(key));
         if backoff.is_some() {
             task.failures = attempts;

@@ -239,7 +239,8 @@ mod tests {
         fn header_table_matches_map_model(
             changes in prop::collection::vec((0..8, 0..=KnownHeader::ALL.len(), scalars()), 0..30),
         ) {
-            let (mut table, mut map) = (HeaderTable::default(), Headers::new());
+            let mut table = HeaderTable::default();
+            let mut map = Headers::new();
             for (change, name, value) in changes {
                 let name = KnownHeader::ALL.get(name).map_or("x-tenant", |known| known.name());
                 if change == 0 {

@@ -27,9 +27,11 @@ struct EventCodec {
 impl EventCodecs {
     /// Replaces the codec of `E`.
     pub(crate) fn set<E: Event>(&mut self, content_type: String, codec: impl Any + Send + Sync) {
-        let ((exchange, message_type), event) = (names::<E>(), TypeId::of::<E>());
+        let (exchange, message_type) = names::<E>();
+        let event = TypeId::of::<E>();
         self.0.retain(|entry| entry.event != event);
-        let (type_name, codec) = (type_name::<E>(), Arc::new(codec));
+        let type_name = type_name::<E>();
+        let codec = Arc::new(codec);
         self.0.push(EventCodec { event, type_name, exchange, message_type, content_type, codec });
     }
 

@@ -174,7 +174,9 @@ impl<T: Send, C: Decode<T>, S: BatchStages<T, H>, H: Send + Sync> TypedBatchProc
         members: &'a [Member<'a>],
     ) -> (Vec<TypedKey>, Vec<(&'a Member<'a>, T)>) {
         let TypedProcessor { codec, stages, .. } = &*self.processor;
-        let (mut keys, mut decoded, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+        let mut keys = Vec::new();
+        let mut decoded = Vec::new();
+        let mut seen = HashSet::new();
         for member in members {
             let Ok(payload) = payload_of(codec, &member.received).await else { continue };
             let (key, payload) = match stages.key() {

@@ -17,7 +17,8 @@ pub(crate) struct Retry {
 /// Returns `None` if the delivery is to be settled.
 pub(super) fn retry(job: &Job<'_>, received: &Received, verdict: &Verdict) -> Option<Box<Retry>> {
     let on_failure = job.in_place?;
-    let (cx, message_id) = (job.cx, received.envelope.id());
+    let cx = job.cx;
+    let message_id = received.envelope.id();
     let (settlement, delay, envelope) = match verdict {
         Verdict::InProgress => (Settlement::InProgress, cx.in_progress_wait, None),
         Verdict::CommitUnknown => (Settlement::Returned, cx.pacing.commit_unknown(), None),

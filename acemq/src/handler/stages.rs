@@ -114,7 +114,8 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> TypedProcessor<T, C, S> {
         // Interceptors may change the envelope, but not the idempotency key of a rerun.
         let received = Arc::clone(&attempt.received);
         let process = async {
-            let (mut run, mut backoff) = (1, Backoff::new(FIRST_RERUN, LAST_RERUN));
+            let mut run = 1;
+            let mut backoff = Backoff::new(FIRST_RERUN, LAST_RERUN);
             let mut is_contended = false;
             let mut failure = None;
             loop {

@@ -98,7 +98,8 @@ impl<T: Send + 'static, S: TransactionalStore> Stages<T> for TransactionalStages
         payload: T,
     ) -> Result<(Open<S>, T), Verdict> {
         let (key, payload) = self.key.of(payload, received)?;
-        let (store, wait) = (&self.store, lock_wait(job));
+        let store = &self.store;
+        let wait = lock_wait(job);
         match wait_for_store(job, || bounded(|| store.begin_typed(&key, wait))).await?? {
             TransactionClaim::Owned { transaction, hold } => {
                 Ok((Open { hold, transaction: Some(transaction), cause: None }, payload))

@@ -15,7 +15,8 @@ const STALLED_AFTER: Duration = Duration::from_secs(60);
 
 /// Resolves when a running handler has to be cancelled.
 pub(super) async fn watch(job: &Job<'_>, received: &Received) -> Verdict {
-    let (cx, started) = (job.cx, Instant::now());
+    let cx = job.cx;
+    let started = Instant::now();
     let own_timeout = async {
         let Some(limit) = cx.handler_timeout else { return report_stall(cx, received).await };
         sleep(limit).await;

@@ -203,7 +203,8 @@ impl Http {
 
     async fn read(&self, operation: &str, url: Url) -> Result<(StatusCode, bool, Vec<u8>)> {
         let mut response = self.send(operation, url).await?;
-        let (status, is_json) = (response.status(), is_json(&response));
+        let status = response.status();
+        let is_json = is_json(&response);
         let mut body = Vec::new();
         while let Some(frame) =
             poll_fn(|context| Pin::new(response.body_mut()).poll_frame(context)).await

@@ -194,7 +194,8 @@ impl OutboxRelay {
             return;
         }
         self.relay.status.set_state(RelayState::Starting);
-        let (relay, ended) = (Arc::clone(&self.relay), Arc::clone(&self.relay));
+        let relay = Arc::clone(&self.relay);
+        let ended = Arc::clone(&self.relay);
         let task = async move { task::run(&relay).await };
         self.relay.lifecycle.spawn(task, move || ended.status.set_state(RelayState::Stopped));
     }

@@ -45,8 +45,8 @@ impl Partitions {
 
     /// Returns whether the partitions exist. Fails if their count differs.
     pub(super) async fn exist(&self) -> Result<bool> {
-        let (first, last) =
-            (self.partition_exists(0).await?, self.partition_exists(self.count - 1).await?);
+        let first = self.partition_exists(0).await?;
+        let last = self.partition_exists(self.count - 1).await?;
         if first && !last {
             return self.fail_with_existing_count().await;
         }

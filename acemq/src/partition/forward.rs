@@ -32,7 +32,8 @@ impl Forwarder {
         if !job.source.is_open() {
             return Verdict::Returned;
         }
-        let (client, key) = (&job.cx.client, self.settings.key_of(received));
+        let client = &job.cx.client;
+        let key = self.settings.key_of(received);
         let queue = self.partitions.queue(self.partitions.of(&key));
         let mut copy = copies::raw(received, &queue);
         // A message waits in its partition, so that is where it has to expire.

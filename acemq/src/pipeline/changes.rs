@@ -65,7 +65,8 @@ impl Plan {
             let stops = stops.iter().skip(position).filter(|stop| stop.exchange == self.name);
             Vec::from_iter(stops.map(|stop| stop.routing_key))
         };
-        let (route, ahead) = (steps_from(0), steps_from(slip.position()));
+        let route = steps_from(0);
+        let ahead = steps_from(slip.position());
 
         for step in route.iter().chain(&started_with).filter(|step| !self.declares_step(step)) {
             self.changes.watch(step, ahead.contains(step) && started_with.contains(step));

@@ -166,7 +166,8 @@ impl<R> Hop<R> {
                 (content_type.unwrap_or_default().to_owned(), received.body.clone())
             }
         };
-        let (exchange, routing_key) = (publisher.exchange(), publisher.routing_key());
+        let exchange = publisher.exchange();
+        let routing_key = publisher.routing_key();
         let codecs = &publisher.client().options().event_codecs;
         codecs.check(None, (exchange, envelope.message_type()), &content_type).map_err(failure)?;
         let record = OutboxRecord::new(exchange, routing_key, content_type, body, &envelope);
@@ -221,7 +222,8 @@ impl<R> Hop<R> {
             plan.stamp(&mut envelope);
         }
         retype(&mut envelope, &plan.name, &plan.steps, next);
-        let (stop, publisher) = (next.to_string(), plan.publisher(next.exchange, next.routing_key));
+        let stop = next.to_string();
+        let publisher = plan.publisher(next.exchange, next.routing_key);
         slip.advance(&mut envelope, received.clock.now());
         Some((Onward { publisher, stop, envelope }, source))
     }

@@ -39,8 +39,8 @@ impl<'a> Content<'a> {
 
     /// Refuses an event that is not in the format of its codec.
     pub(super) fn checked(self, client: &Client, exchange: &str, envelope: &Envelope) -> Self {
-        let (codecs, address) =
-            (&client.options().event_codecs, (exchange, envelope.message_type()));
+        let codecs = &client.options().event_codecs;
+        let address = (exchange, envelope.message_type());
         match codecs.check(Some(self.payload_type), address, &self.content_type) {
             Ok(()) => self,
             Err(error) => Self { body: StackFuture::from_or_box(async { Err(error) }), ..self },

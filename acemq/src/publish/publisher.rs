@@ -293,7 +293,8 @@ impl<T, C> Publisher<T, C> {
         (content_type, body): (String, Bytes),
         complete: impl FnOnce(&mut Outgoing),
     ) -> Result<Prepared> {
-        let (content_type, options) = (content_type.into(), SendOptions::new(true));
+        let content_type = content_type.into();
+        let options = SendOptions::new(true);
         let message_type = envelope.message_type.clone();
         Prepared::new(&self.client, &self.target, Ok(envelope), content_type, options)?.change(
             |message| {

@@ -98,7 +98,8 @@ impl Task {
     /// same id, because an older release may have written its payload.
     async fn store_next(&self) -> Result<Option<NextOccurrence>> {
         let name = &self.name;
-        let (now, read_at) = (self.store.current_time().await?, Instant::now());
+        let now = self.store.current_time().await?;
+        let read_at = Instant::now();
         let stored = self.store.ids_between(&id::of(name, now), &id::last(name)).await?;
         let (mut replaced, kept): (Vec<_>, Vec<_>) = stored
             .into_iter()
@@ -106,7 +107,8 @@ impl Task {
         // Replicas lock the rows in the same order.
         replaced.sort_unstable();
 
-        let (mut next, mut record) = (None, None);
+        let mut next = None;
+        let mut record = None;
         if let Some((schedule, make)) = &self.plan
             && let Some(due) = schedule.after(now)
         {

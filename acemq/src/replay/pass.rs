@@ -119,7 +119,8 @@ async fn open(
     let mode = Mode::new(settings, viewer);
     let link = client.consuming_link().await?;
     let source = inspect(&*link, &settings.from, "read").await?;
-    let (total, is_shared) = (source.messages, source.consumers > 0);
+    let total = source.messages;
+    let is_shared = source.consumers > 0;
     if let Some(into) = &settings.into {
         inspect(&*link, into, "replay to").await?;
     }

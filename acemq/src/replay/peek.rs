@@ -162,7 +162,9 @@ impl Peek {
     /// See [`messages`](Self::messages).
     pub async fn reasons(self) -> Result<ReasonCounts> {
         let mut counts: HashMap<String, u64> = HashMap::new();
-        let (mut looked_at, mut without, mut others) = (0, 0, 0);
+        let mut looked_at = 0;
+        let mut without = 0;
+        let mut others = 0;
         let total = self
             .scan(|message| {
                 looked_at += 1;

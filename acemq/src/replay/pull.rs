@@ -269,7 +269,8 @@ impl Pull {
 
 impl Segment {
     async fn open(link: &dyn Link, queue: &str, prefetch: u16) -> Result<Self> {
-        let (queue, arguments) = (queue.to_owned(), Headers::new());
+        let queue = queue.to_owned();
+        let arguments = Headers::new();
         let channel =
             link.subscribe(Subscription { queue, prefetch, exclusive: false, arguments }).await?;
         Ok(Self { channel, delivered: 0, held: Vec::new(), to_ack: Vec::new() })
@@ -307,7 +308,8 @@ async fn wait_until_released(
     expected: u64,
     unused: bool,
 ) -> Result<Option<QueueInfo>> {
-    let (mut fewest_missing, mut progressed) = (expected, Instant::now());
+    let mut fewest_missing = expected;
+    let mut progressed = Instant::now();
     while let Some(now) = link.inspect_queue(queue).await? {
         let missing = expected.saturating_sub(now.messages);
         if missing == 0 && (!unused || now.consumers == 0) {

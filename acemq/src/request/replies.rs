@@ -135,7 +135,8 @@ impl Replies {
 
     /// Spawns the task that reads replies.
     pub(super) fn start(self: &Arc<Self>, source: ReplySource) {
-        let (replies, ended) = (Arc::clone(self), Arc::clone(self));
+        let replies = Arc::clone(self);
+        let ended = Arc::clone(self);
         // After the deadline, the reply queue is deleted with its connection.
         let task = async move { replies.lifecycle.until_deadline(replies.run(source)).await };
         self.lifecycle.spawn(task, move || {
@@ -198,7 +199,9 @@ impl Replies {
         } else {
             ReplySource::Queue(self.subscribe_to_queue().await?)
         };
-        let (name, losses, channel) = (self.queue(), self.losses(), source.settler());
+        let name = self.queue();
+        let losses = self.losses();
+        let channel = source.settler();
         self.set_address(Address::Queue { name, losses, channel });
         Ok(source)
     }

@@ -105,7 +105,8 @@ impl<Q, A, C, D> Requests<Q, A, C, D> {
         D: Decode<A>,
     {
         let codec = Arc::clone(&self.replies);
-        let (cipher, warning) = (self.publisher.cipher(), Arc::clone(&self.plaintext_warning));
+        let cipher = self.publisher.cipher();
+        let warning = Arc::clone(&self.plaintext_warning);
         let decode: Decoder<A> = Box::new(move |reply| {
             Box::pin(async move { decode_reply(&*codec, cipher, &warning, &reply).await })
         });

@@ -116,7 +116,8 @@ impl<T, C> ConsumerBuilder<T, C> {
                  retrying; remove the option",
             );
         }
-        let (policy, counters) = (self.settings.policy.clone(), Arc::<Counters>::default());
+        let policy = self.settings.policy.clone();
+        let counters = Arc::<Counters>::default();
         let replying = Replying {
             handler: Arc::new(handler),
             codec,

@@ -110,7 +110,9 @@ on_every_broker! {
     ) {
         let fixture = Fixture::new(&broker).await;
         let requests = fixture.requester.to::<String, String>("", &*fixture.queue);
-        let (one, two, three) = ("r-1".to_owned(), "r-2".to_owned(), "r-3".to_owned());
+        let one = "r-1".to_owned();
+        let two = "r-2".to_owned();
+        let three = "r-3".to_owned();
         let answering = async {
             eventually("all wait", SOON, async || fixture.requester.counters().in_flight == 3).await;
             fixture.reply([("x-acemq-correlation", "r-1".into())], b"\xff{").await;
@@ -135,7 +137,8 @@ on_every_broker! {
     ) {
         let fixture = Fixture::new(&broker).await;
         let _responder = fixture.mq.consumer::<String>(&*fixture.queue).respond(shout).await.unwrap();
-        let (by_header, by_property) = (broker.name("header"), broker.name("property"));
+        let by_header = broker.name("header");
+        let by_property = broker.name("property");
         for queue in [&by_header, &by_property] {
             fixture.mq.declare_queue(&Queue::new(&**queue)).await.unwrap();
         }

@@ -173,7 +173,8 @@ async fn publish(job: &Job<'_>, copy: Arc<Outgoing>) -> Option<Result<()>> {
     if !job.source.is_open() {
         return None;
     }
-    let (lifecycle, mut budget) = (&job.cx.lifecycle, WaitBudget::default());
+    let lifecycle = &job.cx.lifecycle;
+    let mut budget = WaitBudget::default();
     let written = job.cx.client.start_publish(copy, &mut budget);
     let pending = match lifecycle.unless_closing(written).await? {
         Ok(pending) => pending,

@@ -159,7 +159,8 @@ fn postpone(
 
 fn refused(message: &Outgoing, kind: ErrorKind, why: &str) -> Error {
     let id = message.properties.message_id.as_deref().unwrap_or("without id");
-    let (exchange, routing_key) = (&*message.exchange, &*message.routing_key);
+    let exchange = &*message.exchange;
+    let routing_key = &*message.routing_key;
     let text = format!(
         "cannot schedule message {id} to exchange \"{exchange}\" with key \"{routing_key}\": {why}; it was \
          not scheduled"

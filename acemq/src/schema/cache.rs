@@ -125,11 +125,13 @@ mod tests {
     #[tokio::test]
     async fn concurrent_lookups_share_one_call() {
         let cache = Arc::new(SingleFlightCache::<u8, u32>::new());
-        let (asked, answer) = (Arc::new(AtomicU32::new(0)), Arc::new(Notify::new()));
+        let asked = Arc::new(AtomicU32::new(0));
+        let answer = Arc::new(Notify::new());
         let mut waiting = tokio::task::JoinSet::new();
         for _ in 0..20 {
-            let (cache, asked, answer) =
-                (Arc::clone(&cache), Arc::clone(&asked), Arc::clone(&answer));
+            let cache = Arc::clone(&cache);
+            let asked = Arc::clone(&asked);
+            let answer = Arc::clone(&answer);
             waiting.spawn(async move {
                 let load = || async move {
                     answer.notified().await;

@@ -63,7 +63,8 @@ impl SchemaRegistry for SharedSchemaRegistry {
         definition: &str,
     ) -> Result<SchemaId> {
         let schema = (subject.to_owned(), format.clone(), definition.to_owned());
-        let (registry, offered) = (Arc::clone(&self.0.registry), schema.clone());
+        let registry = Arc::clone(&self.0.registry);
+        let offered = schema.clone();
         let ask = || async move {
             let (subject, format, definition) = offered;
             registry.register(&subject, &format, &definition).await.map(Some)

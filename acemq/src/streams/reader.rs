@@ -84,7 +84,8 @@ impl Reader {
     /// checkpoint refers to the deleted stream.
     pub(super) fn restart(&self) {
         let mut progress = self.progress.lock();
-        let (handled, had_position) = (progress.handled(), progress.resume().is_some());
+        let handled = progress.handled();
+        let had_position = progress.resume().is_some();
         if let Some(checkpoints) = self.checkpoints.as_ref().filter(|_| had_position) {
             tracing::error!(
                 stream = %self.cx.queue, reader = %checkpoints.reader, handled,

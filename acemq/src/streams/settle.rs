@@ -22,7 +22,8 @@ impl Position<'_> {
     pub(super) async fn process(&self, delivery: Delivery) {
         let Reader { cx, processor, on_failure, .. } = self.reader;
         let received = Arc::new(Received::read(delivery, Arc::clone(&cx.queue), cx.client.clock()));
-        let (offset, in_place) = (Some(self.offset), Some(*on_failure));
+        let offset = Some(self.offset);
+        let in_place = Some(*on_failure);
         let job = Job { cx, source: self, offset, in_place, attempts: 1 };
         let handle = handler::handle(&**processor, job, Arc::clone(&received), None);
         // A tracing layer, for example. An unsettled message would silently hold up the checkpoint.
@@ -37,7 +38,8 @@ impl Position<'_> {
     }
 
     fn halt(&self, received: &Received, attempts: u32, reason: &str) {
-        let (message_id, reason) = (received.envelope.id().to_owned(), reason.to_owned());
+        let message_id = received.envelope.id().to_owned();
+        let reason = reason.to_owned();
         self.reader.halt(StreamStop::Failed { offset: self.offset, message_id, attempts, reason });
     }
 
@@ -60,7 +62,8 @@ impl DeliverySource for Position<'_> {
         attempts: u32,
     ) -> Settle<'a> {
         let Reader { cx, counters, on_failure, .. } = self.reader;
-        let (offset, message_id) = (self.offset, received.envelope.id());
+        let offset = self.offset;
+        let message_id = received.envelope.id();
         Settle::Done(match (verdict, verdict.reason().filter(|_| self.is_current())) {
             (Verdict::Accepted, _) => {
                 count(&counters.handled);

@@ -102,10 +102,12 @@ impl Subscribed {
     ) -> Result<Self> {
         let mut arguments = reader.filter.as_ref().map_or_else(Headers::new, |it| it.arguments());
         arguments.insert(STREAM_OFFSET.to_owned(), reader.argument(from)?);
-        let (queue, prefetch) = (reader.cx.queue.as_ref().to_owned(), reader.prefetch);
+        let queue = reader.cx.queue.as_ref().to_owned();
+        let prefetch = reader.prefetch;
         let subscription = Subscription { queue, prefetch, exclusive: false, arguments };
         let channel = reader.cx.client.consuming_link().await?.subscribe(subscription).await?;
-        let (settler, recreation) = (channel.settler(), Recreation::new(anchor));
+        let settler = channel.settler();
+        let recreation = Recreation::new(anchor);
         Ok(Self { channel, settler, recreation, expected, has_delivered: false })
     }
 

@@ -37,7 +37,8 @@ impl Supervisor {
     }
 
     pub(super) async fn run(self, first: Subscribed) {
-        let (reader, cx) = (&*self.reader, &self.reader.cx);
+        let reader = &*self.reader;
+        let cx = &self.reader.cx;
         let saver = Arc::clone(&self.reader);
         let saving = AbortOnDropHandle::new(tokio::spawn(async move {
             if let Some(checkpoints) = &saver.checkpoints {
@@ -79,7 +80,8 @@ impl Supervisor {
 
     /// Starts handlers until shutdown begins or the channel has to be abandoned.
     async fn pump(&self, subscribed: &mut Subscribed) -> Result<(), Lost> {
-        let (reader, cx) = (&*self.reader, &self.reader.cx);
+        let reader = &*self.reader;
+        let cx = &self.reader.cx;
         let mut waiting = VecDeque::new();
         let interval = cx.client.options().connect_timeout;
         let mut next_check = pin!(sleep_until(subscribed.recreation.checked + interval));

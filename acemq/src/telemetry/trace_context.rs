@@ -25,7 +25,10 @@ pub(super) fn read(headers: &Headers) -> Option<SpanContext> {
         let is_hex = |digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
         fields.next().filter(|field| field.len() == digits && field.bytes().all(is_hex))
     };
-    let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
+    let version = hex(2)?;
+    let trace = hex(32)?;
+    let span = hex(16)?;
+    let flags = hex(2)?;
     // Later versions may have more fields.
     if version == "ff" || version == "00" && fields.next().is_some() {
         return None;

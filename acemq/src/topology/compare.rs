@@ -57,7 +57,8 @@ impl Client {
         topology.check()?;
         let objects = Objects::of(topology)?;
         let link = self.consuming_link().await?;
-        let (mut items, listed) = (Vec::new(), topology.listed_queues());
+        let mut items = Vec::new();
+        let listed = topology.listed_queues();
         for exchange in &objects.exchanges {
             let exists = link.exchange_exists(&exchange.name).await;
             let same = async { link.declare_exchange(exchange).await };
@@ -152,7 +153,8 @@ impl Client {
                 item.object
             );
         }
-        let (link, listed) = (self.consuming_link().await?, topology.listed_queues());
+        let link = self.consuming_link().await?;
+        let listed = topology.listed_queues();
         for item in plan.changes() {
             match &item.object {
                 TopologyObject::Binding { .. } | TopologyObject::ExchangeBinding { .. }

@@ -74,7 +74,8 @@ impl Client {
             plan.notes.extend(there.as_ref().and_then(policies));
         }
         let existing = existing_bindings(management, &objects).await?;
-        let (existing_by_key, declared_by_key) = (by_key(&existing), by_key(&objects.bindings));
+        let existing_by_key = by_key(&existing);
+        let declared_by_key = by_key(&objects.bindings);
         for (item, declared) in bindings.iter_mut().zip(&objects.bindings) {
             let mut similar = existing_by_key.get(&binding_key(declared)).into_iter().flatten();
             if similar.any(|it| is_same_binding(it, declared)) {

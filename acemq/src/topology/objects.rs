@@ -46,7 +46,8 @@ impl Objects {
 
     /// A queue's auxiliary objects: those to declare before it, and those to declare after it.
     pub(super) fn auxiliary(queue: &Queue) -> Result<(Self, Self)> {
-        let (mut before, mut after) = (Self::default(), Self::default());
+        let mut before = Self::default();
+        let mut after = Self::default();
         let name = &*queue.spec.name;
         let refuse = |why: &str| {
             let text = format!("cannot declare queue \"{name}\": {why}");

@@ -9,7 +9,8 @@ pub(crate) const LATE: Duration = Duration::from_millis(500);
 
 /// Like tokio's `timeout`, but restarts once if it expired while the runtime was stalled.
 pub(crate) async fn timeout<F: Future>(bound: Duration, work: F) -> Result<F::Output, Elapsed> {
-    let (start, mut work) = (Instant::now(), pin!(work));
+    let start = Instant::now();
+    let mut work = pin!(work);
     match time::timeout(bound, &mut work).await {
         Err(_) if start.elapsed().saturating_sub(bound) > LATE => {}
         result => return result,

@@ -88,7 +88,8 @@ pub(crate) struct BindingSpec {
 
 impl BindingSpec {
     pub(crate) fn new(target: BindTarget, exchange: &str, routing_key: &str) -> Self {
-        let (exchange, routing_key) = (exchange.to_owned(), routing_key.to_owned());
+        let exchange = exchange.to_owned();
+        let routing_key = routing_key.to_owned();
         Self { target, exchange, routing_key, arguments: Headers::new() }
     }
 

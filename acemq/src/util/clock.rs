@@ -107,7 +107,8 @@ mod tests {
         clock.steady.wall -= 100 * hour;
         let off = |expected: SystemTime| {
             let now = clock.time_of_day();
-            let (early, late) = (now.duration_since(expected), expected.duration_since(now));
+            let early = now.duration_since(expected);
+            let late = expected.duration_since(now);
             early.or(late).unwrap()
         };
         assert!(off(SystemTime::now()) < MOMENT);

@@ -51,7 +51,8 @@ pub fn read_bytes(reader: impl Read, limit: usize) -> io::Result<Vec<u8>> {
 /// # Errors
 /// `InvalidData` for the first line that is not text.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
-    let (mut lines, mut text) = (Lines::new(bytes, bytes.len()), String::new());
+    let mut lines = Lines::new(bytes, bytes.len());
+    let mut text = String::new();
     while let Some(line) = lines.next_text()? {
         text.push_str(&line);
     }

@@ -55,7 +55,8 @@ impl Access {
 
     /// Rejects names that DNS rebinding could point here. Any port is accepted, for SSH tunnels.
     pub(super) fn accepts_host(&self, host: &Authority) -> bool {
-        let (name, own) = (host.host(), self.address.ip());
+        let name = host.host();
+        let own = self.address.ip();
         let is_own = match name.trim_matches(['[', ']']).parse::<IpAddr>() {
             Ok(ip) => ip.is_loopback() || ip == own || own.is_unspecified(),
             Err(_) => name.eq_ignore_ascii_case("localhost"),
@@ -69,7 +70,8 @@ impl Access {
         let Some((scheme, origin)) = origin.split_once("://") else { return false };
         let Ok(origin) = origin.parse::<Authority>() else { return false };
         let usual_port = if scheme == "https" { 443 } else { 80 };
-        let (name, port) = (origin.host(), Some(origin.port_u16().unwrap_or(usual_port)));
+        let name = origin.host();
+        let port = Some(origin.port_u16().unwrap_or(usual_port));
         if name.eq_ignore_ascii_case(host.host()) && covers(host, name, port) {
             return true;
         }

@@ -233,7 +233,8 @@ impl Actions {
             total: AtomicU64::new(preview.count),
             preview,
         });
-        let (mut all, subject) = (self.all.lock(), action.task.subject());
+        let mut all = self.all.lock();
+        let subject = action.task.subject();
         if all.iter().any(|other| other.runs_on(&subject)) {
             *action.state.lock() = State::Outdated;
         }
@@ -244,7 +245,8 @@ impl Actions {
 
     /// Starts a previewed action. Does nothing in any other state, so a repeated request is harmless.
     pub(super) fn confirm(&self, order: Order) {
-        let (all, subject) = (self.all.lock(), order.action.task.subject());
+        let all = self.all.lock();
+        let subject = order.action.task.subject();
         let is_known = all.iter().any(|action| Arc::ptr_eq(action, &order.action));
         if !is_known || !matches!(order.action.state(), State::Previewed) {
             return;

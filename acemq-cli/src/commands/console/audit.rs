@@ -66,8 +66,8 @@ impl Audit {
 
     /// Appends an entry and waits until it is on disk.
     pub(super) async fn write(&self, entry: &Value) -> Result {
-        let (file, line) =
-            (Arc::clone(&self.file), format!("{}\n", escape::json(&entry.to_string())));
+        let file = Arc::clone(&self.file);
+        let line = format!("{}\n", escape::json(&entry.to_string()));
         let write = spawn_blocking(move || {
             (&*file).write_all(line.as_bytes())?;
             // A pipe or a terminal cannot be synced.

@@ -106,7 +106,10 @@ fn gunzip(body: &[u8]) -> Option<Vec<u8>> {
 /// Indents valid JSON. Parsing it would round large numbers, reorder keys and drop duplicates.
 pub(super) fn indented(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
-    let (mut depth, mut is_in_string, mut is_escaped, mut previous) = (0_usize, false, false, ' ');
+    let mut depth = 0_usize;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    let mut previous = ' ';
     for c in json.chars() {
         if is_in_string {
             is_in_string = is_escaped || c != '"';
@@ -114,7 +117,8 @@ pub(super) fn indented(json: &str) -> String {
         } else if c.is_ascii_whitespace() {
             continue;
         } else {
-            let (opened, closes) = (matches!(previous, '{' | '['), matches!(c, '}' | ']'));
+            let opened = matches!(previous, '{' | '[');
+            let closes = matches!(c, '}' | ']');
             depth = (depth + usize::from(opened)).saturating_sub(usize::from(closes));
             if previous == ',' || opened != closes {
                 text.push('\n');

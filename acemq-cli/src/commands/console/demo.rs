@@ -95,7 +95,8 @@ fn order(number: u64) -> Value {
 
 async fn send(mq: &Client, queue: &str, number: u64) -> Result {
     let kind = if queue == "orders" { "order.placed" } else { "payment.requested" };
-    let (publisher, order) = (mq.publisher::<Value>("", queue), order(number));
+    let publisher = mq.publisher::<Value>("", queue);
+    let order = order(number);
     let send = publisher.send(&order).id(format!("o-{number}")).message_type(kind);
     send.header("region", if number.is_multiple_of(3) { "eu-north" } else { "eu-west" }).await?;
     Ok(())
@@ -104,7 +105,8 @@ async fn send(mq: &Client, queue: &str, number: u64) -> Result {
 /// Waits until every order of the outage is dead-lettered, so that the first snapshots have them all.
 async fn outage(mq: &Client) -> Result {
     for (queue, numbers) in [("payments", 1_000..1_045), ("orders", 1_045..FIRST_LIVE_ORDER)] {
-        let (dead_letters, count) = (format!("{queue}.dlq"), numbers.end - numbers.start);
+        let dead_letters = format!("{queue}.dlq");
+        let count = numbers.end - numbers.start;
         for number in numbers {
             send(mq, queue, number).await?;
         }
@@ -117,7 +119,8 @@ async fn outage(mq: &Client) -> Result {
 
 /// A replay succeeds, except that a wrong currency has to be edited first.
 async fn handle(message: Message<Value>) -> std::result::Result<(), HandlerError> {
-    let (order, queue) = (message.payload(), message.queue());
+    let order = message.payload();
+    let queue = message.queue();
     let number = order["order"].as_u64().unwrap_or_default();
     if queue == "emails" {
         sleep(Duration::from_millis(180)).await;
@@ -151,7 +154,8 @@ async fn add_emails(
     outbox: &SqliteOutbox,
     numbers: std::ops::Range<u64>,
 ) -> Result {
-    let (publisher, mut records) = (mq.publisher::<Value>("", "emails"), Vec::new());
+    let publisher = mq.publisher::<Value>("", "emails");
+    let mut records = Vec::new();
     for number in numbers {
         records.push(publisher.record(&order(number)).id(format!("receipt-{number}")).await?);
     }

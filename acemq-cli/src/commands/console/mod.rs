@@ -59,7 +59,8 @@ impl Console {
         })?;
         let access = Access::new(listener.local_addr()?, &self.allow_host, token)?;
         let demo = if self.demo { Some(Demo::start().await?) } else { None };
-        let (mut others, mut rotating) = (Vec::new(), Vec::new());
+        let mut others = Vec::new();
+        let mut rotating = Vec::new();
         let mut open = |address: Rotating| -> Result<Database> {
             let database = Database::unopened_at(&address)?;
             rotating.push(AbortOnDropHandle::new(tokio::spawn(database.clone().follow(address))));
@@ -73,7 +74,8 @@ impl Console {
             }
             None => {
                 let address = self.stores.address(context)?;
-                let (urls, files) = (&self.trace_database, &self.trace_database_file);
+                let urls = &self.trace_database;
+                let files = &self.trace_database_file;
                 for address in trace::addresses("--trace-database", urls, files, context)? {
                     others.push(open(address)?);
                 }
@@ -186,7 +188,8 @@ impl Console {
 }
 
 fn announce(app: &App, address: SocketAddr, context: &Context) -> Result {
-    let (output, url) = (&context.output, app.access.url(app.proxy.prefix()));
+    let output = &context.output;
+    let url = app.access.url(app.proxy.prefix());
     if !address.ip().is_loopback() {
         output.warn(format!(
             "{address} is reachable from other machines without TLS; use an SSH tunnel or a TLS proxy"

@@ -42,7 +42,8 @@ pub(super) struct Monitor<'a> {
 impl Monitor<'_> {
     /// Runs until it is dropped.
     pub(super) async fn run(&self) {
-        let (mut management, mut absent) = (None, BTreeSet::new());
+        let mut management = None;
+        let mut absent = BTreeSet::new();
         let broker = self.repeat(async |is_check_due| {
             let is_down = matches!(self.app.readings.lock().queues, Some(Err(_)));
             let sampled = self.sample_broker(is_check_due || is_down, &mut management, &mut absent);
@@ -65,7 +66,8 @@ impl Monitor<'_> {
     async fn repeat(&self, mut sample: impl AsyncFnMut(bool)) {
         let usual = Duration::from_secs(if self.app.is_demo { 1 } else { 5 });
         let interval = self.arguments.refresh.unwrap_or(usual);
-        let (mut changed, mut next_check) = (self.app.changed.subscribe(), Instant::now());
+        let mut changed = self.app.changed.subscribe();
+        let mut next_check = Instant::now();
         loop {
             let is_check_due = next_check <= Instant::now();
             sample(is_check_due).await;
@@ -85,7 +87,8 @@ impl Monitor<'_> {
         management: &mut Option<Management>,
         absent: &mut BTreeSet<String>,
     ) -> Result {
-        let (Self { app, arguments, context }, mq) = (self, &self.app.mq);
+        let Self { app, arguments, context } = self;
+        let mq = &self.app.mq;
         if mq.consuming().current() == ConnectionState::Idle {
             // A lazy client connects on first use.
             mq.inspect_queue("amq.acemq-console").await?;
@@ -221,8 +224,8 @@ impl Monitor<'_> {
         let outage = self.app.readings.lock().database_outage();
         if let Some(outage) = outage {
             // Each further call would wait for the same timeout.
-            let (mut readings, tables) =
-                (self.app.readings.lock(), stores.saga_tables().into_iter());
+            let mut readings = self.app.readings.lock();
+            let tables = stores.saga_tables().into_iter();
             readings.database_findings = vec![Finding::failed("database", copy(&outage))];
             readings.sagas = tables.map(|table| (table, Err(Arc::clone(&outage)))).collect();
             return;

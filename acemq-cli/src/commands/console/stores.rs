@@ -63,7 +63,8 @@ impl Stores {
     ) -> Result<Self> {
         let [outbox_places, sagas] = [arguments.outbox_tables(), arguments.saga_tables()]
             .map(|tables| Vec::from_iter(tables.iter().map(|it| (it.name.to_owned(), it.place()))));
-        let (mut outboxes, max_attempts) = (Vec::new(), arguments.max_attempts(context));
+        let mut outboxes = Vec::new();
+        let max_attempts = arguments.max_attempts(context);
         for (name, place) in &outbox_places {
             let outbox = on_database!(&database, pool => {
                 SharedOutboxStore::new(sql_outbox(pool, place, max_attempts)?)

@@ -262,7 +262,8 @@ impl Worker<'_> {
         per_second: Option<NonZeroU32>,
         changed: &Changed,
     ) -> Result<State> {
-        let (mq, guard) = (&self.app.mq, self.guard());
+        let mq = &self.app.mq;
+        let guard = self.guard();
         let rate_limit = per_second.map(|rate| RateLimit::per_second(rate.get()));
         // A quorum queue's skipped messages are republished instead of held.
         let per_pass = match per_second {
@@ -274,7 +275,8 @@ impl Worker<'_> {
         let mut left = chosen;
         loop {
             let moved = Arc::new(Mutex::<HashMap<String, u64>>::default());
-            let (record, changed) = (Arc::clone(&moved), changed.clone());
+            let record = Arc::clone(&moved);
+            let changed = changed.clone();
             let mut replay = guard.replay(&task.queue, mq.replay(home)).await?;
             replay = replay.only(left.clone()).limit(per_pass).on_moved(move |message| {
                 changed.add(id_of(message));
@@ -308,7 +310,10 @@ async fn index(
     snapshot: Snapshot,
     registry: &Registry,
 ) -> Result<Snapshot> {
-    let (mut batch, mut bytes, mut read, mut stored) = (Vec::new(), 0, 0, Ok(()));
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    let mut read = 0;
+    let mut stored = Ok(());
     let scan = peek.scan(|message| {
         (bytes, read) = (bytes + message.body().len(), read + 1);
         batch.push(message);
@@ -331,7 +336,8 @@ async fn index(
 
 /// Runs a pass until it ends or is stopped, and adds its count to the action's progress.
 async fn follow(replay: ReplayBuilder, action: &Action) -> Result<ReplayOutcome> {
-    let (replay, (before, _)) = (replay.start()?, action.progress());
+    let replay = replay.start()?;
+    let (before, _) = action.progress();
     let outcome = loop {
         tokio::select! {
             outcome = replay.outcome() => break outcome,

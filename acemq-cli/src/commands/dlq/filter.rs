@@ -130,7 +130,8 @@ impl Filter {
     }
 
     fn matches_metadata(&self, message: &QueuedMessage, now: SystemTime) -> bool {
-        let (envelope, age) = (message.envelope(), age(message, now));
+        let envelope = message.envelope();
+        let age = age(message, now);
         let failed_at = message.failed_at();
         let has_header = |(name, wanted): &(String, String)| match message
             .raw_headers()

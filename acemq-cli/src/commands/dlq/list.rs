@@ -118,7 +118,9 @@ impl List {
 
     /// A search of all queues continues past those that it cannot read, and returns their failures.
     async fn rows(&self, queues: &Queues<'_>) -> Result<(Vec<Row>, Vec<Failure>)> {
-        let (mut rows, mut unread, now) = (Vec::new(), Vec::new(), SystemTime::now());
+        let mut rows = Vec::new();
+        let mut unread = Vec::new();
+        let now = SystemTime::now();
         for name in self.chosen(queues).await? {
             let keep = |message| {
                 rows.push(Row::of(&message, self.filter.explain(&message), now));

@@ -168,7 +168,8 @@ impl Discard {
             return Err(Failure::usage("--save needs a file, which can be synced to disk"));
         }
         let from = &pass.queues.dead_letters_of(&pass.queue);
-        let (target, dry_run) = (Target::Discard { save: save.as_deref() }, pass.dry_run || !yes);
+        let target = Target::Discard { save: save.as_deref() };
+        let dry_run = pass.dry_run || !yes;
         let plan = Plan { from, target, keep_attempts: false, dry_run, rate: None, edit: None };
         if pass.run(&plan, context).await? > 0 && !yes && !pass.dry_run {
             return Err(match save {
@@ -315,7 +316,8 @@ impl Pass {
         }
         // Without a filter, the library would count a dry run instead of reading its reasons.
         if plan.dry_run || !self.filter.is_empty() {
-            let (filter, now) = (self.filter.clone(), SystemTime::now());
+            let filter = self.filter.clone();
+            let now = SystemTime::now();
             replay = replay.filter(move |message| {
                 let matches = filter.matches(message, now);
                 if matches {

@@ -124,9 +124,12 @@ impl Queues<'_> {
         limit: Option<u64>,
         mut see: impl FnMut(QueuedMessage) -> bool,
     ) -> Result<Coverage> {
-        let (mut wanted, now) = (limit.unwrap_or(u64::MAX), SystemTime::now());
-        let (bound, mut read) = (if filter.is_empty() { wanted } else { u64::MAX }, 0);
-        let (mut undated, mut unreadable) = (0, 0);
+        let mut wanted = limit.unwrap_or(u64::MAX);
+        let now = SystemTime::now();
+        let bound = if filter.is_empty() { wanted } else { u64::MAX };
+        let mut read = 0;
+        let mut undated = 0;
+        let mut unreadable = 0;
         let select = |message| {
             read += 1;
             undated += u64::from(filter.cannot_date(&message));

@@ -45,7 +45,8 @@ pub(crate) fn masked_reason(message: &QueuedMessage) -> Option<String> {
 
 fn mask_ids(reason: &str, message_id: &str) -> String {
     let is_alphanumeric = |c: char| c.is_ascii_alphabetic() || c.is_numeric();
-    let (mut masked, mut rest) = (String::new(), reason);
+    let mut masked = String::new();
+    let mut rest = reason;
     while let Some(start) = rest.find(is_alphanumeric) {
         masked.push_str(&rest[..start]);
         rest = &rest[start..];

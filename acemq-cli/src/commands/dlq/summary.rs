@@ -81,11 +81,13 @@ impl Summary {
     async fn count(&mut self, queues: &Queues<'_>, filter: &Filter, limit: u64) -> Result {
         let queue = queues.inspect(&self.queue).await?;
         self.messages = Some(queue.messages);
-        let (mut groups, now) = (BTreeMap::<_, Group>::new(), SystemTime::now());
+        let mut groups = BTreeMap::<_, Group>::new();
+        let now = SystemTime::now();
         let home = home_of(&queue.name).unwrap_or(&queue.name);
         let count =
             |message: QueuedMessage| {
-                let (reason, masked) = (message.reason(), masked_reason(&message));
+                let reason = message.reason();
+                let masked = masked_reason(&message);
                 let died_in = Some(message.replay_target(home)).filter(|queue| *queue != home);
                 let died_in = died_in.map(str::to_owned);
                 let group = groups.entry((masked.clone(), died_in.clone())).or_insert_with(|| {

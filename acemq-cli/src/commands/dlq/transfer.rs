@@ -82,11 +82,13 @@ Examples:
 
 impl Export {
     pub(super) async fn run(self, context: &Context) -> Result {
-        let (name, output) = (self.queues.dead_letters_of(&self.queue), &context.output);
+        let name = self.queues.dead_letters_of(&self.queue);
+        let output = &context.output;
         let work = async |queues: &Queues<'_>| {
             let queue = queues.inspect(&name).await?;
             queues.note_unknown_counts([&name].into_iter()).await;
-            let (mut exported, mut printed) = (0, Ok(()));
+            let mut exported = 0;
+            let mut printed = Ok(());
             let mut missing = self.filter.named();
             let print = |message: QueuedMessage| {
                 // A pipe may be slow, and the connection must not wait for it.
@@ -115,7 +117,8 @@ impl Import {
                 input::blocking(move || read(&file, |_| true)).await?;
             }
         }
-        let (name, output) = (self.queues.dead_letters_of(&self.queue), &context.output);
+        let name = self.queues.dead_letters_of(&self.queue);
+        let output = &context.output;
         let work = async |queues: &Queues<'_>| {
             let queue = queues.inspect(&name).await?;
             let mut tally = Tally::default();
@@ -154,7 +157,8 @@ impl Import {
         tally: &mut Tally,
         context: &Context,
     ) -> Result {
-        let (file, (sender, mut messages)) = (self.file.clone(), mpsc::channel(BATCH));
+        let file = self.file.clone();
+        let (sender, mut messages) = mpsc::channel(BATCH);
         let buffer = Arc::new(Semaphore::new(BUFFERED_KIB as usize));
         let reading = spawn_blocking(move || {
             read(&file, |(message, place)| {

@@ -34,7 +34,8 @@ pub(super) async fn alarms_and_permissions(
     mq: &Client,
     management: Option<&Management>,
 ) -> Vec<Finding> {
-    let (mut alarms, mut permissions) = (None, None);
+    let mut alarms = None;
+    let mut permissions = None;
     if let Some(management) = management {
         alarms = management.nodes().await.ok().and_then(|nodes| of_nodes(&nodes));
         permissions = granted(mq, management).await.as_ref().map(of_permissions);

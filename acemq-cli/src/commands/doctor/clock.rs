@@ -59,7 +59,8 @@ mod tests {
 
     #[tokio::test]
     async fn clock_skew_is_reported_with_direction() {
-        let (now, off) = (SystemTime::now(), Duration::from_secs(3_690));
+        let now = SystemTime::now();
+        let off = Duration::from_secs(3_690);
         for (time, status, said) in [
             (Some(now), Status::Ok, "within 5s"),
             (Some(now + off), Status::Warning, "1h 1m ahead of"),

@@ -84,7 +84,8 @@ unreachable), 4 (access refused), 5 (not found) or 6 (timed out).";
 
 impl Doctor {
     pub(crate) async fn run(self, context: &Context) -> Result {
-        let (mut findings, mut of_stores) = (Vec::new(), Vec::new());
+        let mut findings = Vec::new();
+        let mut of_stores = Vec::new();
         let check_stores =
             self.stores.check(&self.inbox_table, &mut of_stores, self.timeout, context);
         let (broker, database) = tokio::join!(

@@ -23,7 +23,9 @@ pub(super) fn check(queues: &[&QueueDetails], version: &str) -> Vec<Finding> {
     let is_ours = |it: &&QueueDetails| {
         home_of(&it.name).or_else(|| delay_target(it)).is_some() || it.name == SCHEDULE_DUE
     };
-    let (mut findings, mut unknown, mut checked) = (Vec::new(), Vec::new(), 0);
+    let mut findings = Vec::new();
+    let mut unknown = Vec::new();
+    let mut checked = 0;
     // An exclusive queue vanishes with its connection, so it has no guarantee to lose.
     for queue in queues.iter().copied().filter(is_ours).filter(|queue| !queue.exclusive) {
         // Policy definitions come with the statistics, as does the consumer count.

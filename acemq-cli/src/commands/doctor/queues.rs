@@ -185,7 +185,9 @@ fn marks_partitions(queue: &QueueDetails, listed: &[QueueDetails]) -> bool {
 }
 
 fn consumers(queues: &[&Queue]) -> Vec<Finding> {
-    let (mut findings, mut idle, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+    let mut findings = Vec::new();
+    let mut idle = Vec::new();
+    let mut unknown = Vec::new();
     for Queue { name, ready, consumers, .. } in queues {
         match (consumers, ready) {
             (Some(1..), _) => {}
@@ -217,7 +219,9 @@ fn consumers(queues: &[&Queue]) -> Vec<Finding> {
 }
 
 fn dead_letters(queues: &[&Queue], flags: &[&str]) -> Vec<Finding> {
-    let (mut findings, mut unknown, mut none_ready) = (Vec::new(), Vec::new(), Vec::new());
+    let mut findings = Vec::new();
+    let mut unknown = Vec::new();
+    let mut none_ready = Vec::new();
     for queue in queues {
         match (queue.ready, queue.unacknowledged) {
             (Some(1..), _) | (_, Some(1..)) => findings.push(holding(queue, flags)),

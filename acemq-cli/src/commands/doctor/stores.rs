@@ -171,7 +171,8 @@ async fn outbox(
     max_attempts: Option<u32>,
 ) -> acemq::Result<Vec<Finding>> {
     let mut outbox = at_table!(SqlOutbox::new(pool.clone()), table.place());
-    let (mut flags, shown) = (table.flags.clone(), max_attempts.unwrap_or_default().to_string());
+    let mut flags = table.flags.clone();
+    let shown = max_attempts.unwrap_or_default().to_string();
     if let Some(max_attempts) = max_attempts {
         outbox = outbox.max_attempts(max_attempts);
         flags.extend(["--max-attempts", &shown]);

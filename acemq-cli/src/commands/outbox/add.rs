@@ -86,7 +86,9 @@ impl Add {
                 "the body is over 16 MiB, so RabbitMQ 4 refuses it unless max_message_size is raised",
             );
         }
-        let (id, exchange, routing_key) = (record.id(), record.exchange(), record.routing_key());
+        let id = record.id();
+        let exchange = record.exchange();
+        let routing_key = record.routing_key();
         let is_new = store.bounded_call(outbox.state_of(id)).await?.is_none();
         let failed = |cause: sqlx::Error| {
             Error::new(ErrorKind::Store, format!("add record {id}")).with_source(cause)

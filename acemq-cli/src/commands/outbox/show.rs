@@ -62,7 +62,8 @@ impl Show {
             return Err(Failure::new(Exit::NotFound, text)
                 .help(format!("{} lists the stuck records", store.command("stuck"))));
         };
-        let (record, output) = (record?, store.output());
+        let record = record?;
+        let output = store.output();
         if self.body_only {
             return output.bytes(record.body(), false);
         }

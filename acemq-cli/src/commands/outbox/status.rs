@@ -67,11 +67,13 @@ impl Status {
             ("last published", last.map_or_else(|| never.to_owned(), ago)),
         ])?;
         if counts.exhausted > 0 {
-            let (stuck, list) = (counted(counts.exhausted, "stuck record"), store.command("stuck"));
+            let stuck = counted(counts.exhausted, "stuck record");
+            let list = store.command("stuck");
             store.advise(format!("{stuck} will not be published until retried; see {list}"));
         }
         if failing > 0 {
-            let (failing, list) = (counted(failing, "record"), store.command("stuck --failing"));
+            let failing = counted(failing, "record");
+            let list = store.command("stuck --failing");
             store.advise(format!("{failing} failed and will be retried; see {list}"));
         }
         let is_silent = counts.oldest > Some(SILENCE) && last.is_none_or(|age| age > SILENCE);

@@ -57,7 +57,8 @@ impl Stuck {
             }
         }
         if !records.is_empty() && !self.failing {
-            let (retry, discard) = (store.command("retry --all"), store.command("discard ID"));
+            let retry = store.command("retry --all");
+            let discard = store.command("discard ID");
             store.advise(format!("fix the cause, then {retry}; {discard} deletes a record"));
         }
         Ok(())
@@ -71,7 +72,8 @@ async fn print_matches(
     store: &Store<'_>,
 ) -> Result {
     let found = store.bounded_call(search::stuck_records(outbox, term)).await?;
-    let (all, output) = (found.rows.len(), store.output());
+    let all = found.rows.len();
+    let output = store.output();
     let (records, matches): (Vec<_>, Vec<_>) = found.rows.into_iter().take(limit).unzip();
     print(&records, &matches, "no stuck record matches", output)?;
     if all > limit {

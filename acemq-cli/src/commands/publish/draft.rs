@@ -236,7 +236,8 @@ impl Draft {
     /// The arguments override the message's fields.
     pub(super) fn new(given: Given, place: String, arguments: &TraceArguments) -> Result<Self> {
         let refused = |why: String| Failure::usage(format!("{place}: {why}")).help(FORMAT);
-        let (is_dead_letter, dropped) = (given.is_dead_letter(), given.dropped());
+        let is_dead_letter = given.is_dead_letter();
+        let dropped = given.dropped();
         let may_be_forgotten = given.may_be_forgotten();
         let (content_type, body) = match (given.body, given.body_text, given.body_base64) {
             (Some(json), None, None) => (input::JSON, String::from(Box::<str>::from(json)).into()),

@@ -207,7 +207,8 @@ async fn run_until_signal(
         actuator.close().await;
     }
     for (outbox, relay) in outboxes.iter().zip(&relays) {
-        let (published, failed) = (relay.published(), relay.failed());
+        let published = relay.published();
+        let failed = relay.failed();
         let text = format!("stopped: {published} published, {failed} failed attempts");
         let more = json!({ "published": published, "failed_attempts": failed });
         log.event(outbox.name(), "stopped", Tone::Plain, &text, more);

@@ -169,7 +169,8 @@ impl Outbox {
         if let Some(lease) = settings.lease {
             relay = relay.lease(lease);
         }
-        let (name, log) = (self.name.clone(), log.clone());
+        let name = self.name.clone();
+        let log = log.clone();
         relay.on_error(move |error| {
             // A failed batch changes the relay's state, which is logged separately.
             if error.message_id().is_some() && error.exchange().is_some() {
@@ -207,7 +208,9 @@ impl Outbox {
         age: Duration,
         log: &Log,
     ) -> impl Future<Output = ()> + Send + use<> {
-        let (store, name, log) = (self.store.clone(), self.name.clone(), log.clone());
+        let store = self.store.clone();
+        let name = self.name.clone();
+        let log = log.clone();
         async move {
             loop {
                 if let Err(error) = purge(&store, &name, age, &log).await {

@@ -206,7 +206,8 @@ impl Definitions {
         warn_of_ignored("exchanges", self.exchanges.iter().map(|entry| &entry.ignored), &warn);
         warn_of_ignored("queues", self.queues.iter().map(|entry| &entry.ignored), &warn);
         warn_of_ignored("bindings", self.bindings.iter().map(|entry| &entry.ignored), &warn);
-        let (mut topology, mut skipped) = (Topology::new(), BTreeSet::new());
+        let mut topology = Topology::new();
+        let mut skipped = BTreeSet::new();
         for entry in self.exchanges.into_iter().filter(|entry| !is_built_in(&entry.name)) {
             let name = entry.name.clone();
             match entry.exchange()? {
@@ -295,7 +296,8 @@ impl Definitions {
             .chain(self.bindings.iter().map(|it| &it.vhost));
         let mut others: BTreeSet<_> = named.flatten().map(|name| format!("{name:?}")).collect();
         let has_vhost = others.remove(&format!("{vhost:?}"));
-        let (count, others) = (others.len(), Vec::from_iter(others).join(", "));
+        let count = others.len();
+        let others = Vec::from_iter(others).join(", ");
         match (has_vhost, count) {
             (_, 0) => {}
             (false, 1) => warn(format!("using virtual host {others} of the file for {vhost:?}")),

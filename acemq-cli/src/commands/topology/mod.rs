@@ -111,7 +111,8 @@ impl Topology {
 
 impl Export {
     async fn run(self, context: &Context) -> Result {
-        let (mq, output) = (self.broker.connect(context).await?, &context.output);
+        let mq = self.broker.connect(context).await?;
+        let output = &context.output;
         let management = self.management.reach(&self.broker, &mq, context).await;
         mq.close().await?;
         let management = management.map_err(|failure| {

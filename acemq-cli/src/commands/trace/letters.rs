@@ -92,14 +92,16 @@ impl Letters {
 
     /// Keeps the message if it is wanted, and returns whether it is.
     pub(crate) fn offer(&mut self, message: &QueuedMessage, fields: &Fields<'_>) -> bool {
-        let (envelope, matched) = (message.envelope(), fields.find(&self.term));
+        let envelope = message.envelope();
+        let matched = fields.find(&self.term);
         let id = Some(message.id()).filter(|_| message.has_id());
         let links = [id, envelope.causation_id(), Some(envelope.correlation_id())];
         let is_related = links.into_iter().flatten().any(|link| self.ids.contains(link));
         if !is_related && matched.is_none() {
             return false;
         }
-        let (queue, position) = (message.queue(), message.position());
+        let queue = message.queue();
+        let position = message.position();
         let kept = if is_related { &mut self.related } else { &mut self.matching };
         if kept.iter().any(|it| it.queue == queue && it.position == position) {
             return true;

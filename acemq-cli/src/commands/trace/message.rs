@@ -181,9 +181,11 @@ impl<'a> Message<'a> {
     }
 
     pub(super) fn outbox_step(&self, sources: &Sources) -> Option<Step> {
-        let (id, record) = (self.id.as_deref()?, self.record.as_ref()?);
+        let id = self.id.as_deref()?;
+        let record = self.record.as_ref()?;
         let Stored { table, state, attempts, .. } = *record;
-        let (place, database) = (sources.place(table), &sources.names[table.database]);
+        let place = sources.place(table);
+        let database = &sources.names[table.database];
         let failure = record
             .last_error
             .as_ref()

@@ -235,7 +235,8 @@ impl Databases {
     /// Does not connect, so that an unreachable database is a gap and the others are still searched.
     fn open(&self, is_broker_given: bool, context: &Context) -> Result<Sources> {
         let mut urls = addresses("--database", &self.database, &self.database_file, context)?;
-        let (ambient, is_database_given) = (DatabaseArguments::default(), !urls.is_empty());
+        let ambient = DatabaseArguments::default();
+        let is_database_given = !urls.is_empty();
         let tables = Tables {
             outboxes: &self.outbox_table,
             inboxes: &self.inbox_table,

@@ -33,7 +33,8 @@ impl Question {
         limit: usize,
         is_loose: bool,
     ) -> Result<Self> {
-        let (has_period, end) = (since.or(until).is_some(), until.unwrap_or_else(SystemTime::now));
+        let has_period = since.or(until).is_some();
+        let end = until.unwrap_or_else(SystemTime::now);
         let since = since.or_else(|| end.checked_sub(DEFAULT_WINDOW)).unwrap_or(end);
         if since > end {
             return Err(Failure::usage("the period ends before it starts"));

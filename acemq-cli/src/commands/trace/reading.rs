@@ -72,7 +72,8 @@ impl Reader<'_> {
     async fn read_queue(&self, queue: &str, letters: &mut Letters) -> Result<Read> {
         let Some(info) = self.mq.inspect_queue(queue).await? else { return Ok(Read::Missing) };
         self.guard.check_no_other_reader(&info).await?;
-        let (messages, mut unreadable) = (info.messages, 0);
+        let messages = info.messages;
+        let mut unreadable = 0;
         if messages == 0 {
             return Ok(Read::Whole { unreadable });
         }

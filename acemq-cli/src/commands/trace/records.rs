@@ -58,7 +58,8 @@ impl<'a> Tracer<'a> {
     }
 
     async fn search_outbox(&mut self, table: &'a Outbox) -> Vec<Message<'a>> {
-        let (search, window) = (&table.search, self.question.window());
+        let search = &table.search;
+        let window = self.question.window();
         let text = self.question.term.folded();
         let Some(description) = self.coverage.ask(table, search.describe()).await else {
             return Vec::new();
@@ -106,7 +107,9 @@ impl<'a> Tracer<'a> {
         table: &'a Outbox,
         ids: &[String],
     ) -> (Vec<Message<'a>>, Option<SystemTime>) {
-        let (mut found, mut reached, mut unreadable) = (Vec::new(), None, 0);
+        let mut found = Vec::new();
+        let mut reached = None;
+        let mut unreadable = 0;
         let mut whole = 0;
         for ids in ids.chunks(RECORDS_PER_READ) {
             if whole > self.question.limit {
@@ -176,7 +179,8 @@ impl<'a> Tracer<'a> {
         id: &String,
         moments: &[SystemTime],
     ) -> Vec<String> {
-        let (mut candidates, mut reached) = (Vec::new(), SystemTime::UNIX_EPOCH);
+        let mut candidates = Vec::new();
+        let mut reached = SystemTime::UNIX_EPOCH;
         let mut moments =
             Vec::from_iter(moments.iter().filter_map(|at| at.checked_sub(OVERTAKING)));
         moments.sort();

@@ -44,7 +44,8 @@ impl Tracer<'_> {
     /// A line for each database.
     async fn answering_tables(&mut self) -> Vec<String> {
         let Sources { outboxes, inboxes, sagas, names, .. } = self.sources;
-        let (coverage, mut tables) = (&mut self.coverage, vec![Vec::new(); names.len()]);
+        let coverage = &mut self.coverage;
+        let mut tables = vec![Vec::new(); names.len()];
         for it in outboxes {
             let Some(table) = coverage.ask(it, it.search.describe()).await else { continue };
             if table.has_row_security {

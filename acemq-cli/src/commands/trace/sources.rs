@@ -160,7 +160,9 @@ fn in_each<S: ?Sized>(
     usual: &str,
     open: impl Fn(&Database, &str) -> acemq::Result<Box<S>>,
 ) -> Result<Vec<Table<S>>> {
-    let (usual, is_named, mut tables) = ([usual.to_owned()], !named.is_empty(), Vec::new());
+    let usual = [usual.to_owned()];
+    let is_named = !named.is_empty();
+    let mut tables = Vec::new();
     for (database, pool) in databases.iter().enumerate() {
         for name in if is_named { named } else { &usual } {
             tables.push(Table {

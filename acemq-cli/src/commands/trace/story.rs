@@ -222,7 +222,8 @@ pub(super) fn arranged(mut entries: Vec<Entry>) -> Vec<Entry> {
     // Ids come from messages, so causes can form a cycle, which no root leads to.
     let starts = all.clone().filter(|&it| parents[it].is_none()).chain(all.clone());
     let mut stack = Vec::from_iter(starts.rev().map(|it| (it, 0)));
-    let (mut left, mut arranged) = (Vec::from_iter(entries.into_iter().map(Some)), Vec::new());
+    let mut left = Vec::from_iter(entries.into_iter().map(Some));
+    let mut arranged = Vec::new();
     while let Some((index, depth)) = stack.pop() {
         let Some(entry) = left[index].take() else { continue };
         arranged.push(Entry { depth, ..entry });

@@ -42,7 +42,8 @@ impl CheckpointsSyntax for MySqlSyntax<'_> {
     }
 
     fn create_checkpoint(&self) -> String {
-        let (t, or_ignore) = (self.table(), self.or_ignore(KEY, "last_offset"));
+        let t = self.table();
+        let or_ignore = self.or_ignore(KEY, "last_offset");
         let insert = format!("INSERT INTO {t} {COLUMNS} VALUES ($1, $2, $3, {NOW}) {or_ignore}");
         with_lock_timeout(self.layout, "$4", &insert)
     }

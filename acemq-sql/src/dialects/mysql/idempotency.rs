@@ -11,7 +11,8 @@ use crate::sql::{
 
 impl IdempotencySyntax for MySqlSyntax<'_> {
     fn idempotency_ddl(&self) -> Vec<String> {
-        let (t, name) = (self.table(), self.table.name());
+        let t = self.table();
+        let name = self.table.name();
         vec![format!(
             "CREATE TABLE IF NOT EXISTS {t} (\
              message_id VARCHAR(255) NOT NULL PRIMARY KEY, \

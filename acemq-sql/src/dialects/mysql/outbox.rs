@@ -15,7 +15,9 @@ use crate::sql::{
 impl OutboxSyntax for MySqlSyntax<'_> {
     fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String> {
         let max_attempts = options.max_attempts;
-        let (t, name, due) = (self.table(), self.table.name(), due_column(max_attempts));
+        let t = self.table();
+        let name = self.table.name();
+        let due = due_column(max_attempts);
         let mut statements = vec![format!(
             "CREATE TABLE IF NOT EXISTS {t} (\
              id VARCHAR(64) NOT NULL PRIMARY KEY, \
@@ -73,7 +75,8 @@ impl OutboxSyntax for MySqlSyntax<'_> {
     }
 
     fn take(&self, terms: &Terms, rows: &str) -> String {
-        let (t, lease) = (self.table_by_id(), terms.set_lease("$2", &self.after("$3")));
+        let t = self.table_by_id();
+        let lease = terms.set_lease("$2", &self.after("$3"));
         let select = format!("SELECT {} FROM {t}", terms.record);
         match terms.lease {
             // No lock is held between the two statements. The first relay to update wins the row,

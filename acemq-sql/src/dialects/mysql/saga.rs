@@ -5,7 +5,8 @@ use crate::sql::{saga::SagaSyntax, statement::ClaimQuery, syntax::Syntax};
 
 impl SagaSyntax for MySqlSyntax<'_> {
     fn saga_ddl(&self) -> Vec<String> {
-        let (t, name) = (self.table(), self.table.name());
+        let t = self.table();
+        let name = self.table.name();
         vec![format!(
             "CREATE TABLE IF NOT EXISTS {t} (\
              instance VARCHAR(255) NOT NULL PRIMARY KEY, \
@@ -40,7 +41,8 @@ impl SagaSyntax for MySqlSyntax<'_> {
     }
 
     fn take_instances(&self, columns: &str) -> String {
-        let (t, claimed) = (self.table_by_primary_key(), self.set_claimed("$2", "$3"));
+        let t = self.table_by_primary_key();
+        let claimed = self.set_claimed("$2", "$3");
         format!(
             "{READ_COMMITTED}UPDATE {t} SET {claimed} \
              WHERE instance IN ($1) AND steps = $4 AND due_at <= {NOW}; \

@@ -8,8 +8,9 @@ use crate::sql::{
 
 impl SchemasSyntax for MySqlSyntax<'_> {
     fn schemas_ddl(&self) -> Vec<String> {
-        let (t, name, sequence) =
-            (self.table(), self.table.name(), self.table.with_suffix(SEQUENCE).quoted('`'));
+        let t = self.table();
+        let name = self.table.name();
+        let sequence = self.table.with_suffix(SEQUENCE).quoted('`');
         vec![
             format!(
                 "CREATE TABLE IF NOT EXISTS {t} (\

@@ -29,7 +29,8 @@ impl CheckpointsSyntax for PostgresSyntax<'_> {
     }
 
     fn advance_checkpoint(&self) -> String {
-        let (t, now) = (self.table(), self.written());
+        let t = self.table();
+        let now = self.written();
         let update = format!(
             "UPDATE {t} AS c SET last_offset = $4::bigint, saved_at = {now} FROM lock_wait \
              WHERE c.stream_name = $1 AND c.reader_name = $3 AND c.last_offset < $4::bigint \
@@ -39,7 +40,8 @@ impl CheckpointsSyntax for PostgresSyntax<'_> {
     }
 
     fn create_checkpoint(&self) -> String {
-        let (t, now) = (self.table(), self.written());
+        let t = self.table();
+        let now = self.written();
         let insert = format!(
             "INSERT INTO {t} {COLUMNS} SELECT $1, $3, -1, {now} FROM lock_wait \
              ON CONFLICT ({KEY}) DO NOTHING RETURNING 1"

@@ -13,7 +13,8 @@ use crate::sql::{
 
 impl IdempotencySyntax for PostgresSyntax<'_> {
     fn idempotency_ddl(&self) -> Vec<String> {
-        let (t, name) = (self.table(), self.table.name());
+        let t = self.table();
+        let name = self.table.name();
         vec![
             format!(
                 "CREATE TABLE IF NOT EXISTS {t} (\
@@ -29,7 +30,8 @@ impl IdempotencySyntax for PostgresSyntax<'_> {
 
     fn claim_batch(&self) -> BatchClaimSql {
         let t = self.table();
-        let (now, seen) = (written(self.layout.times), compared(self.layout.times));
+        let now = written(self.layout.times);
+        let seen = compared(self.layout.times);
         let insert = format!(
             "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
              SELECT message_id, $5::text, \
@@ -51,7 +53,8 @@ impl IdempotencySyntax for PostgresSyntax<'_> {
 
     fn claim_in_transaction(&self) -> ClaimSql {
         let t = self.table();
-        let (now, seen) = (written(self.layout.times), compared(self.layout.times));
+        let now = written(self.layout.times);
+        let seen = compared(self.layout.times);
         let columns = "(message_id, state, claimed_by, recorded_at, expires_at)";
         let confirmed = |retention: &str, tag: &str| {
             let expiry = format!("{now} + {retention} * INTERVAL '1 microsecond'");

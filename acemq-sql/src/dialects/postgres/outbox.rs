@@ -17,7 +17,9 @@ use crate::sql::{
 
 impl OutboxSyntax for PostgresSyntax<'_> {
     fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String> {
-        let (t, name, max_attempts) = (self.table(), self.table.name(), options.max_attempts);
+        let t = self.table();
+        let name = self.table.name();
+        let max_attempts = options.max_attempts;
         let mut statements = vec![
             // A claim changes no indexed column. With free space in the page it is a HOT update,
             // which halves its cost.
@@ -99,7 +101,8 @@ impl OutboxSyntax for PostgresSyntax<'_> {
     // ctids. A row that another relay changed before it was locked is left to the next claim.
     fn claim(&self, terms: &Terms, _: String) -> ClaimQuery {
         let Terms { waiting, free, horizon, oldest_first, size, record, .. } = terms;
-        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
+        let t = self.table();
+        let lease = terms.set_lease("$2", &self.after("$3"));
         let by_index = self.by_index();
         let claim = format!(
             "{by_index}WITH due AS MATERIALIZED (SELECT ctid AS spot, id, created_at, \
@@ -125,7 +128,8 @@ impl OutboxSyntax for PostgresSyntax<'_> {
     }
 
     fn take(&self, terms: &Terms, rows: &str) -> String {
-        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
+        let t = self.table();
+        let lease = terms.set_lease("$2", &self.after("$3"));
         let by_index = self.by_index();
         format!(
             "{by_index}WITH free AS MATERIALIZED (SELECT ctid AS spot, id AS picked FROM {t} \
@@ -149,8 +153,9 @@ impl OutboxSyntax for PostgresSyntax<'_> {
     }
 
     fn purge(&self, old: &str, order: &str) -> Batch {
+        let t = self.table();
         // Checked twice, because the id of a partitioned table may not be unique.
-        let (t, still_old) = (self.table(), self.unindexed(old));
+        let still_old = self.unindexed(old);
         let by_index = self.by_index();
         Batch::at_once(format!(
             "{by_index}WITH old AS MATERIALIZED (SELECT id FROM {t} WHERE {old} \

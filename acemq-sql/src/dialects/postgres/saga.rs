@@ -14,7 +14,8 @@ impl SagaSyntax for PostgresSyntax<'_> {
     const IN_STEP: Option<&'static str> = Some(limits::IN_STEP);
 
     fn saga_ddl(&self) -> Vec<String> {
-        let (t, name) = (self.table(), self.table.name());
+        let t = self.table();
+        let name = self.table.name();
         vec![
             format!(
                 "CREATE TABLE IF NOT EXISTS {t} (\
@@ -40,7 +41,8 @@ impl SagaSyntax for PostgresSyntax<'_> {
     }
 
     fn claim_due(&self, pick: String, columns: &str) -> ClaimQuery {
-        let (t, claimed) = (self.table(), self.set_claimed("$4", "$5"));
+        let t = self.table();
+        let claimed = self.set_claimed("$4", "$5");
         let columns = ClaimedColumns { instance: columns, was_due_at: "was_due_at" };
         let claim = format!(
             "WITH due (picked, was_due_at) AS MATERIALIZED ({pick} FOR UPDATE SKIP LOCKED) \
@@ -51,7 +53,9 @@ impl SagaSyntax for PostgresSyntax<'_> {
     }
 
     fn take_instances(&self, columns: &str) -> String {
-        let (t, now, claimed) = (self.table(), self.now(), self.set_claimed("$2", "$3"));
+        let t = self.table();
+        let now = self.now();
+        let claimed = self.set_claimed("$2", "$3");
         format!(
             "UPDATE {t} SET {claimed} WHERE instance = ANY($1) AND steps = $4 \
              AND due_at <= {now} RETURNING {columns}"

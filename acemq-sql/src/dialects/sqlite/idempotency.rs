@@ -10,7 +10,9 @@ use crate::sql::{
 
 impl IdempotencySyntax for SqliteSyntax<'_> {
     fn idempotency_ddl(&self) -> Vec<String> {
-        let (t, schema, name) = (self.table(), self.table.prefix('"'), self.table.name());
+        let t = self.table();
+        let schema = self.table.prefix('"');
+        let name = self.table.name();
         vec![
             format!(
                 "CREATE TABLE IF NOT EXISTS {t} (\
@@ -27,7 +29,8 @@ impl IdempotencySyntax for SqliteSyntax<'_> {
     }
 
     fn claim_batch(&self) -> BatchClaimSql {
-        let (t, expiry) = (self.table(), later("$2"));
+        let t = self.table();
+        let expiry = later("$2");
         BatchClaimSql {
             // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
             insert: format!(

@@ -13,7 +13,9 @@ use crate::sql::{
 
 impl OutboxSyntax for SqliteSyntax<'_> {
     fn outbox_ddl(&self, options: &OutboxOptions) -> Vec<String> {
-        let (t, schema, name) = (self.table(), self.table.prefix('"'), self.table.name());
+        let t = self.table();
+        let schema = self.table.prefix('"');
+        let name = self.table.name();
         let max_attempts = options.max_attempts;
         let mut statements = vec![
             format!(
@@ -88,7 +90,8 @@ impl OutboxSyntax for SqliteSyntax<'_> {
     }
 
     fn take(&self, terms: &Terms, rows: &str) -> String {
-        let (t, lease) = (self.table(), terms.set_lease("$2", &self.after("$3")));
+        let t = self.table();
+        let lease = terms.set_lease("$2", &self.after("$3"));
         format!("UPDATE {t} SET {lease} WHERE {rows} RETURNING {}", terms.record)
     }
 
@@ -104,7 +107,8 @@ impl OutboxSyntax for SqliteSyntax<'_> {
     }
 
     fn purge(&self, old: &str, order: &str) -> Batch {
-        let (t, still_old) = (self.table(), self.unindexed(old));
+        let t = self.table();
+        let still_old = self.unindexed(old);
         Batch::at_once(format!(
             "DELETE FROM {t} WHERE {still_old} \
              AND id IN (SELECT id FROM {t} WHERE {old} ORDER BY {order} LIMIT $1)"

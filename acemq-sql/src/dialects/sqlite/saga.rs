@@ -5,7 +5,9 @@ use crate::sql::{saga::SagaSyntax, statement::ClaimQuery, syntax::Syntax};
 
 impl SagaSyntax for SqliteSyntax<'_> {
     fn saga_ddl(&self) -> Vec<String> {
-        let (t, schema, name) = (self.table(), self.table.prefix('"'), self.table.name());
+        let t = self.table();
+        let schema = self.table.prefix('"');
+        let name = self.table.name();
         vec![
             format!(
                 "CREATE TABLE IF NOT EXISTS {t} (\
@@ -46,7 +48,8 @@ impl SagaSyntax for SqliteSyntax<'_> {
 
     // The unary `+` keeps the planner on the primary key.
     fn take_instances(&self, columns: &str) -> String {
-        let (t, claimed) = (self.table(), self.set_claimed("$2", "$3"));
+        let t = self.table();
+        let claimed = self.set_claimed("$2", "$3");
         format!(
             "UPDATE {t} SET {claimed} WHERE {} AND +steps = $4 AND +due_at <= {NOW} \
              RETURNING {columns}",

@@ -8,7 +8,9 @@ use crate::sql::{
 
 impl SchemasSyntax for SqliteSyntax<'_> {
     fn schemas_ddl(&self) -> Vec<String> {
-        let (t, schema, name) = (self.table(), self.table.prefix('"'), self.table.name());
+        let t = self.table();
+        let schema = self.table.prefix('"');
+        let name = self.table.name();
         let sequence = self.table.with_suffix(SEQUENCE).quoted('"');
         vec![
             format!(

@@ -106,7 +106,8 @@ fn bound(query: Query<'_>) -> Statement {
 }
 
 fn row(found: &QueryResult) -> Result<Row, BoxError> {
-    let (found, mut row) = (found.try_as_pg_row().ok_or(NOT_POSTGRES)?, Row::default());
+    let found = found.try_as_pg_row().ok_or(NOT_POSTGRES)?;
+    let mut row = Row::default();
     for index in 0..found.len() {
         let value = found.try_get_raw(index)?;
         row.push(value.type_info().oid().map(|oid| oid.0).zip(value.as_bytes().ok()));

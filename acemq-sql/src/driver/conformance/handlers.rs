@@ -54,9 +54,11 @@ pub(super) async fn check<D: Driver>(
     }
 
     let runs = Arc::new(AtomicU32::new(0));
-    let (shared, counted) = (Arc::clone(fixture), Arc::clone(&runs));
+    let shared = Arc::clone(fixture);
+    let counted = Arc::clone(&runs);
     let handler = move |_: Message<String>, mut tx: Tx<D>| {
-        let (fixture, run) = (Arc::clone(&shared), counted.fetch_add(1, Ordering::SeqCst));
+        let fixture = Arc::clone(&shared);
+        let run = counted.fetch_add(1, Ordering::SeqCst);
         async move {
             match handle(&fixture, &mut tx, run, (run == 0).then_some(fault)).await {
                 Ok(()) => Ok(tx),

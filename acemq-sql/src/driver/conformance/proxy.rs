@@ -24,7 +24,8 @@ pub(super) struct Proxy {
 impl Proxy {
     pub(super) async fn start(server: String) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, loses_reply) = (listener.local_addr()?, Arc::<AtomicBool>::default());
+        let address = listener.local_addr()?;
+        let loses_reply = Arc::<AtomicBool>::default();
         let flag = Arc::clone(&loses_reply);
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
@@ -56,8 +57,8 @@ async fn forward(mut client: TcpStream, server: String, loses: Arc<AtomicBool>) 
     let mut server = TcpStream::connect(server).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
-    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
-        (client.split(), server.split());
+    let (mut from_client, mut to_client) = client.split();
+    let (mut from_server, mut to_server) = server.split();
     let replies = async {
         let mut buffer = vec![0; 8_192];
         loop {

@@ -21,8 +21,10 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const ODD_KEY: &str = "it's {\"a\", NULL} \\ $1";
 
 pub(super) async fn outbox<D: Driver>(fixture: &Fixture<D>) -> Checked {
-    let (outbox, mut tx) = (&fixture.outbox, Tx::for_test(&fixture.driver).await?);
-    let (first, second) = (record("r-1", "a")?, record("r-2", "a")?);
+    let outbox = &fixture.outbox;
+    let mut tx = Tx::for_test(&fixture.driver).await?;
+    let first = record("r-1", "a")?;
+    let second = record("r-2", "a")?;
     outbox.add(&mut tx, &first).await?;
     outbox.add_all(&mut tx, &[first.clone(), second]).await?;
     let conflict = outbox.add(&mut tx, &record("r-1", "b")?).await;

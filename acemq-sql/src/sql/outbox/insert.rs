@@ -58,7 +58,8 @@ impl Template {
     fn rows(&self, count: usize) -> Arc<str> {
         let values = self.row.matches('?').count();
         let row = |row: usize| {
-            let (mut parts, mut text) = (self.row.split('?'), String::new());
+            let mut parts = self.row.split('?');
+            let mut text = String::new();
             text.extend(parts.next());
             for (part, number) in parts.zip(row * values + 1..) {
                 _ = write!(text, "${number}{part}");
@@ -141,7 +142,8 @@ impl Insert {
             routing_key: &syntax.text("routing_key"),
             headers: &syntax.text("headers"),
         };
-        let (table, in_list) = (syntax.table_by_id(), syntax.id_in_list());
+        let table = syntax.table_by_id();
+        let in_list = syntax.id_in_list();
         let find = format!("SELECT {known} FROM {table} WHERE {in_list}");
         let limited =
             [("body", BODY), ("headers", HEADERS)].into_iter().filter_map(|(name, value)| {
@@ -149,7 +151,8 @@ impl Insert {
                 let declared = column.declared.clone();
                 Some(LimitedColumn { name, value, bytes: column.bytes?, declared })
             });
-        let (delete, id_is) = (syntax.delete_by_id(), syntax.id_is());
+        let delete = syntax.delete_by_id();
+        let id_is = syntax.id_is();
         let unpublished = syntax.unindexed("published_at IS NULL");
         let waiting = format!("{unpublished} AND {IS_DELAYED}");
         // A locking read of part of a key would also lock gaps.
@@ -204,7 +207,9 @@ impl Insert {
         let mut batches = Vec::new();
         let limit = self.max_statement.unwrap_or(u64::MAX).saturating_sub(STATEMENT_OVERHEAD);
         let limit = limit.min(MAX_BYTES);
-        let (mut first, mut rows, mut bytes) = (0, Vec::new(), 0);
+        let mut first = 0;
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         for (n, record) in records.iter().enumerate() {
             let values = values::<P>(record);
             let more = self.check::<P>(record, &values)?;
@@ -295,7 +300,8 @@ fn values<P: Parameters>(record: &OutboxRecord) -> Values {
             Due::At(time) => (time, Duration::ZERO),
             Due::After(delay) => (UNIX_EPOCH, delay),
         };
-        let (time, delay) = (P::time(not_before(time)), micros(delay).to_string());
+        let time = P::time(not_before(time));
+        let delay = micros(delay).to_string();
         values.splice(TIME.., [time.clone(), delay.clone(), time, delay]);
     }
     values

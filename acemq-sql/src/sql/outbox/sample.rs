@@ -14,7 +14,8 @@ pub(super) fn statement<S: Syntax>(
     // Both scans use the index of all unpublished rows. On the partial index of those with attempts
     // left, PostgreSQL would read past the horizon.
     let first_rows = |columns: &str, range: &str| {
-        let (t, order) = (syntax.table(), terms.oldest_first.trim_end_matches(", id"));
+        let t = syntax.table();
+        let order = terms.oldest_first.trim_end_matches(", id");
         format!("(SELECT {columns} FROM {t} WHERE {unpublished}{range} {order} LIMIT $1)")
     };
     let has_attempts = format!("attempts < {max_attempts}");

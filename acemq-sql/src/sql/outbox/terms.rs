@@ -44,7 +44,9 @@ impl Terms {
         };
         let leading = if S::ORDERS_BY_WHOLE_INDEX { leading } else { "" };
         let expired = |until: &str| format!("({until} IS NULL OR {until} <= {})", syntax.now());
-        let (t, now, is_own) = (syntax.table(), syntax.now(), variant.language.is_none());
+        let t = syntax.table();
+        let now = syntax.now();
+        let is_own = variant.language.is_none();
         let scheduled = match is_own {
             true => format!("({IS_DELAYED} AND locked_until > {now})"),
             false => "FALSE".to_owned(),

@@ -24,8 +24,11 @@ pub(crate) struct TimerSql {
 impl TimerSql {
     /// `record` lists a record's columns, and `scheduled` is the condition for one that is not due.
     pub(super) fn build<S: Syntax>(syntax: &S, record: &str, scheduled: &str) -> Self {
-        let (t, prelude, id) = (syntax.table(), syntax.prelude(), syntax.text("id"));
-        let (now, due) = (syntax.time(syntax.now()), syntax.after("$2"));
+        let t = syntax.table();
+        let prelude = syntax.prelude();
+        let id = syntax.text("id");
+        let now = syntax.time(syntax.now());
+        let due = syntax.after("$2");
         let leading = if S::ORDERS_BY_WHOLE_INDEX { "published_at, " } else { "" };
         Self {
             now: format!("{prelude}SELECT {now}").into(),

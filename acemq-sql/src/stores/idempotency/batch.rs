@@ -48,7 +48,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
             return Ok(Vec::new());
         }
         let (mut session, sql) = self.table.prepared("claim keys").await?;
-        let (token, span) = (self.name.token(), micros(self.effective_lease()));
+        let token = self.name.token();
+        let span = micros(self.effective_lease());
         let rows = NewRows { keys: sorted(keys), state: "CLAIMED", token: &token, span };
         // The tags are written with the confirmations.
         let insert = self.insert(&sql.claim_batch, rows, LEASE_LOCK_WAIT);
@@ -114,7 +115,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         if keys.is_empty() {
             return Ok((Vec::new(), None));
         }
-        let (token, span) = (own_commit::token(), micros(self.retention));
+        let token = own_commit::token();
+        let span = micros(self.retention);
         let rows = NewRows { keys: sorted(keys), state: CONFIRMED, token: &token, span };
         let batch = &sql.in_transaction.batch;
         let insert = with_tags(self.insert(batch, rows, wait), &sql.is_listed, keys);

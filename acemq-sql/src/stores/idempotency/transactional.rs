@@ -136,8 +136,10 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         key: &TypedKey,
         wait: Duration,
     ) -> sqlx::Result<Found> {
-        let (key, tag) = (key.key(), own_commit::first_tag::<DB>(key));
-        let (sql, retention) = (&sql.in_transaction, micros(self.retention));
+        let tag = own_commit::first_tag::<DB>(key);
+        let key = key.key();
+        let sql = &sql.in_transaction;
+        let retention = micros(self.retention);
         let planned = |statement: Statement| self.table.plan(statement, Planned::Inlined);
         connection.begin().await?;
         let insert = DialectOf::<DB>::claim_row(sql, key, own_commit::token(), retention, wait);

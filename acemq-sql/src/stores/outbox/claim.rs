@@ -202,8 +202,11 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let page = request.records.max(MIN_PAGE_ROWS);
         let share = (request.records / KEY_SHARE_DIVISOR).max(1);
         let start = self.last_claim.key.lock().clone();
-        let (mut chosen, mut spare, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
-        let (mut after, mut may_wrap) = (start.clone(), start.is_some());
+        let mut chosen = Vec::new();
+        let mut spare = Vec::new();
+        let mut seen = HashSet::new();
+        let mut after = start.clone();
+        let mut may_wrap = start.is_some();
         let mut is_done = false;
         while !is_done && chosen.len() < request.records {
             let scan = match &after {

@@ -23,7 +23,8 @@ struct LocalLease {
 impl LocalLeases {
     /// Forgets the expired leases and counts the rest.
     pub(super) fn prune(&self) -> usize {
-        let (mut held, now) = (self.0.lock(), Instant::now());
+        let mut held = self.0.lock();
+        let now = Instant::now();
         held.retain(|_, held| held.until > now);
         held.len()
     }

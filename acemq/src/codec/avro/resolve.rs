@@ -153,7 +153,8 @@ impl Resolution {
         data: &mut Data<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Fault> {
-        let (mut converted, mut places) = (Vec::new(), vec![0..0; fields.len()]);
+        let mut converted = Vec::new();
+        let mut places = vec![0..0; fields.len()];
         for read in reads {
             match read {
                 Read::Field { name, of_reader, step } => {
@@ -235,7 +236,8 @@ impl Plan<'_> {
     }
 
     fn resolve(&mut self, writer: TypeId, reader: TypeId) -> Result<Step, Fault> {
-        let (of_writer, of_reader) = (self.writer, self.reader);
+        let of_writer = self.writer;
+        let of_reader = self.reader;
         let mismatch = || {
             Err(format!("{} cannot be read as {}", of_writer.name(writer), of_reader.name(reader)))
         };
@@ -338,7 +340,8 @@ impl Plan<'_> {
     /// Whether a reader branch has exactly the writer's type. Such a branch is preferred to a
     /// promotion.
     fn is_same(&self, writer: TypeId, branch: TypeId) -> bool {
-        let (written, wanted) = (self.writer.get(writer), self.reader.get(branch));
+        let written = self.writer.get(writer);
+        let wanted = self.reader.get(branch);
         std::mem::discriminant(&written.shape) == std::mem::discriminant(&wanted.shape)
             && written.logical_type == wanted.logical_type
             && self.writer.name(writer) == self.reader.name(branch)

@@ -246,7 +246,9 @@ fn codec_tuple_decodes_with_first_match() {
         let named = Some("application/x-named");
         codecs.decode(Bytes::from_static(b"\"json\""), named).now_or_never().unwrap()
     };
-    let (works, fails, away) = (None, Some(ErrorKind::Decode), Some(ErrorKind::Store));
+    let works = None;
+    let fails = Some(ErrorKind::Decode);
+    let away = Some(ErrorKind::Store);
     let first = ask((Named("a", works), Json, Named("b", works), Named("c", works)));
     assert_eq!(first.unwrap(), "a");
     let second = ask((Named("a", fails), Json, Named("b", works), Named("c", works)));

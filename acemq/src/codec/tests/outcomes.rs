@@ -226,7 +226,8 @@ impl SchemaRegistry for Failing {
 
 #[tokio::test(start_paused = true)]
 async fn unavailable_store_or_registry_is_outage_but_lost_payload_is_not() {
-    let (stored, registered) = (b"\xac\x01\x01key", b"\0\0\0\0\x01\x02");
+    let stored = b"\xac\x01\x01key";
+    let registered = b"\0\0\0\0\x01\x02";
     let checked = |kind| ClaimCheck::new(Json, Failing(kind));
     for kind in [ErrorKind::Store, ErrorKind::Timeout, ErrorKind::Authentication] {
         check::<u8>(checked(kind), stored, Outcome::Outage).await;

@@ -127,7 +127,8 @@ macro_rules! routes {
             E: Into<HandlerError>,
         {
             fn call(self: &Arc<Self>, _state: &S, message: Message<T>, mut transaction: X) -> Output<X> {
-                let (handler, state) = (Arc::clone(self), ($($State::clone(_state),)?));
+                let handler = Arc::clone(self);
+                let state = ($($State::clone(_state),)?);
                 Box::pin(async move {
                     Borrows::call(&*handler, state, message, &mut transaction).await.map_err(Into::into)?;
                     Ok(transaction)

@@ -221,7 +221,9 @@ impl Relay {
     }
 
     fn record_outcomes(&self, outcomes: Vec<RecordOutcome>) -> BatchSummary {
-        let (mut published, mut failed, mut released) = (Vec::new(), Vec::new(), Vec::new());
+        let mut published = Vec::new();
+        let mut failed = Vec::new();
+        let mut released = Vec::new();
         let mut outage = None;
         let mut is_slow = false;
         for outcome in outcomes {

@@ -274,7 +274,8 @@ impl<'a> RelayTask<'a> {
     async fn publish_and_prefetch(&mut self, batch: Batch) -> Result<BatchSummary> {
         let relay = self.relay;
         let next = relay.settings.background_request().continuing();
-        let (size, lock) = (batch.ids().count(), self.lock.as_ref());
+        let size = batch.ids().count();
+        let lock = self.lock.as_ref();
         let (summary, written, claimed) =
             tokio::join!(relay.publish(batch, lock), relay.write_marks(), relay.claim(next));
         if let Ok(batch) = claimed {

@@ -38,7 +38,8 @@ on_every_broker! {
     async fn replayed_run_resumes_at_failed_step_with_run_id(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let (arrived, seen) = arrivals();
-        let (works, runs) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
+        let works = Arc::new(AtomicBool::new(false));
+        let runs = Arc::new(Mutex::new(Vec::new()));
         let first = {
             let runs = Arc::clone(&runs);
             move |message: Message<String>| {
@@ -47,7 +48,8 @@ on_every_broker! {
             }
         };
         let second = {
-            let (works, runs) = (Arc::clone(&works), Arc::clone(&runs));
+            let works = Arc::clone(&works);
+            let runs = Arc::clone(&runs);
             move |message: Message<String>| {
                 let works = works.load(Ordering::SeqCst);
                 let route = message.envelope().route().map(|route| route.run_id.clone());

@@ -38,9 +38,11 @@ fn held(
     what: &'static str,
 ) -> (impl Fn(u32) -> BoxFuture<'static, Made> + use<>, Arc<Notify>) {
     let go_on = Arc::new(Notify::new());
-    let (trace, let_go) = (trace.clone(), Arc::clone(&go_on));
+    let trace = trace.clone();
+    let let_go = Arc::clone(&go_on);
     let step = move |given: u32| {
-        let (trace, go_on) = (trace.clone(), Arc::clone(&go_on));
+        let trace = trace.clone();
+        let go_on = Arc::clone(&go_on);
         let held = async move {
             trace.note(format!("{what} begins"));
             go_on.notified().await;

@@ -129,7 +129,8 @@ fn certificates(pem: &Pem, what: &str) -> Result<Vec<CertificateDer<'static>>> {
 }
 
 fn private_key(client: &ClientCertificate) -> Result<PrivateKeyDer<'static>> {
-    let (pem, what) = (&client.key, "the client's key");
+    let pem = &client.key;
+    let what = "the client's key";
     PrivateKeyDer::from_pem_slice(&read(pem, what)?).map_err(|error| match error {
         pem::Error::NoItemsFound => {
             unreadable(pem, what, &"no private key found; decrypt the key if it is encrypted")
@@ -162,7 +163,8 @@ fn read(pem: &Pem, what: &str) -> Result<Vec<u8>> {
 
 /// Pasted PEM is often indented. The comments between its sections may have any encoding.
 fn trim_lines(pem: &[u8]) -> io::Result<Vec<u8>> {
-    let (mut lines, mut trimmed) = (Lines::new(pem, pem.len()), Vec::new());
+    let mut lines = Lines::new(pem, pem.len());
+    let mut trimmed = Vec::new();
     while let Some(line) = lines.next_bytes()? {
         trimmed.extend(line.trim_ascii());
         trimmed.push(b'\n');

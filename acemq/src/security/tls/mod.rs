@@ -119,7 +119,8 @@ impl Tls {
         certificate: impl Into<PathBuf>,
         key: impl Into<PathBuf>,
     ) -> Self {
-        let (chain, key) = (Pem::File(certificate.into()), Pem::File(key.into()));
+        let chain = Pem::File(certificate.into());
+        let key = Pem::File(key.into());
         self.client = Some(ClientCertificate { chain, key });
         self
     }
@@ -130,7 +131,8 @@ impl Tls {
         certificate: impl AsRef<[u8]>,
         key: impl AsRef<[u8]>,
     ) -> Self {
-        let (chain, key) = (Pem::bytes(certificate), Pem::bytes(key));
+        let chain = Pem::bytes(certificate);
+        let key = Pem::bytes(key);
         self.client = Some(ClientCertificate { chain, key });
         self
     }

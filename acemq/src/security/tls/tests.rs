@@ -30,7 +30,8 @@ fn contradictory_tls_settings_are_rejected() {
 #[test]
 fn unusable_pem_or_file_is_named_in_error() {
     let authority = Authority::new("an authority");
-    let (one, other) = (authority.client("one"), authority.client("other"));
+    let one = authority.client("one");
+    let other = authority.client("other");
     let with_key = |key: &str| Tls::required().client_certificate_pem(&one.certificate, key);
     for (tls, says) in [
         (Tls::required().authority_file("/no/such/ca.pem"), "/no/such/ca.pem"),

@@ -89,7 +89,8 @@ pub(crate) fn delivery(fields: &[u8]) -> Option<Delivery> {
     let length = u32::try_from(fields.len()).ok()?.to_be_bytes();
     let properties = properties_of(&[&HEADERS_ONLY[..], &length, fields].concat())?;
     let mut assembly = Assembly::default();
-    let (exchange, routing_key) = ("".into(), "queue".into());
+    let exchange = "".into();
+    let routing_key = "queue".into();
     assembly.begin(Method::Deliver { tag: 1, redelivered: false, exchange, routing_key });
     assembly.properties(0, properties.into())
 }
@@ -120,7 +121,8 @@ struct Split {
 }
 
 fn split(bytes: &[u8], piece: usize) -> Split {
-    let (mut splitter, mut frames) = (Splitter::default(), Vec::new());
+    let mut splitter = Splitter::default();
+    let mut frames = Vec::new();
     let is_amqp = bytes.chunks(piece).all(|piece| {
         splitter.feed(piece, |frame| frames.push((frame.kind, frame.payload.to_vec()))).is_ok()
     });

@@ -33,7 +33,8 @@ async fn is_routed(fixture: &Fixture, exchange: &str, key: &str) -> bool {
 
 /// A fanout exchange and its queue, to receive unroutable messages.
 async fn rest(fixture: &Fixture) -> (String, String) {
-    let (exchange, queue) = (fixture.exchange(ExchangeType::Fanout).await, fixture.queue().await);
+    let exchange = fixture.exchange(ExchangeType::Fanout).await;
+    let queue = fixture.queue().await;
     fixture.bind(&queue, &exchange, "").await;
     (exchange, queue)
 }

@@ -85,7 +85,8 @@ async fn prefetch_change_loses_and_duplicates_nothing(fixture: Arc<Fixture>) {
     let queue = fixture.queue().await;
     fill(&fixture, &queue, 20).await;
     let mut channel = fixture.consume(&queue, 2).await;
-    let (mut held, mut seen) = (Vec::new(), Vec::new());
+    let mut held = Vec::new();
+    let mut seen = Vec::new();
     for (prefetch, least, most) in [(6, 6, 8), (3, 3, 9)] {
         held.push(delivery(&mut channel).await);
         channel.set_prefetch(prefetch).await.unwrap();
@@ -242,7 +243,8 @@ async fn settling_after_channel_close_returns_false(fixture: Arc<Fixture>) {
     let queue = fixture.queue().await;
     fill(&fixture, &queue, 2).await;
     let mut channel = fixture.consume(&queue, 2).await;
-    let (first, second) = (delivery(&mut channel).await, delivery(&mut channel).await);
+    let first = delivery(&mut channel).await;
+    let second = delivery(&mut channel).await;
     let settler = channel.settler();
     assert!(settler.is_open());
     assert!(settler.ack(first.tag));
@@ -326,7 +328,8 @@ async fn double_ack_closes_channel(fixture: Arc<Fixture>) {
     fill(&fixture, &queue, 3).await;
     let mut neighbour = fixture.consume(&fixture.queue().await, 1).await;
     let mut channel = fixture.consume(&queue, 2).await;
-    let (first, _second) = (delivery(&mut channel).await, delivery(&mut channel).await);
+    let first = delivery(&mut channel).await;
+    let _second = delivery(&mut channel).await;
     let settler = channel.settler();
     settler.ack(first.tag);
     settler.ack(first.tag);

@@ -52,7 +52,8 @@ fn text<'a>(table: &'a Headers, name: &str) -> &'a str {
 
 async fn dead_letter_routes_through_its_exchange(fixture: Arc<Fixture>) {
     let exchange = fixture.exchange(ExchangeType::Direct).await;
-    let (by_key, renamed) = (fixture.queue().await, fixture.queue().await);
+    let by_key = fixture.queue().await;
+    let renamed = fixture.queue().await;
     let as_it_was =
         fixture.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
     let with_key = fixture
@@ -134,7 +135,8 @@ async fn dead_letter_to_missing_exchange_is_dropped(fixture: Arc<Fixture>) {
 
 async fn dead_letter_cycle_without_reject_is_dropped(fixture: Arc<Fixture>) {
     // Each queue expires messages into the other, which would loop forever.
-    let (one, two) = (fixture.queue_name(), fixture.queue_name());
+    let one = fixture.queue_name();
+    let two = fixture.queue_name();
     for (queue_name, target) in [(&one, &two), (&two, &one)] {
         let waiting = with_arguments(
             queue(queue_name),
@@ -212,7 +214,8 @@ async fn x_death_lists_each_expiry_queue(fixture: Arc<Fixture>) {
 async fn dead_letter_with_original_key_follows_cc(fixture: Arc<Fixture>) {
     let exchange = fixture.exchange(ExchangeType::Direct).await;
     let queue = fixture.queue_with([("x-dead-letter-exchange", exchange.as_str().into())]).await;
-    let (by_key, by_copy) = (fixture.queue().await, fixture.queue().await);
+    let by_key = fixture.queue().await;
+    let by_copy = fixture.queue().await;
     fixture.bind(&by_key, &exchange, &queue).await;
     fixture.bind(&by_copy, &exchange, "copy").await;
     let copied = with_header(message("", &queue, "letter"), "CC", vec!["copy".into()]);

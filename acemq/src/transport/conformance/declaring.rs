@@ -122,7 +122,8 @@ async fn exchange_redeclare_conflict_names_argument(fixture: Arc<Fixture>) {
 }
 
 async fn bind_names_missing_queue_or_exchange(fixture: Arc<Fixture>) {
-    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeType::Topic).await);
+    let queue = fixture.queue().await;
+    let exchange = fixture.exchange(ExchangeType::Topic).await;
     let missing = testkit::unique("missing");
 
     let error = fixture.link.bind(&binding(&queue, &missing, "#")).await.unwrap_err();
@@ -290,7 +291,8 @@ async fn queue_limit_mismatch_names_argument(fixture: Arc<Fixture>) {
     let quorum = of_quorum.iter().map(|limit| ("quorum", limit));
     for (queue_type, (argument, value, another)) in both.chain(quorum) {
         let kind = [("x-queue-type", queue_type.into())];
-        let (with, without) = (fixture.queue_name(), fixture.queue_with(kind.clone()).await);
+        let with = fixture.queue_name();
+        let without = fixture.queue_with(kind.clone()).await;
         let spec = |name: &str| with_arguments(queue(name), kind.clone());
         let limited = |name: &str, value: &HeaderValue| {
             with_arguments(spec(name), [(argument, value.clone())])

@@ -81,7 +81,8 @@ async fn headers_select_the_destination(fixture: Arc<Fixture>) {
 }
 
 async fn alternate_applies_only_without_matching_binding(fixture: Arc<Fixture>) {
-    let (alternate, rest) = (fixture.exchange(ExchangeType::Fanout).await, fixture.queue().await);
+    let alternate = fixture.exchange(ExchangeType::Fanout).await;
+    let rest = fixture.queue().await;
     fixture.bind(&rest, &alternate, "").await;
     let source = declare(&fixture, |spec| with_alternate(spec, &alternate)).await;
     let dead_end = fixture.exchange(ExchangeType::Topic).await;
@@ -119,7 +120,8 @@ async fn auto_delete_cascades_to_the_source(fixture: Arc<Fixture>) {
 }
 
 async fn exchange_binding_needs_existing_named_exchanges(fixture: Arc<Fixture>) {
-    let (exists, missing) = (fixture.exchange(ExchangeType::Topic).await, fixture.exchange_name());
+    let exists = fixture.exchange(ExchangeType::Topic).await;
+    let missing = fixture.exchange_name();
     for binding in [between(&exists, &missing, "#"), between(&missing, &exists, "#")] {
         let error = fixture.link.bind(&binding).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");

@@ -38,7 +38,8 @@ async fn bound<const N: usize>(
     fixture: &Fixture,
     arguments: [(&str, HeaderValue); N],
 ) -> (String, String) {
-    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeType::Headers).await);
+    let queue = fixture.queue().await;
+    let exchange = fixture.exchange(ExchangeType::Headers).await;
     fixture.link.bind(&asking(&queue, &exchange, arguments)).await.unwrap();
     (queue, exchange)
 }
@@ -172,7 +173,8 @@ async fn timestamp_header_matching_depends_on_version(fixture: Arc<Fixture>) {
 }
 
 async fn invalid_x_match_is_rejected(fixture: Arc<Fixture>) {
-    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeType::Headers).await);
+    let queue = fixture.queue().await;
+    let exchange = fixture.exchange(ExchangeType::Headers).await;
     let binary = HeaderValue::Bytes(Bytes::from_static(b"all"));
     for how in ["some".into(), "ALL".into(), "".into(), 1.into(), HeaderValue::Null, binary] {
         let senseless = asking(&queue, &exchange, [("x-match", how), ("a", 1.into())]);
@@ -183,7 +185,8 @@ async fn invalid_x_match_is_rejected(fixture: Arc<Fixture>) {
 
 async fn headers_binding_identity_includes_arguments(fixture: Arc<Fixture>) {
     let (queue, exchange) = bound(&fixture, [("a", 1_i32.into())]).await;
-    let (wider, other) = ([("a", 1_i64.into())], [("b", 2.into())]);
+    let wider = [("a", 1_i64.into())];
+    let other = [("b", 2.into())];
     fixture.link.bind(&asking(&queue, &exchange, wider.clone())).await.unwrap();
     fixture.link.bind(&asking(&queue, &exchange, other.clone())).await.unwrap();
     assert!(routes(&fixture, &exchange, [("a", 1.into()), ("b", 2.into())]).await);
@@ -202,7 +205,8 @@ async fn headers_binding_identity_includes_arguments(fixture: Arc<Fixture>) {
 }
 
 async fn topic_binding_identity_includes_arguments(fixture: Arc<Fixture>) {
-    let (queue, exchange) = (fixture.queue().await, fixture.exchange(ExchangeType::Topic).await);
+    let queue = fixture.queue().await;
+    let exchange = fixture.exchange(ExchangeType::Topic).await;
     let noted = BindingSpec {
         arguments: table([("note", "by hand".into())]),
         ..binding(&queue, &exchange, "a.*")

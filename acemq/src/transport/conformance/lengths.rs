@@ -31,7 +31,8 @@ async fn limited<const N: usize>(
     queue_type: &str,
     limits: [(&str, HeaderValue); N],
 ) -> (String, String) {
-    let (name, dead) = (fixture.queue_name(), fixture.queue().await);
+    let name = fixture.queue_name();
+    let dead = fixture.queue().await;
     let spec = with_arguments(queue(&name), limits);
     let spec = with_arguments(
         spec,
@@ -260,7 +261,8 @@ async fn requeue_to_full_queue_drops_oldest(fixture: Arc<Fixture>) {
 async fn rejection_by_one_queue_does_not_affect_others(fixture: Arc<Fixture>) {
     let exchange = fixture.exchange(ExchangeType::Fanout).await;
     let limits = [("x-max-length", 1.into()), ("x-overflow", REJECT.into())];
-    let (full, free) = (fixture.queue_with(limits).await, fixture.queue().await);
+    let full = fixture.queue_with(limits).await;
+    let free = fixture.queue().await;
     fixture.bind(&full, &exchange, "").await;
     fixture.bind(&free, &exchange, "").await;
     for number in 0..3 {

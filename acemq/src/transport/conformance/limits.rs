@@ -42,7 +42,8 @@ fn refused<T: std::fmt::Debug>(asked: Result<T>, what: &str) {
 }
 
 async fn names_over_255_bytes_are_rejected(fixture: Arc<Fixture>) {
-    let (link, own) = (&fixture.link, fixture.queue().await);
+    let link = &fixture.link;
+    let own = fixture.queue().await;
     let events = fixture.exchange(ExchangeType::Topic).await;
     let long = too_long();
     refused(link.declare_queue(&queue(&long)).await, "declare queue");
@@ -131,7 +132,8 @@ async fn properties_over_255_bytes_are_refused(fixture: Arc<Fixture>) {
 }
 
 async fn arguments_over_frame_max_are_rejected(fixture: Arc<Fixture>) {
-    let (link, own) = (&fixture.link, fixture.queue().await);
+    let link = &fixture.link;
+    let own = fixture.queue().await;
     let events = fixture.exchange(ExchangeType::Topic).await;
     // An argument that brokers ignore.
     let large = || ("note".to_owned(), HeaderValue::from("n".repeat(link.limits().frame_max)));

@@ -53,7 +53,8 @@ async fn topic_exchange_matches_by_words(fixture: Arc<Fixture>) {
 
 async fn direct_exchange_routes_by_exact_key(fixture: Arc<Fixture>) {
     let exchange = fixture.exchange(ExchangeType::Direct).await;
-    let (one, two) = (fixture.queue().await, fixture.queue().await);
+    let one = fixture.queue().await;
+    let two = fixture.queue().await;
     fixture.bind(&one, &exchange, "a.b").await;
     fixture.bind(&two, &exchange, "#").await;
     fixture.bind(&two, &exchange, "").await;
@@ -67,7 +68,8 @@ async fn direct_exchange_routes_by_exact_key(fixture: Arc<Fixture>) {
 
 async fn fanout_exchange_ignores_routing_key(fixture: Arc<Fixture>) {
     let exchange = fixture.exchange(ExchangeType::Fanout).await;
-    let (one, two) = (fixture.queue().await, fixture.queue().await);
+    let one = fixture.queue().await;
+    let two = fixture.queue().await;
     fixture.bind(&one, &exchange, "").await;
     fixture.bind(&two, &exchange, "ignored").await;
     fixture.publish(message(&exchange, "any.key", "")).await.unwrap();
@@ -114,7 +116,9 @@ async fn unbind_stops_routing(fixture: Arc<Fixture>) {
 }
 
 async fn cc_and_bcc_route_and_bcc_is_stripped(fixture: Arc<Fixture>) {
-    let (to, copy, blind) = (fixture.queue().await, fixture.queue().await, fixture.queue().await);
+    let to = fixture.queue().await;
+    let copy = fixture.queue().await;
+    let blind = fixture.queue().await;
     let list = |keys: &[&String]| -> HeaderValue {
         keys.iter().map(|key| HeaderValue::from(key.as_str())).collect::<Vec<_>>().into()
     };

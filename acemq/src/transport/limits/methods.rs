@@ -35,7 +35,8 @@ pub(in super::super) fn check_binding(
     limits: Limits,
 ) -> Result<()> {
     let BindingSpec { target, exchange, routing_key, arguments } = spec;
-    let (kind, name) = (target.kind(), target.name());
+    let kind = target.kind();
+    let name = target.name();
     let names = [(kind, name), ("exchange", exchange), ("routing key", routing_key)];
     let action =
         || format!("{verb} {kind} {:?} and exchange {:?}", truncate(name), truncate(exchange));

@@ -151,7 +151,9 @@ impl State {
     pub(super) fn resume(&mut self, id: Id, prefetch: u16) -> Result<()> {
         let found = self.consumers.get(&id).filter(|_| self.holds_deliveries(id));
         let Some(consumer) = found else { return Err(ended("resume consuming")) };
-        let (link, name, exclusive) = (consumer.link, consumer.queue.clone(), consumer.exclusive);
+        let link = consumer.link;
+        let name = consumer.queue.clone();
+        let exclusive = consumer.exclusive;
         // Its deliveries may belong to a deleted queue. A new queue of that name needs a new
         // channel.
         let joined = match (self.queue_of(id), self.queues.contains_key(&name)) {
@@ -174,7 +176,8 @@ impl State {
         consumer.prefetch = max_unsettled(prefetch);
         consumer.prefetch_since = consumer.last_tag;
         consumer.held = consumer.unsettled.len();
-        let (has_room, name) = (consumer.has_room(), consumer.queue.clone());
+        let has_room = consumer.has_room();
+        let name = consumer.queue.clone();
         if let Some(queue) = self.queues.get_mut(&name) {
             queue.waiting.retain(|&waiting| waiting != id);
             queue.waiting.extend(has_room.then_some(id));

@@ -84,7 +84,8 @@ impl MemoryExchange {
     }
 
     fn matching(&self, matches: impl Fn(&MemoryBinding) -> bool) -> Routes {
-        let (mut queues, mut exchanges) = (Vec::<QueueName>::new(), Vec::new());
+        let mut queues = Vec::<QueueName>::new();
+        let mut exchanges = Vec::new();
         for binding in self.bindings.iter().filter(|binding| matches(binding)) {
             match &binding.target {
                 BindTarget::Queue(name) if !queues.iter().any(|queue| **queue == **name) => {

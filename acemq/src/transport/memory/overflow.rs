@@ -52,7 +52,8 @@ impl MemoryQueue {
 
     /// Removes the head if the queue exceeds a limit.
     pub(super) fn pop_surplus(&mut self) -> Option<Stored> {
-        let (rules, ready) = (&self.rules, &self.ready);
+        let rules = &self.rules;
+        let ready = &self.ready;
         let is_full = rules.overflow == OverflowRule::DropHead
             && rules.exceeds_limits(ready.len(), ready.bytes());
         if is_full { self.ready.pop() } else { None }

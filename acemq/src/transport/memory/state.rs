@@ -104,7 +104,8 @@ impl State {
         queue.deadline = None;
         if queue.is_expired(now) {
             // Unacknowledged messages keep a quorum queue from expiring.
-            let (id, is_quorum) = (queue.id, queue.rules.quorum);
+            let id = queue.id;
+            let is_quorum = queue.rules.quorum;
             if !is_quorum || !self.holds_any_of(id) {
                 return self.remove_queue(name);
             }

@@ -80,7 +80,8 @@ impl MemoryBroker {
     /// Outboxes and queues cannot be read at the same instant. A handler commits before its ack and
     /// a relay publishes before its mark, so work that moves between the reads shows as a publish.
     pub(crate) async fn busy(&self, delays: SagaDelays) -> Result<Vec<String>> {
-        let (publishes, mut busy) = (self.publish_count(), self.busy_queues());
+        let publishes = self.publish_count();
+        let mut busy = self.busy_queues();
         let sagas = self.sagas().lock().clone();
         // Before the outboxes, to which steps add. One pass per saga follows a chain of sagas that
         // start each other, whatever the order in which they are watched.

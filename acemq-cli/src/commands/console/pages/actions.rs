@@ -88,7 +88,8 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
         return Ok(history::show(&app, past));
     }
     let action = find(&app, &id)?;
-    let (state, preview) = (action.state(), &action.preview);
+    let state = action.state();
+    let preview = &action.preview;
     let content = html! {
         section.card.action {
             div.title { h1 { (preview.title) } span #state { (badge(&state)) } }

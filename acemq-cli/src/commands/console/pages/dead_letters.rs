@@ -84,12 +84,14 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
 }
 
 async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -> Page<Markup> {
-    let (filter, summary) = (at.filter(), snapshot.summary());
+    let filter = at.filter();
+    let summary = snapshot.summary();
     if summary.count == 0 && summary.unread == 0 {
         let empty = empty("No dead letters in this snapshot", "Read the queue for new ones.");
         return Ok(html! { section.card { (empty) } });
     }
-    let (selection, path) = (filter.selection()?, queue_path("dead-letters", queue));
+    let selection = filter.selection()?;
+    let path = queue_path("dead-letters", queue);
     let page =
         snapshot.page(&selection, filter.sort.unwrap_or_default(), at.cursor(), PAGE).await?;
     let found = snapshot.causes(selection.period).await?;
@@ -140,7 +142,8 @@ pub(super) fn search_notes(summary: &Summary) -> impl Iterator<Item = String> {
 }
 
 fn filter_form(app: &App, queue: &str, filter: &Parameters, selection: &Selection) -> Markup {
-    let (path, snapshots) = (queue_path("dead-letters", queue), queue_path("snapshots", queue));
+    let path = queue_path("dead-letters", queue);
+    let snapshots = queue_path("snapshots", queue);
     html! {
         form.filter method="post" action={ (snapshots) "/filter" } role="search" {
             input type="hidden" name="csrf" value=(app.access.csrf);

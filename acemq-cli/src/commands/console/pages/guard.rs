@@ -33,7 +33,8 @@ pub(super) async fn guard(
     request: Request,
     next: Next,
 ) -> Response {
-    let (access, (mut parts, body)) = (&app.access, request.into_parts());
+    let access = &app.access;
+    let (mut parts, body) = request.into_parts();
     let is_read = matches!(parts.method, Method::GET | Method::HEAD);
     // A probe may use any host name, and learns only that the console is running.
     if is_read && parts.uri.path() == "/healthz" {

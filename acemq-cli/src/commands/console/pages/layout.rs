@@ -39,7 +39,8 @@ const SECTIONS: [(&str, &str); 6] = [
 
 /// Turns a [`View`] into HTML, and adds the security headers to every response.
 pub(super) async fn render(app: State, request: Request, next: Next) -> Response {
-    let (path, is_get) = (request.uri().path().to_owned(), request.method() == Method::GET);
+    let path = request.uri().path().to_owned();
+    let is_get = request.method() == Method::GET;
     let mut response = next.run(request).await;
     if let Some(mut view) = response.extensions_mut().remove::<View>() {
         let operator = response.extensions().get::<Operator>();

@@ -47,8 +47,8 @@ struct Found {
 
 impl Found {
     async fn at(app: &App, (queue, fingerprint): &(String, String), uri: &Uri) -> Page<Self> {
-        let (position, list) =
-            (query::<Parameters>(uri)?.position, queue_path("dead-letters", queue));
+        let position = query::<Parameters>(uri)?.position;
+        let list = queue_path("dead-letters", queue);
         if let Some(snapshot) = app.indexed(queue).snapshot
             && let Some(Stored { message, size, avro }) =
                 snapshot.find(fingerprint, position).await?
@@ -98,8 +98,8 @@ impl Found {
 pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Uri) -> Page {
     let found = Found::at(&app, &path, &uri).await?;
     let Found { message, list, selected, .. } = &found;
-    let (decoded, headers) =
-        (decode(message).with_avro(found.avro.clone()), message.envelope().headers());
+    let decoded = decode(message).with_avro(found.avro.clone());
+    let headers = message.envelope().headers();
     let content = html! {
         p.crumb { a href=(list) { (path.0) } }
         div.title {
@@ -143,7 +143,8 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
 }
 
 fn route(message: &QueuedMessage) -> Markup {
-    let (envelope, exchange) = (message.envelope(), message.original_exchange());
+    let envelope = message.envelope();
+    let exchange = message.original_exchange();
     let replayed = envelope.replayed();
     let replays = html! {
         (amount(replayed.count, "time"))
@@ -171,7 +172,8 @@ fn route(message: &QueuedMessage) -> Markup {
 }
 
 fn properties(message: &QueuedMessage) -> Markup {
-    let (envelope, properties) = (message.envelope(), message.properties());
+    let envelope = message.envelope();
+    let properties = message.properties();
     // Without an id, the envelope's correlation id is generated too.
     let correlation = message.has_id().then(|| envelope.correlation_id());
     html! {
@@ -234,12 +236,14 @@ pub(super) async fn preview(
     uri: Uri,
     fields: Bytes,
 ) -> Page<Redirect> {
-    let (found, Edited { mut body }) = (Found::at(&app, &path, &uri).await?, form(&fields)?);
+    let found = Found::at(&app, &path, &uri).await?;
+    let Edited { mut body } = form(&fields)?;
     // Browsers submit every line break as CRLF.
     if !found.editable()?.contains("\r\n") {
         body = body.replace("\r\n", "\n");
     }
-    let (queue, seen) = (&path.0, query::<Parameters>(&uri)?);
+    let queue = &path.0;
+    let seen = query::<Parameters>(&uri)?;
     let checked =
         if (&seen.snapshot, seen.position) == (&found.selected.snapshot, found.selected.position) {
             check_edit(&found.message, body.as_bytes(), None).map_err(|refused| {
@@ -252,7 +256,7 @@ pub(super) async fn preview(
     if let Err(refused) = checked {
         return Err(editor(&app, &found, &body, Some(&refused)).status(StatusCode::BAD_REQUEST));
     }
-    let (target, selection) =
-        (Target::Origin(home(queue)?.to_owned()), found.selected.selection()?);
+    let target = Target::Origin(home(queue)?.to_owned());
+    let selection = found.selected.selection()?;
     moves::preview(&app, queue, target, &found.selected, selection, Some(body)).await
 }

@@ -30,7 +30,8 @@ pub(super) async fn replay(
     uri: Uri,
     fields: Bytes,
 ) -> Page<Redirect> {
-    let (target, parameters) = (Target::Origin(home(&queue)?.to_owned()), query(&uri)?);
+    let target = Target::Origin(home(&queue)?.to_owned());
+    let parameters = query(&uri)?;
     preview(&app, &queue, target, &parameters, selection(&parameters, &fields)?, None).await
 }
 
@@ -46,7 +47,8 @@ pub(super) async fn discard(
     })?;
     let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string().replace(':', "");
     let file = folder.join(format!("discarded-{time}-{:.8}.jsonl", random_id()?));
-    let (target, parameters) = (Target::File(file), query(&uri)?);
+    let target = Target::File(file);
+    let parameters = query(&uri)?;
     preview(&app, &queue, target, &parameters, selection(&parameters, &fields)?, None).await
 }
 
@@ -120,7 +122,8 @@ pub(super) async fn preview(
         _ => "Replay 1 edited message".to_owned(),
     };
     let back = link(&queue_path("dead-letters", queue), &filter);
-    let (queue, snapshot) = (queue.to_owned(), snapshot.id.clone());
+    let queue = queue.to_owned();
+    let snapshot = snapshot.id.clone();
     let task = Task::Move(Move { queue, target, snapshot, selection, body });
     propose(app, task, Preview { title, details, count, reasons, warnings, back })
 }

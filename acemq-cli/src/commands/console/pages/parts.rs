@@ -24,7 +24,8 @@ const DUMPED: usize = 256;
 
 /// An error text of the CLI as a sentence.
 pub(super) fn sentence(text: &str) -> String {
-    let (mut rest, stop) = (text.chars(), if text.ends_with(['.', '?', '…']) { "" } else { "." });
+    let mut rest = text.chars();
+    let stop = if text.ends_with(['.', '?', '…']) { "" } else { "." };
     rest.next().map_or_else(String::new, |first| {
         format!("{}{}{stop}", first.to_uppercase(), rest.as_str())
     })
@@ -173,7 +174,8 @@ pub(super) fn chart(series: &Series) -> Markup {
         format!("{:.1},{:.1}", at as f64 * step, 26.0 - 22.0 * *sample as f64 / peak.max(1) as f64)
     };
     let points = series.0.iter().enumerate().map(point).collect::<Vec<_>>().join(" ");
-    let (width, label) = (2 * SAMPLES, format!("Recent peak: {}", number(peak)));
+    let width = 2 * SAMPLES;
+    let label = format!("Recent peak: {}", number(peak));
     html! {
         svg.chart viewBox={ "0 0 " (width) " 28" } preserveAspectRatio="none" role="img" {
             title { (label) }

@@ -91,14 +91,16 @@ pub(super) async fn summaries(app: &App, origin: Origin, filter: &Parameters) ->
     if let Some(why) = unknown_queues(app) {
         return Ok(why);
     }
-    let (period, mut sections) = (filter.selection()?.period, Vec::new());
+    let period = filter.selection()?.period;
+    let mut sections = Vec::new();
     for (name, series) in with_dead_letters(app) {
         let Indexed { snapshot, failure, .. } = app.indexed(&name);
         let details = match snapshot {
             None if is_pending(app, &name) => html! { div.notice.busy { "Reading the queue…" } },
             None => html! { p.muted { (why_unread(failure.as_deref())) } },
             Some(snapshot) => {
-                let (found, summary) = (snapshot.causes(period).await?, snapshot.summary());
+                let found = snapshot.causes(period).await?;
+                let summary = snapshot.summary();
                 let is_current = is_current(app, &name, &summary);
                 let read = link(&format!("{}/read", queue_path("snapshots", &name)), filter);
                 html! {

@@ -122,13 +122,15 @@ pub(super) async fn insert(
     let stored = rows.clone().map(|(it, avro)| Ok((stored(it)?, serde_json::to_string(avro)?)));
     let stored = stored.collect::<serde_json::Result<Vec<_>>>();
     let stored = stored.map_err(|error| sqlx::Error::Encode(error.into()))?;
-    let (mut query, mut texts) = (QueryBuilder::<Sqlite>::new("INSERT INTO letters "), Vec::new());
+    let mut query = QueryBuilder::<Sqlite>::new("INSERT INTO letters ");
+    let mut texts = Vec::new();
     query.push_values(rows.zip(stored), |mut row, ((message, avro), (stored, stored_avro))| {
         let reason = message.reason().filter(|it| !it.is_empty()).unwrap_or(NO_REASON);
         let preview = readable_body(json(avro).map_or(message.body(), str::as_bytes), LISTED)
             .unwrap_or_else(|| Body::new(message.content_type(), message.body()).summary());
         let fields = fields(message, avro);
-        let (position, words) = (message.position().cast_signed(), fields.folded());
+        let position = message.position().cast_signed();
+        let words = fields.folded();
         row.push_bind(position)
             .push_bind(message.fingerprint())
             .push_bind(cause(message))

@@ -59,7 +59,8 @@ impl Worker<'_> {
         ids: &[String],
         changed: &Changed,
     ) -> Result<State> {
-        let (outbox, mut retried) = (self.app.stores()?.outbox(table)?, 0);
+        let outbox = self.app.stores()?.outbox(table)?;
+        let mut retried = 0;
         for id in ids {
             if action.stop.is_cancelled() {
                 return Ok(State::Stopped);

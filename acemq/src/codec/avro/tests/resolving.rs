@@ -37,7 +37,8 @@ async fn string_and_bytes_resolve_to_each_other() {
         #[serde(with = "apache_avro::serde::bytes")]
         f: Vec<u8>,
     }
-    let (text, bytes) = (one(r#""string""#), one(r#""bytes""#));
+    let text = one(r#""string""#);
+    let bytes = one(r#""bytes""#);
     let body = write_json(&text, json!({"f": "ü"})).await;
     let read: Bytes = resolve(&text, &bytes, body).await.unwrap();
     assert_eq!(read.f, "ü".as_bytes());
@@ -248,7 +249,8 @@ async fn logical_type_resolves_to_same_or_base_type() {
         #[serde(with = "apache_avro::serde::bytes")]
         f: Vec<u8>,
     }
-    let (writer, reader) = (one(&decimal(2)), one(&decimal(2)).replace("shop", "store"));
+    let writer = one(&decimal(2));
+    let reader = one(&decimal(2)).replace("shop", "store");
     let body = write(&writer, &Price { f: vec![42] }).await;
     let read: Price = resolve(&writer, &reader, body).await.unwrap();
     assert_eq!(read.f, [42]);
@@ -261,8 +263,8 @@ async fn recursive_type_resolves_at_every_level() {
             r#"{{"name": "value", "type": "{value}"}}{more}, {{"name": "next", "type": ["null", "T"]}}"#
         ))
     };
-    let (writer, reader) =
-        (list("int", ""), list("long", r#", {"name": "mark", "type": "string", "default": "-"}"#));
+    let writer = list("int", "");
+    let reader = list("long", r#", {"name": "mark", "type": "string", "default": "-"}"#);
     let value = json!({"value": 1, "next": {"value": 2, "next": {"value": 3, "next": null}}});
     let body = write_json(&writer, value).await;
     assert_eq!(

@@ -159,7 +159,8 @@ async fn bytes_and_fixed_attributes_select_the_branch() {
         struct Variable(#[serde(with = "apache_avro::serde::bytes")] Vec<u8>);
         struct Exact(#[serde(with = "apache_avro::serde::fixed")] [u8; 1]);
     }
-    let (bytes, fixed) = (r#""bytes""#, r#"{"type": "fixed", "name": "F", "size": 1}"#);
+    let bytes = r#""bytes""#;
+    let fixed = r#"{"type": "fixed", "name": "F", "size": 1}"#;
     round_trips(&[fixed, bytes], Variable(vec![7]), &[2, 2, 7]).await;
     round_trips(&[bytes, fixed], Exact([7]), &[2, 7]).await;
 }

@@ -111,7 +111,9 @@ async fn type_mismatch_names_field_expected_and_found() {
     let list = one(r#"{"type": "array", "items": "long"}"#);
     let lines = one(r#"{"type": "array", "items": {"type": "map", "values":
         {"type": "record", "name": "Line", "fields": [{"name": "cents", "type": ["null", "long"]}]}}}"#);
-    let (int, long, string) = (one(r#""int""#), one(r#""long""#), one(r#""string""#));
+    let int = one(r#""int""#);
+    let long = one(r#""long""#);
+    let string = one(r#""string""#);
     for (said, expected) in [
         (refused(&int, T { f: "4111" }).await, "`f`: expected an int, found a string"),
         (refused(&int, T { f: 1_i64 }).await, "`f`: expected an int, found an i64"),

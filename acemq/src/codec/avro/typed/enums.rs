@@ -25,7 +25,8 @@ pub(super) fn read<'de, V: Visitor<'de>>(
         return symbol(value, visitor);
     };
     let rust = RustEnum { name, variants, payloads: &[], optional };
-    let (known, key) = (&value.context.variants, Key::new::<V>(union, rust));
+    let known = &value.context.variants;
+    let key = Key::new::<V>(union, rust);
     match known.get(key, index) {
         Some(Match::Symbol) => symbol(value, visitor),
         Some(matched) => visitor.visit_enum(Variant { value, name, matched }),

@@ -30,7 +30,8 @@ pub(super) struct Block<'a> {
 
 impl<'a> Block<'a> {
     pub(super) fn new(encoder: Encoder<'a>, of_type: TypeId, length: Option<usize>) -> Self {
-        let (start, length) = (encoder.out.len(), length.unwrap_or(0));
+        let start = encoder.out.len();
+        let length = length.unwrap_or(0);
         put_count(encoder.out, length);
         Self { announced: (length, start..encoder.out.len()), encoder, of_type, count: 0 }
     }

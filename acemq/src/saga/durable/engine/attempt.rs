@@ -139,7 +139,8 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
 
     /// The function to call and its JSON input. `None` if the journal is inconsistent.
     pub(crate) fn function_and_input(&self) -> Option<(&'a StepFn<S>, Cow<'a, str>)> {
-        let (journal, index) = (&self.instance.journal, self.action.step());
+        let journal = &self.instance.journal;
+        let index = self.action.step();
         if !self.action.is_compensation() {
             let Step { action, on_timeout, .. } = self.step();
             let on_timeout = on_timeout.as_ref().filter(|_| self.has_timed_out());
@@ -211,7 +212,8 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         input: &str,
         fencing: Fencing,
     ) -> Result<T, AttemptOutcome> {
-        let (instance, context) = (self.instance, self.context());
+        let instance = self.instance;
+        let context = self.context();
         let call = guarded(self.timeout(), async { function(input, context).await });
         let Some(result) = instance.while_renewing(fencing, call).await else {
             if !instance.was_revoked() {

@@ -179,7 +179,8 @@ impl<'e, S: SagaStore> LeasedInstance<'e, S> {
     }
 
     async fn renew_until_lost(&self, first: Duration, fencing: Fencing) {
-        let (claim, lease) = (&self.claim, self.definition.settings.lease);
+        let claim = &self.claim;
+        let lease = self.definition.settings.lease;
         let is_fenced = fencing == Fencing::Fenced;
         let interval = self.definition.settings.renewal_interval();
         let mut next_renewal = claim.leased_at() + first;

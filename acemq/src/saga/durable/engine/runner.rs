@@ -205,7 +205,8 @@ impl<S: SagaStore> Runner<'_, S> {
             halt.log(claim.key());
             return RunResult::Halted(Box::new(journal));
         }
-        let (saga, id) = (&*engine.saga, &*id);
+        let saga = &*engine.saga;
+        let id = &*id;
         endings::count(saga, status, &journal);
         match status {
             SagaStatus::Completed => tracing::debug!(saga, id, "saga completed"),

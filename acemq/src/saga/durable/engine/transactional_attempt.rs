@@ -69,7 +69,8 @@ impl<'a, S: SagaStore> TransactionalAttempt<'a, S> {
     pub(crate) async fn run(&self) -> AttemptOutcome {
         let Attempt { instance, action, .. } = self.attempt;
         let engine = instance.engine;
-        let (mut runs, mut backoff) = (1, Backoff::new(MIN_BACKOFF, MAX_BACKOFF));
+        let mut runs = 1;
+        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
             let started = Instant::now();
             let Some(outcome) = self.run_once().await else { return AttemptOutcome::LeaseLost };

@@ -294,7 +294,9 @@ impl NewSaga {
         steps: impl Into<String>,
         state: impl Into<String>,
     ) -> Self {
-        let (key, saga, steps) = (key.into(), saga.into(), steps.into());
+        let key = key.into();
+        let saga = saga.into();
+        let steps = steps.into();
         Self { key, saga, steps, state: state.into(), deadline: None }
     }
 }

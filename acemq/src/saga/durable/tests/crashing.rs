@@ -80,7 +80,8 @@ async fn crash_at_any_step_resumes_from_saved_state() {
 #[tokio::test(start_paused = true)]
 async fn crashing_step_stops_at_max_crashes() {
     let trace = Trace::default();
-    let (store, noting) = (MemorySagaStore::new(), trace.clone());
+    let store = MemorySagaStore::new();
+    let noting = trace.clone();
     let build = |kills: bool| {
         let noting = noting.clone();
         let pays = noting.clone();
@@ -126,10 +127,13 @@ async fn worker_with_lost_lease_cannot_write() {
     let trace = Trace::default();
     let gate = Arc::new(tokio::sync::Notify::new());
     let stuck = {
-        let (trace, gate, store) = (trace.clone(), Arc::clone(&gate), store.clone());
+        let trace = trace.clone();
+        let gate = Arc::clone(&gate);
+        let store = store.clone();
         move |given: u32, step: StepContext| {
             trace.note(format!("pay #{}", step.attempt()));
-            let (gate, store) = (Arc::clone(&gate), store.clone());
+            let gate = Arc::clone(&gate);
+            let store = store.clone();
             async move {
                 if step.attempt() == 1 {
                     // The outage prevents renewals, so the lease expires.

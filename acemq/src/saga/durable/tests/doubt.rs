@@ -56,7 +56,8 @@ async fn doubt_follows_from_errors_and_option() {
 // promise: SG-8
 #[tokio::test(start_paused = true)]
 async fn doubt_survives_restart() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let process = |error: MakeError| {
         Saga::durable("order", store.clone())
             .step("pay", move |_: u32, _| ready(Err::<u32, _>(error("failed"))))

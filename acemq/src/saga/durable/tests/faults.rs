@@ -30,7 +30,8 @@ fn is_put_aside(write: &SagaWrite) -> bool {
 #[tokio::test(start_paused = true)]
 async fn undecodable_state_keeps_progress_in_both_directions() {
     IS_PICKY.store(true, Ordering::Relaxed);
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let paying = trace.clone();
     let saga = Saga::durable("order", store)
         .step("pay", move |given: u32, step: StepContext| {
@@ -71,7 +72,8 @@ async fn undecodable_state_keeps_progress_in_both_directions() {
 #[tokio::test(start_paused = true)]
 async fn rejected_write_is_not_counted_as_crash() {
     for (kind, undoes) in [(ErrorKind::Config, false), (ErrorKind::TooLarge, true)] {
-        let (store, trace) = (Spy::new(), Trace::default());
+        let store = Spy::new();
+        let trace = Trace::default();
         let order = three_steps(store.clone(), &trace);
         let fails = Saga::durable("order", store.clone())
             .step("pay", noted(&trace))
@@ -105,7 +107,8 @@ async fn rejected_write_is_not_counted_as_crash() {
 #[tokio::test(start_paused = true)]
 async fn unwritable_instance_does_not_stop_worker() {
     for refuses_renewals in [false, true] {
-        let (store, trace) = (Spy::new(), Trace::default());
+        let store = Spy::new();
+        let trace = Trace::default();
         let saga = three_steps(store.clone(), &trace);
         store.refuses(move |call, key, write| {
             let asked = match call {
@@ -220,7 +223,8 @@ async fn crashing_step_does_not_exhaust_other_instances() {
 // promise: SG-14
 #[tokio::test(start_paused = true)]
 async fn other_steps_query_failure_does_not_block_worker() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let saga = three_steps(store.clone(), &trace);
     store.refuses(|call, _, _| (call == "with_other_steps").then_some(ErrorKind::Decode));
     let _ = saga.start("o-1", &1).await.unwrap();
@@ -232,7 +236,8 @@ async fn other_steps_query_failure_does_not_block_worker() {
 // promise: SG-11
 #[tokio::test(start_paused = true)]
 async fn step_is_cancelled_when_lease_expires() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let noting = trace.clone();
     let step = move |given: u32, _: StepContext| {
         let trace = noting.clone();

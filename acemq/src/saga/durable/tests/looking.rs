@@ -2,7 +2,8 @@ use super::*;
 
 /// A saga whose third step fails, and whose second compensation fails while `fixed` is zero.
 fn stuck(store: MemorySagaStore, trace: &Trace, fixed: &Arc<AtomicU32>) -> Numbers {
-    let (noting, fixed) = (trace.clone(), Arc::clone(fixed));
+    let noting = trace.clone();
+    let fixed = Arc::clone(fixed);
     let release = move |given: u32, step: StepContext| {
         noting.note(format!("undo {} {given} #{}", step.step(), step.attempt()));
         std::future::ready(match fixed.load(Ordering::Relaxed) {
@@ -24,7 +25,9 @@ fn stuck(store: MemorySagaStore, trace: &Trace, fixed: &Arc<AtomicU32>) -> Numbe
 // promise: SG-8
 #[tokio::test(start_paused = true)]
 async fn unresolved_step_is_resolved_or_recompensated() {
-    let (store, trace, fixed) = (MemorySagaStore::new(), Trace::default(), Arc::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
+    let fixed = Arc::default();
     let saga = stuck(store.clone(), &trace, &fixed);
     let result = saga.run("o-1", &1).await.unwrap();
     assert!(result.needs_attention() && result.has_unresolved());
@@ -71,7 +74,8 @@ async fn unresolved_step_is_resolved_or_recompensated() {
 
 #[tokio::test(start_paused = true)]
 async fn instances_filter_by_status_and_age() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let saga = three_steps(store.clone(), &trace);
     for id in ["a", "b", "c"] {
         let _ = saga.start(id, &1).await.unwrap();
@@ -98,7 +102,8 @@ async fn instances_filter_by_status_and_age() {
 
 #[tokio::test(start_paused = true)]
 async fn maintenance_purges_only_finished_sagas() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let saga = three_steps(store.clone(), &trace);
     assert!(saga.run("over", &1).await.unwrap().is_complete());
     let _ = saga.start("going", &1).await.unwrap();
@@ -123,7 +128,8 @@ async fn tampered(store: &MemorySagaStore, saga: &Numbers, id: &str, state: Stri
 // promise: SG-15
 #[tokio::test(start_paused = true)]
 async fn corrupt_state_fails_only_its_instance() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let saga = three_steps(store.clone(), &trace);
     let _ = saga.start("fine", &1).await.unwrap();
     let good = store.find("order/fine").await.unwrap().unwrap().state;

@@ -84,7 +84,8 @@ pub(super) fn fails_at_first(
     trace: &Trace,
     times: u32,
 ) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<u32, HandlerError>> + use<> {
-    let (trace, left) = (trace.clone(), AtomicU32::new(times));
+    let trace = trace.clone();
+    let left = AtomicU32::new(times);
     move |given, step| {
         trace.note(format!("{} {given} #{}", step.step(), step.attempt()));
         let fails =
@@ -149,7 +150,8 @@ pub(super) fn ended<T>(result: &SagaResult<T>) -> (Vec<&str>, Vec<&str>) {
 // promise: SG-5
 #[tokio::test(start_paused = true)]
 async fn three_local_steps_cost_four_statements() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let saga = three_steps(store.clone(), &trace);
     let result = saga.run("o-1", &1).await.unwrap();
     assert!(result.is_complete() && !result.needs_attention());
@@ -161,11 +163,13 @@ async fn three_local_steps_cost_four_statements() {
 // promise: SG-5
 #[tokio::test(start_paused = true)]
 async fn step_attempt_is_stored_before_it_runs() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let looking = SagaInstances::of("order", &store);
     let look = |store: MemorySagaStore, trace: Trace| {
         move |given: u32, step: StepContext| {
-            let (store, trace) = (store.clone(), trace.clone());
+            let store = store.clone();
+            let trace = trace.clone();
             async move {
                 let instances = SagaInstances::of("order", &store);
                 let instance = instances.find(step.id()).await?.unwrap();
@@ -191,7 +195,8 @@ async fn step_attempt_is_stored_before_it_runs() {
 
 #[tokio::test(start_paused = true)]
 async fn second_run_of_id_joins_first() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let saga = Saga::durable("order", store)
         .step("pay", fails_at_first(&trace, 1))
         .retry(RetryPolicy::fixed(2, 10 * SECOND))
@@ -205,7 +210,8 @@ async fn second_run_of_id_joins_first() {
 
 #[tokio::test(start_paused = true)]
 async fn differently_named_sagas_share_store_and_ids() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let order = three_steps(store.clone(), &trace);
     let other = Saga::durable("return", store).step("refund", noted(&trace)).build().unwrap();
     assert_eq!(order.run("o-1", &1).await.unwrap().output(), Some(&4));

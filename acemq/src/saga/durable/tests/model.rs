@@ -256,7 +256,8 @@ fn assert_safe(plan: &Plan, instance: &SagaInstance, ledger: &Ledger, context: &
 /// Starts or runs an instance, and retries store errors as a message handler would. Half of the runs
 /// have a caller that soon hangs up and tries again.
 async fn submit(saga: Numbers<Network>, ledgers: Ledgers, id: u32) {
-    let (name, is_run) = (id.to_string(), fastrand::bool());
+    let name = id.to_string();
+    let is_run = fastrand::bool();
     loop {
         sleep(fastrand::u32(1..30) * SECOND).await;
         let hang_up_after = match fastrand::bool() {

@@ -11,7 +11,8 @@ async fn decline(_: u32, _: StepContext) -> Result<u32, HandlerError> {
 
 /// A saga whose first attempt starts an outage, and whose second step fails cleanly.
 fn checkout(network: &Network, trace: &Trace) -> Numbers<Network> {
-    let (failing, reserve) = (network.clone(), noted(trace));
+    let failing = network.clone();
+    let reserve = noted(trace);
     Saga::durable("order", network.clone())
         .step("reserve", move |input, step: StepContext| {
             if step.attempt() == 1 {
@@ -71,7 +72,8 @@ async fn worker_repeats_unsaved_step_of_run_that_gave_up() {
 #[tokio::test(start_paused = true)]
 async fn claim_by_another_process_discards_unsaved_outcome() {
     for is_run in [false, true] {
-        let (network, trace) = (Network::default(), Trace::default());
+        let network = Network::default();
+        let trace = Trace::default();
         let saga = checkout(&network, &trace);
         let _worker = saga.worker().start();
         if is_run {
@@ -97,7 +99,8 @@ async fn claim_by_another_process_discards_unsaved_outcome() {
 async fn long_outage_is_no_crash_of_transactional_step() {
     for seed in 0..16 {
         let network = seeded_network(seed);
-        let (failing, once) = (network.clone(), std::sync::Once::new());
+        let failing = network.clone();
+        let once = std::sync::Once::new();
         let saga = Saga::durable("order", network)
             .step_in_transaction("reserve", move |input: u32, _, ()| {
                 once.call_once(|| failing.fail_for(3 * LEASE));

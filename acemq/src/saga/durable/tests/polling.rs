@@ -24,7 +24,8 @@ fn sleeper(store: &Spy, trace: &Trace, max_crashes: u32) -> Numbers<Spy> {
 async fn start_after_crashes(saga: &Numbers<Spy>, crashes: u32) -> SagaWorker {
     let _ = saga.start("busy", &10).await.unwrap();
     let _ = saga.start("crashed", &0).await.unwrap();
-    let (store, steps) = (&saga.engine.store, &saga.engine.newest.fingerprint);
+    let store = &saga.engine.store;
+    let steps = &saga.engine.newest.fingerprint;
     for _ in 0..crashes {
         store.claim("order/crashed", steps, Duration::ZERO).await.unwrap().unwrap();
     }
@@ -36,9 +37,11 @@ async fn start_after_crashes(saga: &Numbers<Spy>, crashes: u32) -> SagaWorker {
 #[tokio::test(start_paused = true)]
 async fn idle_worker_calls_store_at_its_intervals() {
     fastrand::seed(1);
-    let (store, calls) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let calls = Trace::default();
     let polls = Arc::new(Mutex::new(Vec::new()));
-    let (noting, polled) = (calls.clone(), Arc::clone(&polls));
+    let noting = calls.clone();
+    let polled = Arc::clone(&polls);
     store.refuses(move |call, _, _| {
         noting.note(call);
         if call == "claim_due" {
@@ -57,7 +60,8 @@ async fn idle_worker_calls_store_at_its_intervals() {
 
 #[tokio::test(start_paused = true)]
 async fn start_wakes_idle_worker_and_full_worker_claims_nothing() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let saga = sleeper(&store, &trace, 5);
     let _worker = saga.worker().concurrency(1).poll(5 * SECOND).start();
     sleep(SECOND).await;
@@ -73,7 +77,8 @@ async fn start_wakes_idle_worker_and_full_worker_claims_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn stranded_instance_is_logged_once() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let _ = three_steps(store.clone(), &trace).start("o-old", &1).await.unwrap();
     let (log, _guard) = testkit::logs::of_this_thread();
     let _worker = sleeper(&store, &trace, 5).worker().start();

@@ -43,7 +43,8 @@ async fn waiting<S: SagaStore>(saga: &Numbers<S>) -> SagaWorker {
 // promise: SG-12
 #[tokio::test(start_paused = true)]
 async fn message_step_uses_outbox_and_resumes_on_reply() {
-    let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
+    let outbox = MemoryOutboxStore::new();
+    let trace = Trace::default();
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
     let worker = waiting(&saga).await;
     let instance = saga.instances().find("t-1").await.unwrap().unwrap();
@@ -67,7 +68,8 @@ async fn message_step_uses_outbox_and_resumes_on_reply() {
 // promise: SG-13
 #[tokio::test(start_paused = true)]
 async fn unexpected_replies_are_ignored_and_reported() {
-    let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
+    let outbox = MemoryOutboxStore::new();
+    let trace = Trace::default();
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
     let (log, _guard) = testkit::logs::of_this_thread();
     // No worker is running yet.
@@ -94,7 +96,8 @@ async fn unexpected_replies_are_ignored_and_reported() {
 // promise: SG-13
 #[tokio::test(start_paused = true)]
 async fn reply_after_timeout_is_late_and_ignored() {
-    let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
+    let outbox = MemoryOutboxStore::new();
+    let trace = Trace::default();
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
     let (log, _guard) = testkit::logs::of_this_thread();
     let _worker = waiting(&saga).await;
@@ -111,7 +114,8 @@ async fn reply_after_timeout_is_late_and_ignored() {
 
 #[tokio::test(start_paused = true)]
 async fn unanswered_message_step_is_resent() {
-    let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
+    let outbox = MemoryOutboxStore::new();
+    let trace = Trace::default();
     let retry = RetryPolicy::fixed(2, 10 * SECOND);
     let saga = with_a_room(Spy::sending(&outbox), &trace, retry);
     let _worker = waiting(&saga).await;
@@ -131,7 +135,8 @@ async fn unanswered_message_step_is_resent() {
 
 #[tokio::test(start_paused = true)]
 async fn reply_failed_fails_step_without_doubt() {
-    let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
+    let outbox = MemoryOutboxStore::new();
+    let trace = Trace::default();
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::fixed(5, SECOND));
     let running = saga.run("t-1", &1);
     let answering = async {
@@ -151,7 +156,8 @@ async fn reply_failed_fails_step_without_doubt() {
 #[tokio::test(start_paused = true)]
 async fn concurrent_replies_have_one_winner() {
     for _ in 0..20 {
-        let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
+        let outbox = MemoryOutboxStore::new();
+        let trace = Trace::default();
         let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
         let _worker = waiting(&saga).await;
         let replies = (0..8).map(|n| {
@@ -172,7 +178,8 @@ async fn concurrent_replies_have_one_winner() {
 
 #[tokio::test(start_paused = true)]
 async fn unacknowledged_write_sends_message_once() {
-    let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
+    let outbox = MemoryOutboxStore::new();
+    let trace = Trace::default();
     let store = Spy::sending(&outbox);
     let deaf = store.clone();
     let asks = asking(&trace);
@@ -192,7 +199,8 @@ async fn unacknowledged_write_sends_message_once() {
 // promise: SG-9
 #[tokio::test(start_paused = true)]
 async fn saga_deadline_ends_wait_for_reply() {
-    let (outbox, trace) = (MemoryOutboxStore::new(), Trace::default());
+    let outbox = MemoryOutboxStore::new();
+    let trace = Trace::default();
     let saga = Saga::durable("trip", Spy::sending(&outbox))
         .deadline(10 * SECOND)
         .step_by_message::<u32, _, _, _>("room", asking(&trace))
@@ -220,7 +228,8 @@ async fn reply_wakes_only_its_own_run() {
     let runs: Vec<_> = (0..RUNS).map(run).collect();
     tokio::time::sleep(5 * SECOND).await;
 
-    let (before, start) = (store.calls().len(), tokio::time::Instant::now());
+    let before = store.calls().len();
+    let start = tokio::time::Instant::now();
     for (n, run) in runs.into_iter().enumerate() {
         let outcome = saga.reply(&format!("t-{n}"), "room", &41).await.unwrap();
         assert_eq!(outcome, ReplyOutcome::Continued);

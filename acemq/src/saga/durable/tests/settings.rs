@@ -48,7 +48,8 @@ async fn durable_saga_accepts_duration_max() {
 
 #[tokio::test]
 async fn invalid_id_or_input_is_rejected_before_run() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let saga = three_steps(store.clone(), &trace);
     for (id, kind) in [
         ("", ErrorKind::Config),

@@ -211,7 +211,8 @@ impl TransactionalSagaStore for Spy {
 // promise: SG-7
 #[tokio::test(start_paused = true)]
 async fn store_outage_error_reports_known_state() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     store.is(Down::Yes);
     let saga = three_steps(store.clone(), &trace);
     let error = saga.run("o-1", &1).await.unwrap_err();
@@ -223,7 +224,8 @@ async fn store_outage_error_reports_known_state() {
     // An outage during a step: the write is retried for one lease, and the saved state remains.
     store.is(Down::No);
     let cut = {
-        let (store, trace) = (store.clone(), trace.clone());
+        let store = store.clone();
+        let trace = trace.clone();
         move |given: u32, step: StepContext| {
             trace.note(format!("{} #{}", step.step(), step.attempt()));
             store.is(Down::Yes);
@@ -243,9 +245,11 @@ async fn store_outage_error_reports_known_state() {
 #[tokio::test(start_paused = true)]
 async fn unacknowledged_write_does_not_rerun_step() {
     for last in [false, true] {
-        let (store, trace) = (Spy::new(), Trace::default());
+        let store = Spy::new();
+        let trace = Trace::default();
         let deaf = {
-            let (store, trace) = (store.clone(), trace.clone());
+            let store = store.clone();
+            let trace = trace.clone();
             move |given: u32, step: StepContext| {
                 trace.note(format!("{} #{}", step.step(), step.attempt()));
                 store.is(Down::Deaf);
@@ -265,9 +269,11 @@ async fn unacknowledged_write_does_not_rerun_step() {
 
 #[tokio::test(start_paused = true)]
 async fn outage_longer_than_lease_does_not_postpone_instance() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let cut = {
-        let (store, trace) = (store.clone(), trace.clone());
+        let store = store.clone();
+        let trace = trace.clone();
         move |given: u32, step: StepContext| {
             trace.note(step.step());
             store.is(Down::Disconnected(10 * SECOND));

@@ -8,7 +8,8 @@ use crate::{
 
 #[tokio::test(start_paused = true)]
 async fn wait_until_idle_waits_for_steps_but_not_replies() {
-    let (broker, trace) = (MemoryBroker::new(), Trace::default());
+    let broker = MemoryBroker::new();
+    let trace = Trace::default();
     let saga: Numbers =
         Saga::durable("order", MemorySagaStore::new().outbox(MemoryOutboxStore::new()))
             .step("pay", fails_at_first(&trace, 1))
@@ -34,7 +35,8 @@ async fn wait_until_idle_waits_for_steps_but_not_replies() {
 #[tokio::test(start_paused = true)]
 async fn reruns_repeat_steps_and_compensations_of_owned_worker() {
     let test = Faults::none().reruns(1.0).seeds(0..1).run(async |broker| {
-        let (mq, trace) = (crate::connect(broker.url()).await?, Trace::default());
+        let mq = crate::connect(broker.url()).await?;
+        let trace = Trace::default();
         let saga = Saga::durable("order", MemorySagaStore::new())
             .max_crashes(0)
             .step("pay", noted(&trace))

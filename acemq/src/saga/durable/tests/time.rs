@@ -5,7 +5,8 @@ use super::*;
 // promise: SG-9
 #[tokio::test(start_paused = true)]
 async fn retry_waits_in_store_without_lease() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let hour = Duration::from_secs(3_600);
     let saga = Saga::durable("order", store.clone())
         .step("pay", fails_at_first(&trace, 2))
@@ -66,7 +67,8 @@ async fn expired_deadline_starts_compensation() {
     assert!(result.failure().unwrap().reason().contains("deadline of 10s"), "{result}");
 
     // The deadline passes while no worker is running.
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let saga = Saga::durable("order", store)
         .deadline(10 * SECOND)
         .step("pay", noted(&trace))

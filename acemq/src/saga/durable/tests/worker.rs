@@ -2,13 +2,16 @@ use super::{store::Down, *};
 
 #[tokio::test(start_paused = true)]
 async fn workers_run_started_instances_concurrently() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let now = Arc::new(AtomicU32::new(0));
     let most = Arc::new(AtomicU32::new(0));
     let step = {
-        let (now, most) = (Arc::clone(&now), Arc::clone(&most));
+        let now = Arc::clone(&now);
+        let most = Arc::clone(&most);
         move |given: u32, _: StepContext| {
-            let (now, most) = (Arc::clone(&now), Arc::clone(&most));
+            let now = Arc::clone(&now);
+            let most = Arc::clone(&most);
             async move {
                 let running = now.fetch_add(1, Ordering::Relaxed) + 1;
                 most.fetch_max(running, Ordering::Relaxed);
@@ -41,7 +44,8 @@ async fn workers_run_started_instances_concurrently() {
 // promise: SG-7
 #[tokio::test(start_paused = true)]
 async fn worker_reports_store_outage_and_recovers() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let saga = three_steps(store.clone(), &trace);
     let _ = saga.start("o-1", &1).await.unwrap();
     store.is(Down::Yes);
@@ -67,9 +71,11 @@ async fn worker_reports_store_outage_and_recovers() {
 // promise: SG-7
 #[tokio::test(start_paused = true)]
 async fn worker_keeps_step_output_through_store_outage() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let down = {
-        let (store, trace) = (store.clone(), trace.clone());
+        let store = store.clone();
+        let trace = trace.clone();
         move |given: u32, step: StepContext| {
             trace.note(format!("pay #{}", step.attempt()));
             store.is(Down::Yes);
@@ -164,7 +170,8 @@ async fn owning_client_reports_step_cancelled_by_drain() {
 // promise: SG-14
 #[tokio::test(start_paused = true)]
 async fn changed_step_list_conflicts_and_keeps_instance() {
-    let (store, trace) = (MemorySagaStore::new(), Trace::default());
+    let store = MemorySagaStore::new();
+    let trace = Trace::default();
     let old = three_steps(store.clone(), &trace);
     let _ = old.start("o-old", &1).await.unwrap();
     let before = store.find("order/o-old").await.unwrap().unwrap();
@@ -193,7 +200,8 @@ async fn changed_step_list_conflicts_and_keeps_instance() {
 // promise: SG-7
 #[tokio::test(start_paused = true)]
 async fn store_panic_does_not_stop_worker() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let saga = three_steps(store.clone(), &trace);
     let _ = saga.start("o-1", &1).await.unwrap();
     store.is(Down::Panicking);
@@ -208,9 +216,11 @@ async fn store_panic_does_not_stop_worker() {
 // promise: SG-7
 #[tokio::test(start_paused = true)]
 async fn store_panic_during_save_does_not_rerun_step() {
-    let (store, trace) = (Spy::new(), Trace::default());
+    let store = Spy::new();
+    let trace = Trace::default();
     let pay = {
-        let (store, pay) = (store.clone(), noted(&trace));
+        let store = store.clone();
+        let pay = noted(&trace);
         move |input: u32, step: StepContext| {
             store.is(Down::Panicking);
             pay(input, step)
@@ -251,8 +261,8 @@ async fn stranded_instance_degrades_health_until_it_is_abandoned() {
             .step_by_message::<u32, _, _, _>("book", |_, _| std::future::ready(Ok([])))
             .timeout(100 * LEASE)
     };
-    let (old, new) =
-        (steps().build().unwrap(), steps().step("ship", noted(&trace)).build().unwrap());
+    let old = steps().build().unwrap();
+    let new = steps().step("ship", noted(&trace)).build().unwrap();
     let _ = old.start("o-1", &1).await.unwrap();
     let old_worker = old.worker().start();
     until(&old, "o-1", SagaStatus::Waiting).await;

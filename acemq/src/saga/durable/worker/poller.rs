@@ -62,7 +62,8 @@ pub(crate) struct Poller<S> {
 impl<S: SagaStore> Poller<S> {
     pub(crate) fn spawn(shared: &Arc<Shared>, engine: Arc<Engine<S>>) {
         endings::register(&engine);
-        let (in_task, on_exit) = (Arc::clone(shared), Arc::clone(shared));
+        let in_task = Arc::clone(shared);
+        let on_exit = Arc::clone(shared);
         let task = async move {
             let poller = Self::new(Arc::clone(&in_task), Arc::clone(&engine));
             let work = async {
@@ -245,7 +246,8 @@ struct InstanceTask<S> {
 impl<S: SagaStore> InstanceTask<S> {
     /// Runs the instance in a span, and counts its result.
     async fn run(self, claimed: Acquired, slot: Option<OwnedSemaphorePermit>) {
-        let (saga, counters) = (&self.engine.saga, &self.shared.counters);
+        let saga = &self.engine.saga;
+        let counters = &self.shared.counters;
         let key = claimed.stored.key.clone();
         let span = tracing::info_span!("saga", saga = %saga, id = key::id_or_key(saga, &key));
         let counter = match self.run_claimed(claimed, slot).instrument(span).await {

@@ -35,7 +35,8 @@ pub(crate) async fn subscribe(
     let queue = subscription.queue.clone();
     limits::check_subscription(&subscription, connection.limits)?;
     let action = format!("consume from queue {queue:?}");
-    let (owner, what) = (Arc::clone(connection), action.clone());
+    let owner = Arc::clone(connection);
+    let what = action.clone();
     connection
         .complete(action, async move {
             error::require_queue_name(&what, &subscription.queue)?;

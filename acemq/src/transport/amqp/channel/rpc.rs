@@ -42,7 +42,8 @@ pub(super) async fn call(
     action: String,
     request: Request,
 ) -> Result<Reply> {
-    let (owner, what) = (Arc::clone(connection), action.clone());
+    let owner = Arc::clone(connection);
+    let what = action.clone();
     connection
         .complete(action, async move {
             let id = owner.allocate_channel(Lifetime::Short, &what).await?;
@@ -118,7 +119,8 @@ impl Drop for CloseOnDrop {
 
 impl RpcChannel {
     fn register(connection: &Arc<Connection>, id: ChannelId, state: State) -> Arc<Self> {
-        let (number, state) = (id.number(), Mutex::new(state));
+        let number = id.number();
+        let state = Mutex::new(state);
         let channel = Arc::new(Self { connection: Arc::clone(connection), number, state });
         connection.registry.register(id, Arc::clone(&channel) as Arc<dyn Channel>);
         connection.registry.announce(number);
@@ -196,7 +198,8 @@ impl Channel for RpcChannel {
         match decode::read(kind, payload) {
             Some(Payload::Method(Method::Done | Method::QosOk)) => self.succeed(Reply::Done),
             Some(Payload::Method(Method::Queue { name, messages, consumers })) => {
-                let (name, messages) = (name.into_owned(), messages.into());
+                let name = name.into_owned();
+                let messages = messages.into();
                 self.succeed(Reply::Queue(QueueInfo { name, messages, consumers }));
             }
             Some(Payload::Method(Method::Purged { messages })) => {

@@ -32,7 +32,8 @@ impl ChannelLimit {
         if open == 0 {
             return;
         }
-        let (now, mut last) = (Instant::now(), self.0.lock());
+        let now = Instant::now();
+        let mut last = self.0.lock();
         last.take_if(|last| now > last.until + MAX_HOLD);
         let refusal = last.get_or_insert_with(|| Refusal {
             open,

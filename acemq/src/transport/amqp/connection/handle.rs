@@ -79,7 +79,8 @@ impl Connection {
     /// Stays within the channels that the broker allowed an earlier connection.
     fn apply_channel_limit(self: &Arc<Self>) {
         let Some((limit, until)) = self.channel_limit.current() else { return };
-        let (withheld, connection) = (self.ids.restrict(limit), Arc::clone(self));
+        let withheld = self.ids.restrict(limit);
+        let connection = Arc::clone(self);
         self.spawn(async move {
             let _ = timeout_at(until, connection.ended()).await;
             drop(withheld);
@@ -171,7 +172,9 @@ impl Connection {
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
         let (sender, receiver) = oneshot::channel();
-        let (connection, bound, what) = (Arc::clone(self), self.step_timeout, action.clone());
+        let connection = Arc::clone(self);
+        let bound = self.step_timeout;
+        let what = action.clone();
         self.spawn(async move {
             let result = tokio::select! {
                 result = timeout(bound, work) => {

@@ -78,7 +78,8 @@ impl DriverHandle {
 
     fn watch(&self, tick: Duration) {
         let tick = if tick.is_zero() { Duration::MAX } else { tick };
-        let (mut interval, mut last_tick) = (CHECK_INTERVAL, Instant::now());
+        let mut interval = CHECK_INTERVAL;
+        let mut last_tick = Instant::now();
         while !self.connection.has_ended() {
             thread::park_timeout(interval.min(tick.saturating_sub(last_tick.elapsed())));
             let mut active = self.connection.registry.take_activity();

@@ -84,7 +84,8 @@ mod tests {
     #[test]
     fn write_buffer_reuses_small_and_frees_large() {
         let room_after = |size: usize| {
-            let (mut from, mut to) = (BytesMut::from(&vec![7; size][..]), WriteBuffer::default());
+            let mut from = BytesMut::from(&vec![7; size][..]);
+            let mut to = WriteBuffer::default();
             to.append_frames(&mut from);
             assert_eq!(to.tail.len(), size);
             drop(to);
@@ -98,7 +99,8 @@ mod tests {
     #[test]
     fn partial_writes_preserve_byte_order() {
         for written in 0..=9 {
-            let (mut first, mut second) = (WriteBuffer::default(), WriteBuffer::default());
+            let mut first = WriteBuffer::default();
+            let mut second = WriteBuffer::default();
             first.tail.extend_from_slice(b"ab");
             second.share(Bytes::from_static(b"cd"));
             second.tail.extend_from_slice(b"e");

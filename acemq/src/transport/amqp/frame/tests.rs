@@ -477,7 +477,8 @@ fn incoming_channel_methods(arguments: &Arguments) {
 
 fn message(arguments: &Arguments, properties: Properties, body: &[u8]) {
     let Arguments { channel, flags: [flag, ..], .. } = *arguments;
-    let ([a, b, _], size) = (arguments.texts(), body.len() as u64);
+    let [a, b, _] = arguments.texts();
+    let size = body.len() as u64;
     let publish =
         method!(basic::Publish { exchange: a.into(), routing_key: b.into(), mandatory: flag });
     let header = AMQPContentHeader {

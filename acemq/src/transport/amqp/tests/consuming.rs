@@ -148,8 +148,8 @@ async fn single_acks_reach_the_broker_without_further_traffic() {
 async fn deleted_queue_ends_only_its_consumer() {
     for (_, url) in testkit::brokers() {
         let link = dial(&url).await;
-        let (queue, other) =
-            (declare(&link, Headers::new()).await, declare(&link, Headers::new()).await);
+        let queue = declare(&link, Headers::new()).await;
+        let other = declare(&link, Headers::new()).await;
         let mut channel = subscribe(&link, &queue, 1).await;
         let mut neighbour = subscribe(&link, &other, 1).await;
         link.delete_queue(&queue).await.unwrap();

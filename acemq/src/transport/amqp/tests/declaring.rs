@@ -125,7 +125,8 @@ async fn missing_queue_is_not_found_but_deletable() {
 #[ignore = "needs RabbitMQ"]
 async fn foreign_exclusive_queue_is_refused() {
     for (_, url) in testkit::brokers() {
-        let (link, other) = (dial(&url).await, dial(&url).await);
+        let link = dial(&url).await;
+        let other = dial(&url).await;
         let exclusive = QueueSpec { exclusive: true, durable: false, ..spec("") };
         let queue = link.declare_queue(&exclusive).await.unwrap();
         assert!(!queue.name.is_empty());

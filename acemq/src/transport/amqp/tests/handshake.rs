@@ -74,7 +74,8 @@ async fn oversized_token_names_initial_frame_max() {
 #[cfg(feature = "_management")]
 #[test]
 fn corrupted_handshakes_keep_the_fuzz_invariants() {
-    let (valid, mut random) = (accept((2047, 131_072, 60)), fastrand::Rng::with_seed(1));
+    let valid = accept((2047, 131_072, 60));
+    let mut random = fastrand::Rng::with_seed(1);
     for _ in 0..20_000 {
         let mut script = valid.clone();
         for _ in 0..random.usize(1..4) {

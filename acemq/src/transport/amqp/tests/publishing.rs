@@ -108,7 +108,9 @@ async fn delete_exchange_while_publishing(url: &str, link: &Arc<dyn Link>) {
     let exchange = fanout(link, &queue).await;
     let other = dial(url).await;
     let mut verdicts = std::collections::VecDeque::new();
-    let (mut sent, mut refused, mut number) = (0, 0, 0);
+    let mut sent = 0;
+    let mut refused = 0;
+    let mut number = 0;
     let mut deletion = std::pin::pin!(other.delete_exchange(&exchange));
     let mut deleted = false;
     while refused < 50 {

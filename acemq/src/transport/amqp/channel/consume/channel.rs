@@ -211,7 +211,8 @@ impl SubscriptionChannel {
             }
             Method::QosOk | Method::ConsumeOk => self.lock().answer(),
             Method::Queue { name, messages, consumers } => {
-                let (name, messages) = (name.into_owned(), messages.into());
+                let name = name.into_owned();
+                let messages = messages.into();
                 let mut state = self.lock();
                 state.queue = Some(QueueInfo { name, messages, consumers });
                 state.answer();

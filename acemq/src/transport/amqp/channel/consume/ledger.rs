@@ -72,7 +72,8 @@ impl Ledger {
     /// Encodes the kept acks. Returns the number of ack and nack frames encoded so far.
     pub(super) fn encode_acks(&mut self, out: &mut BytesMut) -> u64 {
         let oldest = self.unsettled.front().map_or(u64::MAX, |(tag, _)| *tag);
-        let (mut covered, mut highest) = (0, 0);
+        let mut covered = 0;
+        let mut highest = 0;
         let mut acks = std::mem::take(&mut self.acks);
         for tag in acks.drain(..) {
             if tag < oldest {
@@ -154,9 +155,11 @@ mod tests {
     fn coalesced_acks_cover_exactly_acked_deliveries() {
         for seed in 0..200 {
             let mut random = fastrand::Rng::with_seed(seed);
-            let (mut ledger, mut out) = (Ledger::new(7), BytesMut::new());
-            let (mut broker, mut held, mut acked) =
-                (Broker::default(), Vec::new(), BTreeSet::new());
+            let mut ledger = Ledger::new(7);
+            let mut out = BytesMut::new();
+            let mut broker = Broker::default();
+            let mut held = Vec::new();
+            let mut acked = BTreeSet::new();
             for tag in 1..200 {
                 ledger.delivered(tag);
                 broker.unsettled.insert(tag);
@@ -181,7 +184,8 @@ mod tests {
 
     #[test]
     fn acks_below_the_oldest_unsettled_delivery_share_a_frame() {
-        let (mut ledger, mut out) = (Ledger::new(7), BytesMut::new());
+        let mut ledger = Ledger::new(7);
+        let mut out = BytesMut::new();
         (1..=100).for_each(|tag| ledger.delivered(tag));
         (1..=100).rev().filter(|tag| *tag != 98).for_each(|tag| ledger.ack(&mut out, tag));
         assert_eq!(ledger.encode_acks(&mut out), 3, "1 to 97, 99 and 100");
@@ -190,7 +194,8 @@ mod tests {
     #[test]
     fn deferred_acks_are_due_at_an_eighth_of_the_prefetch() {
         for (prefetch, due_at) in [(1, 1), (15, 1), (16, 2), (200, 25), (u16::MAX, 32)] {
-            let (mut ledger, mut out) = (Ledger::new(7), BytesMut::new());
+            let mut ledger = Ledger::new(7);
+            let mut out = BytesMut::new();
             for tag in 1..=due_at {
                 ledger.delivered(tag);
                 ledger.ack(&mut out, tag);

@@ -18,7 +18,8 @@ impl SubscriptionChannel {
 
     /// Stops deliveries and flushes earlier settlements.
     pub(super) async fn cancel(&self) -> Result<(), CloseReason> {
-        let (start, settled) = (Instant::now(), self.lock().encode_acks());
+        let start = Instant::now();
+        let settled = self.lock().encode_acks();
         self.end_consumers().await?;
         self.lock().drain = Some(Drain { commit: start.elapsed(), settled });
         self.round_trip().await

@@ -227,7 +227,8 @@ mod tests {
         let (mut window, _verdicts) = window(&["1", "2", "3", "4", "5"]);
         let message =
             |index: usize| Arc::clone(&window.entries[index].publish.as_ref().unwrap().message);
-        let (second, fourth) = (message(1), message(3));
+        let second = message(1);
+        let fourth = message(3);
         let unwritten = Arc::new(Outgoing::clone(&second));
         let start = Instant::now();
         let progress = |window: &ConfirmWindow| {

@@ -43,7 +43,8 @@ impl Listener {
         cancel: impl Fn(&str) + Send + 'static,
     ) -> (Self, DirectReplies, oneshot::Receiver<()>) {
         let (begun, has_begun) = oneshot::channel();
-        let (tag, inbox) = (format!("acemq-{}", uuid::Uuid::new_v4()), Arc::default());
+        let tag = format!("acemq-{}", uuid::Uuid::new_v4());
+        let inbox = Arc::default();
         let replies =
             DirectReplies { cancel: Box::new(cancel), tag: tag.clone(), inbox: Arc::clone(&inbox) };
         let listener = Self { tag, arriving: Assembly::default(), inbox, begun: Some(begun) };

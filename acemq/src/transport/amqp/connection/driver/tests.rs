@@ -89,7 +89,8 @@ proptest! {
             .iter()
             .flat_map(|(kind, channel, payload)| frame(*kind, *channel, payload))
             .collect();
-        let (mut splitter, mut seen) = (Splitter::default(), Vec::new());
+        let mut splitter = Splitter::default();
+        let mut seen = Vec::new();
         for piece in bytes.chunks(piece) {
             splitter
                 .feed(piece, |frame| seen.push((frame.kind, frame.channel, frame.payload.to_vec())))
@@ -129,8 +130,9 @@ async fn malformed_frames_end_the_connection() {
 
 #[test]
 fn channel_id_is_freed_after_final_frames() {
-    let (registry, ours, channels) =
-        (ChannelRegistry::default(), Arc::new(Kept::default()), ChannelIds::new(1));
+    let registry = ChannelRegistry::default();
+    let ours = Arc::new(Kept::default());
+    let channels = ChannelIds::new(1);
     let take = || channels.take(Lifetime::Long, "consume").now_or_never();
     registry.register(take().unwrap().unwrap(), Arc::clone(&ours) as Arc<dyn Channel>);
     assert!(take().unwrap().is_err());
@@ -142,8 +144,9 @@ fn channel_id_is_freed_after_final_frames() {
 
 #[test]
 fn final_frames_are_sent_despite_late_announce() {
-    let (registry, ours, mut out) =
-        (ChannelRegistry::default(), Arc::new(Kept::default()), WriteBuffer::default());
+    let registry = ChannelRegistry::default();
+    let ours = Arc::new(Kept::default());
+    let mut out = WriteBuffer::default();
     connect(&registry, 2, &ours);
     registry.unregister(2);
     registry.announce(2);
@@ -154,7 +157,8 @@ fn final_frames_are_sent_despite_late_announce() {
 
 #[test]
 fn ended_registry_drops_all_channels() {
-    let (registry, ours) = (ChannelRegistry::default(), Arc::new(Kept::default()));
+    let registry = ChannelRegistry::default();
+    let ours = Arc::new(Kept::default());
     connect(&registry, 2, &ours);
     registry.end("lost");
     connect(&registry, 3, &ours);
@@ -206,7 +210,8 @@ async fn socket_is_drained_after_write_error() {
 
 #[tokio::test]
 async fn pending_frames_precede_the_close_and_none_follow_it() {
-    let ((connection, _), (socket, mut broker)) = (connection(SOON), duplex(4));
+    let (connection, _) = connection(SOON);
+    let (socket, mut broker) = duplex(4);
     let driver = DriverHandle::spawn(Box::new(socket), &connection, Duration::ZERO).unwrap();
     connection.registry.announce(2);
     let script = async {
@@ -223,7 +228,8 @@ async fn pending_frames_precede_the_close_and_none_follow_it() {
 
 #[tokio::test(start_paused = true)]
 async fn deferred_acks_wait_only_behind_recent_ones() {
-    let ((connection, _), (socket, mut broker)) = (connection(SOON), duplex(64));
+    let (connection, _) = connection(SOON);
+    let (socket, mut broker) = duplex(64);
     let mut driver = Driver::new(Box::new(socket), Arc::clone(&connection));
     let mut writes_after = |step: &dyn Fn(&mut Driver)| {
         step(&mut driver);
@@ -249,7 +255,8 @@ async fn deferred_acks_wait_only_behind_recent_ones() {
 
 #[tokio::test]
 async fn broker_close_gets_close_ok() {
-    let ((connection, _), (socket, mut broker)) = (connection(SOON), duplex(64));
+    let (connection, _) = connection(SOON);
+    let (socket, mut broker) = duplex(64);
     DriverHandle::spawn(Box::new(socket), &connection, Duration::ZERO).unwrap();
     broker.write_all(&frame(1, 0, CLOSE)).await.unwrap();
     let mut written = Vec::new();
@@ -259,7 +266,8 @@ async fn broker_close_gets_close_ok() {
 
 #[tokio::test]
 async fn close_leaves_no_task_or_thread_even_if_the_broker_stops_reading() {
-    let ((connection, _), (socket, _broker)) = (connection(Duration::from_millis(200)), duplex(4));
+    let (connection, _) = connection(Duration::from_millis(200));
+    let (socket, _broker) = duplex(4);
     let driver = DriverHandle::spawn(Box::new(socket), &connection, SOON).unwrap();
     connection.after_crossed_close(|| {});
     timeout(Duration::from_secs(2), driver.close()).await.unwrap();
@@ -270,7 +278,8 @@ async fn close_leaves_no_task_or_thread_even_if_the_broker_stops_reading() {
 
 #[tokio::test]
 async fn any_byte_resets_heartbeat_timeout() {
-    let ((connection, _), (socket, mut broker)) = (connection(SOON), duplex(1024));
+    let (connection, _) = connection(SOON);
+    let (socket, mut broker) = duplex(1024);
     let mut driver = Driver::new(Box::new(socket), Arc::clone(&connection));
     for byte in [3, 0] {
         broker.write_all(&[byte]).await.unwrap();

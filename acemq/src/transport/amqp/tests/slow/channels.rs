@@ -231,8 +231,8 @@ mod soak {
         for (_, url) in testkit::brokers() {
             let link = dial(&format!("{url}?channel_max=12")).await;
             let queue = declare(&link, Headers::new()).await;
-            let (steady, quiet) =
-                (declare(&link, Headers::new()).await, declare(&link, quorum()).await);
+            let steady = declare(&link, Headers::new()).await;
+            let quiet = declare(&link, quorum()).await;
             let mut staying = subscribe(&link, &steady, 10).await;
             let missing = testkit::unique("missing");
             let one = async |turn: usize| match turn % 8 {
