@@ -206,8 +206,9 @@ impl BrokerArguments {
 fn size(text: &str) -> std::result::Result<usize, &'static str> {
     let (number, unit) =
         text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let unit =
-        [("", 1), ("KiB", 1 << 10), ("MiB", 1 << 20)].into_iter().find(|it| it.0 == unit.trim());
+    let unit = [("", 1), ("KiB", 1 << 10), ("MiB", 1 << 20)]
+        .into_iter()
+        .find(|known| known.0 == unit.trim());
     let bytes = unit.and_then(|(_, bytes)| number.parse::<usize>().ok()?.checked_mul(bytes));
     bytes
         .filter(|bytes| *bytes > 0)

@@ -89,6 +89,9 @@ fn secret_files_are_ignored_by_git_and_docker() {
     assert_eq!(files.clone().count(), 3);
     for file in files {
         assert!(read("../.gitignore").lines().any(|line| line == file), "{file}");
-        assert!(read("../.dockerignore").lines().any(|it| it == format!("**/{file}")), "{file}");
+        assert!(
+            read("../.dockerignore").lines().any(|line| line == format!("**/{file}")),
+            "{file}"
+        );
     }
 }

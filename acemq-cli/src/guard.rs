@@ -117,8 +117,8 @@ impl<'a> Guard<'a> {
     pub(crate) async fn check_no_other_reader(&self, queue: &QueueInfo) -> Result {
         let totals = self.totals(&queue.name).await;
         // The count of a quorum queue lags, so it may still include an earlier command's messages.
-        let current = totals.filter(|it| it.kind == "classic" || queue.consumers > 0);
-        let holds = match current.and_then(|it| it.messages_unacknowledged) {
+        let current = totals.filter(|totals| totals.kind == "classic" || queue.consumers > 0);
+        let holds = match current.and_then(|totals| totals.messages_unacknowledged) {
             Some(held @ 1..) => format!("holds {} of", counted(held, "message")),
             _ if queue.consumers > 0 => "is consuming".to_owned(),
             _ => return Ok(()),
@@ -181,7 +181,8 @@ impl<'a> Guard<'a> {
         }
         let declared = self.mq.peek(queue).delivery_limit().await?;
         let details = self.details(queue).await;
-        let policy = details.and_then(|it| it.effective_policy.get("delivery-limit")?.as_i64());
+        let policy =
+            details.and_then(|details| details.effective_policy.get("delivery-limit")?.as_i64());
         let policy = policy.and_then(|limit| u32::try_from(limit).ok());
         Ok(declared.into_iter().chain(policy).all(|limit| limit >= LOWEST_SAFE_LIMIT))
     }

@@ -46,11 +46,11 @@ fn properties(command: &Command, argument: &Arg) -> BTreeSet<String> {
     all.extend(argument.is_global_set().then(|| "global".to_owned()));
     all.extend(argument.get_short().map(|short| format!("-{short}")));
     all.extend(argument.get_env().map(|name| format!("env={}", name.display())));
-    all.extend(argument.get_value_delimiter().map(|it| format!("delimiter={it}")));
+    all.extend(argument.get_value_delimiter().map(|delimiter| format!("delimiter={delimiter}")));
     if argument.get_action().takes_values() {
-        all.extend(argument.get_default_values().iter().map(|it| format!("default={it:?}")));
+        all.extend(argument.get_default_values().iter().map(|value| format!("default={value:?}")));
         for value in argument.get_possible_values() {
-            all.extend(value.get_name_and_aliases().map(|it| format!("value={it}")));
+            all.extend(value.get_name_and_aliases().map(|name| format!("value={name}")));
         }
     }
     let conflicts = command.get_arg_conflicts_with(argument);
@@ -65,8 +65,8 @@ fn released_commands_flags_and_variables_still_work() {
         let (name, released) = line.split_once(": ").unwrap();
         let released: BTreeSet<_> = released.split("; ").map(str::to_owned).collect();
         let now = current.get(name).unwrap_or_else(|| panic!("`{name}` was removed"));
-        let lost = released.difference(now).filter(|it| !it.starts_with('!'));
-        let restricted = now.difference(&released).filter(|it| it.starts_with('!'));
+        let lost = released.difference(now).filter(|property| !property.starts_with('!'));
+        let restricted = now.difference(&released).filter(|property| property.starts_with('!'));
         let breaks: Vec<_> = lost.chain(restricted).collect();
         assert!(breaks.is_empty(), "`{name}` changed: {breaks:?}");
     }

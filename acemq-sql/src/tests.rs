@@ -56,7 +56,7 @@ fn statements(store: &str, sql: &impl Debug) -> String {
         for verb in verbs.into_iter().chain(["WITH "]) {
             sql = sql.replace(&format!("; {verb}"), &format!(";\n{verb}"));
         }
-        let path: Vec<_> = [store].into_iter().chain(fields.iter().map(|it| it.1)).collect();
+        let path: Vec<_> = [store].into_iter().chain(fields.iter().map(|field| field.1)).collect();
         writeln!(listing, "-- {}\n{}\n", path.join("."), sql.trim_end()).unwrap();
     }
     listing

@@ -80,7 +80,7 @@ impl RegistryArguments {
 
 /// Whether a body with this content type names a schema in a registry.
 pub(crate) fn is_registered(content_type: Option<&str>) -> bool {
-    content_type.is_some_and(|it| it.starts_with(CONTENT_TYPE))
+    content_type.is_some_and(|content_type| content_type.starts_with(CONTENT_TYPE))
 }
 
 impl Registry {
@@ -111,7 +111,8 @@ impl Registry {
         if let Some(outage) = &known.outage {
             return Err(outage.clone());
         }
-        let found = self.definitions(id).await.inspect_err(|it| known.outage = Some(it.clone()))?;
+        let found =
+            self.definitions(id).await.inspect_err(|error| known.outage = Some(error.clone()))?;
         let reader = match found.split_first() {
             None if self.tables.is_empty() => {
                 Err("no database was given; set ACEMQ_DATABASE_URL to that of the registry".into())
@@ -132,7 +133,7 @@ impl Registry {
         let mut found = Vec::new();
         for table in &self.tables {
             match bounded(table.by_id(id)).await? {
-                Ok(schema) => found.extend(schema.map(|it| (table, it.definition))),
+                Ok(schema) => found.extend(schema.map(|schema| (table, schema.definition))),
                 // Most services have no registry.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => {

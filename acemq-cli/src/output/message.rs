@@ -153,7 +153,7 @@ impl<'a> MessageView<'a> {
                 })
             }),
             headers: headers(envelope.headers()),
-            properties: properties(self.properties).map(|(name, it)| (name.to_owned(), it)).collect(),
+            properties: properties(self.properties).map(|(name, value)| (name.to_owned(), value)).collect(),
             queue: self.queue,
             exchange: self.exchange,
             routing_key: self.routing_key, original_exchange: self.original_exchange, original_routing_key: self.original_routing_key,
@@ -207,10 +207,13 @@ impl<'a> MessageView<'a> {
                 )?;
             }
         }
-        let properties =
-            self.other_properties().map(|(name, it)| ("property", name.replace('_', "-"), it));
-        let headers =
-            envelope.headers().iter().map(|(name, it)| ("header", name.clone(), header_value(it)));
+        let properties = self
+            .other_properties()
+            .map(|(name, value)| ("property", name.replace('_', "-"), value));
+        let headers = envelope
+            .headers()
+            .iter()
+            .map(|(name, value)| ("header", name.clone(), header_value(value)));
         for (kind, name, value) in properties.chain(headers) {
             let value = match value {
                 Value::String(text) => text,

@@ -49,7 +49,9 @@ pub(crate) async fn stuck_records(
             matches.extend(found.map(|found| (entry.id, found)));
         }
     }
-    let rows = stuck.into_iter().filter_map(|it| matches.remove(&it.id).map(|found| (it, found)));
+    let rows = stuck
+        .into_iter()
+        .filter_map(|record| matches.remove(&record.id).map(|found| (record, found)));
     Ok(Findings { rows: rows.collect(), is_partial, unreadable })
 }
 
@@ -88,7 +90,8 @@ pub(crate) async fn sagas(
     }
     for saga in sagas {
         let id = term.typed().strip_prefix(&format!("{saga}/")).unwrap_or_else(|| term.typed());
-        let is_listed = findings.rows.iter().any(|(it, _)| it.saga == saga && it.id == id);
+        let is_listed =
+            findings.rows.iter().any(|(instance, _)| instance.saga == saga && instance.id == id);
         // The store accepts any text as a key, whereas `SagaInstances` refuses an invalid id.
         if !is_listed && store.find(&format!("{saga}/{id}")).await?.is_some() {
             findings

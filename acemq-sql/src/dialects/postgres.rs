@@ -262,7 +262,10 @@ mod tests {
         ] {
             let plan = plan(&mut connection, by_id).await;
             assert!(plan.contains("o_pkey") && !plan.contains("o_pending"), "{plan}");
-            assert!(!["o_due", "o_key", "Seq Scan"].iter().any(|it| plan.contains(it)), "{plan}");
+            assert!(
+                !["o_due", "o_key", "Seq Scan"].iter().any(|node| plan.contains(node)),
+                "{plan}"
+            );
         }
     }
 }

@@ -113,7 +113,7 @@ impl<D: Driver> Owned<D> {
         let (Some(transaction), Ok(runtime)) = (self.transaction, Handle::try_current()) else {
             return;
         };
-        let permit = self.permit.map(|it| it.permit);
+        let permit = self.permit.map(|handler| handler.permit);
         runtime.spawn(async move {
             let _permit = permit;
             if !matches!(timeout(RESTORE_TIMEOUT, D::release(transaction)).await, Ok(Ok(()))) {
@@ -156,7 +156,7 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
     }
 
     fn depth(&mut self) -> usize {
-        self.transaction.as_mut().map_or(0, |it| it.transaction_depth())
+        self.transaction.as_mut().map_or(0, |transaction| transaction.transaction_depth())
     }
 
     async fn before_commit(&mut self) -> sqlx::Result<bool> {

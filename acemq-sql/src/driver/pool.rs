@@ -27,7 +27,8 @@ impl<D: Driver> DriverPool<D> {
         let size = driver.pool_size();
         let mut pools = POOLS.lock();
         pools.retain(|(_, state)| state.strong_count() > 0);
-        let known = pools.iter().filter(|(known, _)| *known == id).find_map(|it| it.1.upgrade());
+        let known =
+            pools.iter().filter(|(known, _)| *known == id).find_map(|entry| entry.1.upgrade());
         let state = known.unwrap_or_else(|| {
             let state = Arc::new(PoolState::new(size));
             pools.push((id, Arc::downgrade(&state)));

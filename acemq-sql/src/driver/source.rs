@@ -71,7 +71,7 @@ impl<D: Driver> TransactionSource<Postgres> for Source<D> {
     }
 
     fn is_exhausted(&self, _: &PgPool, error: &(dyn StdError + 'static)) -> bool {
-        causes(error).any(|it| self.pool.driver.is_exhausted(it))
+        causes(error).any(|cause| self.pool.driver.is_exhausted(cause))
     }
 
     fn pool_size(&self, _: &PgPool) -> Option<usize> {

@@ -94,7 +94,9 @@ pub fn outbox<DB: SqlDatabase>(
     timeout: Duration,
 ) -> Result<Box<dyn OutboxSearch>> {
     let mut searched = Searched::<DB, Sql>::new(pool, table, timeout)?;
-    searched.table.configure(|it| it.max_attempts = max_attempts.unwrap_or(it.max_attempts));
+    searched
+        .table
+        .configure(|options| options.max_attempts = max_attempts.unwrap_or(options.max_attempts));
     Ok(Box::new(searched))
 }
 

@@ -138,7 +138,7 @@ impl SagaSql {
         let written = syntax.written();
         let isolation = S::ISOLATION;
         let columns = instance_columns(syntax);
-        let [mode, delay, deadline] = ["$6", "$5", "$7"].map(|it| syntax.integer(it));
+        let [mode, delay, deadline] = ["$6", "$5", "$7"].map(|parameter| syntax.integer(parameter));
         let insert = format!(
             "INSERT INTO {t} (instance, saga, steps, status, state, version, claims, locked_by, \
              due_at, deadline_at, created_at, updated_at) \

@@ -111,7 +111,8 @@ impl Shape {
     fn faults(&self, layout: &Layout) -> Vec<String> {
         let mut faults = Vec::new();
         let names = |names: Vec<&str>| (!names.is_empty()).then(|| names.join(", "));
-        let missing = self.columns.iter().filter(|it| !it.is_optional && !layout.has(it.name));
+        let missing =
+            self.columns.iter().filter(|column| !column.is_optional && !layout.has(column.name));
         let missing = missing.map(|expected| expected.name).collect();
         faults.extend(names(missing).map(|names| format!("columns are missing: {names}")));
 
@@ -174,7 +175,8 @@ impl Shape {
             Access::Store { key } => self.columns.iter().take(key),
         };
         let key: Vec<&str> = key.map(|expected| expected.name).collect();
-        let primary = layout.keys.iter().find(|it| it.is_primary && it.columns.len() == key.len());
+        let primary =
+            layout.keys.iter().find(|index| index.is_primary && index.columns.len() == key.len());
         key.iter().filter_map(|name| layout.column(name)).find_map(|column| {
             let name = &column.name;
             let is_primary = primary.is_some_and(|key| key.columns.contains(name));

@@ -98,11 +98,13 @@ impl Report {
 impl Parts {
     fn of(components: Vec<HealthComponent>, blocked_reason: Option<String>) -> Self {
         use ComponentKind::{Consumer, ConsumerGroup, StreamConsumer};
-        let consumes =
-            |it: &&HealthComponent| matches!(it.kind, Consumer | ConsumerGroup | StreamConsumer);
-        let is_connected = connections(&components).all(|it| it.status == HealthStatus::Up);
+        let consumes = |component: &&HealthComponent| {
+            matches!(component.kind, Consumer | ConsumerGroup | StreamConsumer)
+        };
+        let is_connected =
+            connections(&components).all(|connection| connection.status == HealthStatus::Up);
         let is_blocked = blocked_reason.is_some();
-        let slowest = components.iter().filter_map(|it| it.round_trip).max();
+        let slowest = components.iter().filter_map(|component| component.round_trip).max();
         Self {
             consumers: components.iter().filter(consumes).count(),
             blocked: (is_blocked || is_connected).then_some(is_blocked),

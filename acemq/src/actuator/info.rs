@@ -39,7 +39,10 @@ impl<'a> Info<'a> {
             library_version: env!("CARGO_PKG_VERSION"),
             application,
             transport,
-            capabilities: capabilities.iter().filter_map(|(it, has)| has.then_some(*it)).collect(),
+            capabilities: capabilities
+                .iter()
+                .filter_map(|(capability, has)| has.then_some(*capability))
+                .collect(),
         }
     }
 }

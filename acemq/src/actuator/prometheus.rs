@@ -77,7 +77,9 @@ impl Prometheus {
     pub fn new() -> Result<Self> {
         let recorder = PrometheusBuilder::new()
             .set_buckets_for_metric(Matcher::Full("acemq.consume.attempts".into()), ATTEMPTS)
-            .and_then(|it| it.set_buckets_for_metric(Matcher::Prefix("acemq.".into()), SECONDS))
+            .and_then(|builder| {
+                builder.set_buckets_for_metric(Matcher::Prefix("acemq.".into()), SECONDS)
+            })
             .map_err(|error| {
                 Error::new(ErrorKind::Config, "cannot set the buckets of histograms")
                     .with_source(error)

@@ -219,14 +219,20 @@ impl<T, C> ByType<T, C> {
     }
 
     fn reader(&self, envelope: &Envelope) -> Option<&Reader<T, C>> {
-        let readers = envelope.type_candidates().into_iter().find_map(|it| self.types.get(it))?;
-        readers.versions.get(&envelope.version()).or(readers.others.as_ref()).map(|it| &**it)
+        let readers =
+            envelope.type_candidates().into_iter().find_map(|name| self.types.get(name))?;
+        readers
+            .versions
+            .get(&envelope.version())
+            .or(readers.others.as_ref())
+            .map(|reader| &**reader)
     }
 
     fn unknown(&self, envelope: &Envelope) -> Error {
         let mut known: Vec<_> = self.types.keys().map(String::as_str).collect();
         known.sort_unstable();
-        let mut names = envelope.type_candidates().map(|it| it.escape_debug().to_string()).to_vec();
+        let mut names =
+            envelope.type_candidates().map(|name| name.escape_debug().to_string()).to_vec();
         names.dedup();
         let text = format!(
             "no decoder for message type '{}' in version {}; registered: {}{}",

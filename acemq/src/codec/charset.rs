@@ -60,7 +60,8 @@ pub(super) fn text<'a>(
 }
 
 fn foreign(content_type: Option<&str>) -> Option<&str> {
-    let label = declared(content_type.filter(|it| it.as_bytes().contains(&b';'))?)?;
+    let label =
+        declared(content_type.filter(|content_type| content_type.as_bytes().contains(&b';'))?)?;
     (!label.eq_ignore_ascii_case("utf-8")).then_some(label)
 }
 

@@ -35,7 +35,7 @@ pub(crate) async fn decode_encoded<T>(
     properties: &Properties,
     envelope: &Envelope,
 ) -> Result<T> {
-    let content_type = properties.content_type().filter(|it| !it.is_empty());
+    let content_type = properties.content_type().filter(|content_type| !content_type.is_empty());
     let Some(limit) = codec.decompression_limit(content_type) else {
         let decoded = codec.decode_message(body, content_type, envelope).await;
         return match labels(properties).find(|label| Charset::named(label).is_none()) {

@@ -126,7 +126,8 @@ impl<'de> Deserializer<'de> for &mut Target {
         if !expected.to_string().starts_with("struct ") {
             return self.found(Kind::Map);
         }
-        self.name = type_name::<V::Value>().split('<').next().and_then(|it| it.rsplit(':').next());
+        self.name =
+            type_name::<V::Value>().split('<').next().and_then(|path| path.rsplit(':').next());
         self.found(Kind::Struct(&[]))
     }
 

@@ -141,7 +141,7 @@ impl Client {
     /// Describes the work that an interrupted shutdown abandons.
     pub(crate) fn in_flight(&self) -> Vec<String> {
         let mut unfinished: Vec<String> =
-            self.components().iter().filter_map(|it| it.in_flight()).collect();
+            self.components().iter().filter_map(|component| component.in_flight()).collect();
         let capacity = self.options().max_outstanding_publishes;
         let outstanding = capacity.saturating_sub(self.0.permits.available_permits());
         if outstanding > 0 && !self.0.permits.is_closed() {

@@ -164,7 +164,9 @@ impl RecordedTopology {
         self.lifespans.lock().remove(name);
         let mut recorded = self.objects.lock();
         recorded.exchanges.retain(|exchange| exchange.name != name);
-        recorded.bindings.retain(|it| it.exchange != name && !it.target.is_exchange(name));
+        recorded
+            .bindings
+            .retain(|binding| binding.exchange != name && !binding.target.is_exchange(name));
     }
 
     pub(crate) fn remove_queue(&self, name: &str) {

@@ -87,7 +87,9 @@ impl Shared {
 
     /// Returns the tasks that have to run alone.
     async fn run_batch(&self, batching: &Batching, tasks: Vec<Task>) -> Vec<Task> {
-        if tasks.len() < 2 || self.settings.breaker.as_ref().is_some_and(|it| it.is_open()) {
+        if tasks.len() < 2
+            || self.settings.breaker.as_ref().is_some_and(|breaker| breaker.is_open())
+        {
             return tasks;
         }
         let read =

@@ -121,7 +121,7 @@ impl Shared {
             }));
         }
         // A half-open consumer is subscribed, but the outage is not over.
-        let trip = self.settings.breaker.as_ref().and_then(|it| it.trip.borrow().clone());
+        let trip = self.settings.breaker.as_ref().and_then(|breaker| breaker.trip.borrow().clone());
         let half_open = trip.map(|trip| ConsumerState::CircuitOpen { reason: trip.reason });
         half_open
             .map(|state| state.condition())

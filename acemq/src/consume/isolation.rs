@@ -153,7 +153,8 @@ async fn collect(
             Err(_) => return Ok(arrived),
         }
     }
-    let cancel = subscribed.cancel(Instant::now() + bound, |it| arrived.push(screen(it)));
+    let cancel =
+        subscribed.cancel(Instant::now() + bound, |delivery| arrived.push(screen(delivery)));
     cancel.await.map_err(|error| ConsumeEnd::Lost(error.to_string()))?;
     Ok(arrived)
 }

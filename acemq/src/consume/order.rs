@@ -62,7 +62,11 @@ impl OrderedBy {
             Self::Header(name) => header_key(name, delivery.properties.headers.get(name)),
             Self::RoutingKey => {
                 let original = Destination::of_copy(delivery);
-                OrderKey::Key(original.map_or(&*delivery.routing_key, |it| it.routing_key).into())
+                OrderKey::Key(
+                    original
+                        .map_or(&*delivery.routing_key, |destination| destination.routing_key)
+                        .into(),
+                )
             }
             // The empty key does not allocate.
             Self::Partition { by_key: false, .. } => OrderKey::Key(Arc::default()),

@@ -48,7 +48,8 @@ impl Presets {
         };
         let is_queue_changed = !self.queue.is_empty();
         let queue = self.queue.into_iter().fold(queue, |queue, change| change(queue));
-        let mut consumer = self.consumer.into_iter().fold(consumer, |it, change| change(it));
+        let mut consumer =
+            self.consumer.into_iter().fold(consumer, |consumer, change| change(consumer));
         let settings = &mut consumer.settings;
         settings.prefetch_for_concurrency();
         settings.has_expiring_queue = queue.spec.arguments.contains_key("x-expires");

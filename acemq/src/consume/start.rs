@@ -107,7 +107,8 @@ impl StartConsumer {
 
     fn warn_about_retention(&self) {
         let retries = self.settings.policy.total_wait();
-        if let Some(retention) = self.processor.retention().filter(|it| *it < retries) {
+        if let Some(retention) = self.processor.retention().filter(|retention| *retention < retries)
+        {
             tracing::warn!(
                 queue = %self.settings.queue, ?retention, ?retries,
                 "the idempotency store's retention is shorter than the retry schedule; a late \
@@ -118,7 +119,7 @@ impl StartConsumer {
 
     fn warn_about_pool_size(&self) {
         let Settings { queue, concurrency, .. } = &self.settings;
-        if let Some(pool_size) = self.processor.pool_size().filter(|it| it <= concurrency) {
+        if let Some(pool_size) = self.processor.pool_size().filter(|size| size <= concurrency) {
             tracing::warn!(
                 %queue, pool_size, concurrency,
                 "the database pool is too small for this many handlers; make it larger than the \
@@ -157,7 +158,10 @@ impl StartConsumer {
         let Settings { client, queue, declares, concurrency, policy, .. } = &self.settings;
         let reorders =
             !self.settings.is_ordered() && (*concurrency > 1 || policy.max_attempts() > 1);
-        if reorders && *declares && is_ordered_queue(client, queue).await.is_ok_and(|it| it) {
+        if reorders
+            && *declares
+            && is_ordered_queue(client, queue).await.is_ok_and(|is_ordered| is_ordered)
+        {
             tracing::warn!(
                 %queue,
                 "this consumer handles the messages of an ordered queue out of order; use \
@@ -227,7 +231,10 @@ impl StartConsumer {
             may_hand_over: OnceCell::new(),
             redeliveries: Redeliveries::default(),
             activity: Mutex::default(),
-            unreported_acks: settings.client.memory_broker().map(|it| it.unreported_acks().clone()),
+            unreported_acks: settings
+                .client
+                .memory_broker()
+                .map(|broker| broker.unreported_acks().clone()),
             is_group_member,
             flush_timed_out: AtomicBool::new(false),
         });

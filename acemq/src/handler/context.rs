@@ -125,11 +125,12 @@ impl HandlerContext {
         queue: &str,
         consumers: impl IntoIterator<Item = &'a Self>,
     ) -> Result<()> {
-        let handlers = match consumers.into_iter().filter_map(|it| it.cancelled.get()).sum() {
-            0_usize => return Ok(()),
-            1 => "1 handler was".to_owned(),
-            many => format!("{many} handlers were"),
-        };
+        let handlers =
+            match consumers.into_iter().filter_map(|consumer| consumer.cancelled.get()).sum() {
+                0_usize => return Ok(()),
+                1 => "1 handler was".to_owned(),
+                many => format!("{many} handlers were"),
+            };
         let text = format!(
             "cannot close the {what} of \"{queue}\": {handlers} still running at the drain timeout \
              and cancelled; their messages will be redelivered"

@@ -53,7 +53,7 @@ impl Deferrals {
         *self.latest.lock() = Some(Instant::now());
         let mut messages = self.messages.lock();
         if messages.len() == CAPACITY && !messages.contains_key(message_id) {
-            messages.retain(|_, it| it.is_recent(wait));
+            messages.retain(|_, deferral| deferral.is_recent(wait));
             if messages.len() == CAPACITY {
                 return;
             }
@@ -89,8 +89,10 @@ impl Deferrals {
 
     pub(super) fn condition(&self, wait: Duration) -> Option<Condition> {
         let messages = self.messages.lock();
-        let overdue = messages.iter().filter(|(_, it)| it.is_overdue() && it.is_recent(wait));
-        let (oldest, _) = overdue.clone().min_by_key(|(_, it)| it.first)?;
+        let overdue = messages
+            .iter()
+            .filter(|(_, deferral)| deferral.is_overdue() && deferral.is_recent(wait));
+        let (oldest, _) = overdue.clone().min_by_key(|(_, deferral)| deferral.first)?;
         Some(Condition::Degraded(format!(
             "{} deferred for over {OVERDUE:?}, the oldest being {oldest}; {CAUSES}",
             counted(overdue.count(), "message")

@@ -182,12 +182,13 @@ impl Deduplicator {
 
     /// Like [`confirm`](Self::confirm), for the keys of a batch.
     pub(super) async fn confirm_batch(&self, cx: &HandlerContext, leases: &[Lease]) -> Verdict {
-        let _guards: Vec<_> = leases.iter().map(|it| Unconfirmed::new(self, it.key())).collect();
+        let _guards: Vec<_> =
+            leases.iter().map(|lease| Unconfirmed::new(self, lease.key())).collect();
         if bounded(|| self.store.confirm_batch(leases)).await.is_ok() {
             return Verdict::Accepted;
         }
         let verdicts = join_all(leases.iter().map(|lease| self.confirm(cx, lease))).await;
-        let failure = verdicts.into_iter().find(|it| !matches!(it, Verdict::Accepted));
+        let failure = verdicts.into_iter().find(|verdict| !matches!(verdict, Verdict::Accepted));
         failure.unwrap_or(Verdict::Accepted)
     }
 

@@ -81,9 +81,9 @@ impl<T> MessageKey<T> {
         match self.scope {
             KeyScope::Queue => inbox_key(queue, id),
             KeyScope::Shared => storable(id.to_owned()),
-            KeyScope::Offset => {
-                stream_offset(&properties.headers).map(|it| it.to_string()).unwrap_or_default()
-            }
+            KeyScope::Offset => stream_offset(&properties.headers)
+                .map(|offset| offset.to_string())
+                .unwrap_or_default(),
         }
     }
 }

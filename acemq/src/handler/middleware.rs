@@ -45,7 +45,8 @@ pub(super) fn wrap<T: Send + 'static>(
 ) -> BoxFuture<'static, Result<Option<T>, HandlerError>> {
     let output = Arc::new(Mutex::new(None));
     let slot = Arc::clone(&output);
-    let mut call: Call = Box::pin(async move { handler.await.map(|it| *slot.lock() = Some(it)) });
+    let mut call: Call =
+        Box::pin(async move { handler.await.map(|value| *slot.lock() = Some(value)) });
     for layer in middleware.iter().rev().cloned() {
         let message = Message::new((), Arc::clone(received));
         call = Box::pin(async move { layer(message, Next(call)).await });

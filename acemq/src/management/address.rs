@@ -32,7 +32,8 @@ impl Target {
             return Err(invalid(&format!("its scheme is {:?}, not http or https", url.scheme())));
         }
         let prefix = url.query().map_or(Some(""), |query| query.strip_prefix("path_prefix="));
-        let prefix = prefix.filter(|it| !it.contains(['&', '@']) && url.fragment().is_none());
+        let prefix =
+            prefix.filter(|prefix| !prefix.contains(['&', '@']) && url.fragment().is_none());
         let prefix = prefix.ok_or_else(|| {
             invalid("it has a fragment, or a query other than path_prefix; write ? # as %3f %23")
         })?;

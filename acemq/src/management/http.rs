@@ -332,7 +332,7 @@ fn is_json(response: &Response<Incoming>) -> bool {
 
 /// Whether this is a TLS error, possibly wrapped in I/O errors.
 fn is_of_tls(cause: &(dyn std::error::Error + 'static)) -> bool {
-    let inner = |it: &io::Error| it.get_ref().is_some_and(|inner| is_of_tls(inner));
+    let inner = |error: &io::Error| error.get_ref().is_some_and(|inner| is_of_tls(inner));
     cause.is::<rustls::Error>() || cause.downcast_ref().is_some_and(inner)
 }
 
@@ -352,7 +352,9 @@ fn client_config(target: &Target, set: Option<&Tls>) -> Result<ClientConfig> {
         }
         return ClientConfig::builder_with_provider(Tls::provider())
             .with_safe_default_protocol_versions()
-            .map(|it| it.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
+            .map(|builder| {
+                builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth()
+            })
             .map_err(|error| Error::new(ErrorKind::Config, error.to_string()));
     }
     let default = Tls::required();

@@ -53,7 +53,7 @@ pub(super) fn words<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D
 }
 
 fn headers(object: serde_json::Map<String, Value>) -> Headers {
-    object.into_iter().map(|(name, it)| (name, value(it))).collect()
+    object.into_iter().map(|(name, json)| (name, value(json))).collect()
 }
 
 fn value(json: Value) -> HeaderValue {

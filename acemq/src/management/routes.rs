@@ -75,8 +75,10 @@ impl Management {
             let mut bindings = bindings.unwrap_or_default();
             match details.kind.as_str() {
                 "fanout" => {}
-                "direct" => bindings.retain(|it| it.routing_key == routing_key),
-                "topic" => bindings.retain(|it| topic_matches(&it.routing_key, routing_key)),
+                "direct" => bindings.retain(|binding| binding.routing_key == routing_key),
+                "topic" => {
+                    bindings.retain(|binding| topic_matches(&binding.routing_key, routing_key))
+                }
                 "headers" => bindings.retain(|binding| binding.matches(headers)),
                 kind => {
                     doubts.push(format!("exchange {name} is of type {kind}"));

@@ -163,7 +163,7 @@ impl Component for Plan {
     fn report(&self) -> Option<Report> {
         let Changes { skipped, watched, lifecycle, .. } = &self.changes;
         let mut problems =
-            Vec::from_iter(watched.lock().values().filter_map(|it| it.problem.clone()));
+            Vec::from_iter(watched.lock().values().filter_map(|queue| queue.problem.clone()));
         problems.extend(skipped.lock().iter().filter(|(_, at)| is_recent(**at)).map(
             |(step, _)| {
                 format!("runs skip the step \"{step}\", because a release without it started them")

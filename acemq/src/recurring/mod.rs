@@ -152,7 +152,8 @@ impl Recurring {
             return Err(not_started(ErrorKind::Closed, &task.name, "the client is closed"));
         }
         // Of two concurrent starts, the one that registered first wins.
-        let first = client.components().into_iter().find(|it| it.runs_schedule(&task.name));
+        let first =
+            client.components().into_iter().find(|component| component.runs_schedule(&task.name));
         if first.is_some_and(|first| !ptr::addr_eq(Arc::as_ptr(&first), Arc::as_ptr(&task))) {
             let why = "this client already runs that name, and both would use the same message \
                        ids; give each schedule its own name, or close the other one first";

@@ -80,5 +80,7 @@ async fn existing_value(link: &dyn Link, queue: Queue, property: &str) -> Result
         |found: &str| found == property || property == "auto_delete" && found != "durable";
     let differences = differences(link, queue.spec, is_last).await?;
     let mut conflicts = differences.iter().filter_map(Error::conflict);
-    Ok(conflicts.find(|it| it.argument == property).map(|it| it.existing.clone()))
+    Ok(conflicts
+        .find(|conflict| conflict.argument == property)
+        .map(|conflict| conflict.existing.clone()))
 }

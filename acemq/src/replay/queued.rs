@@ -329,7 +329,7 @@ mod tests {
         ] {
             let death = |&(queue, reason): &(&str, &str)| {
                 let fields = [("queue", queue), ("reason", reason)];
-                Headers::from(fields.map(|(name, it)| (name.to_owned(), it.into()))).into()
+                Headers::from(fields.map(|(name, value)| (name.to_owned(), value.into()))).into()
             };
             let deaths = HeaderValue::List(deaths.iter().map(death).collect());
             let mut headers = Headers::from([("x-death".to_owned(), deaths)]);

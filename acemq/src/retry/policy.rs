@@ -177,7 +177,9 @@ impl RetryPolicy {
         if may_declare {
             delays.extend(SECONDS.map(Duration::from_secs));
         }
-        let in_broker = delays.into_iter().filter(|it| *it >= delay && self.waits_in_broker(delay));
+        let in_broker = delays
+            .into_iter()
+            .filter(|candidate| *candidate >= delay && self.waits_in_broker(delay));
         let (delay, broker_wait_from) = match in_broker.min() {
             Some(rounded) => (rounded, rounded),
             None => (delay.min(MAX_DELAY_IN_CONSUMER), Duration::ZERO),

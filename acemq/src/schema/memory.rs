@@ -94,7 +94,7 @@ mod tests {
 
         let versions = registry.versions("a").await.unwrap();
         assert_eq!(
-            versions.iter().map(|it| (it.id, it.version)).collect::<Vec<_>>(),
+            versions.iter().map(|schema| (schema.id, schema.version)).collect::<Vec<_>>(),
             [(first, 1), (second, 2)]
         );
         assert_eq!(registry.latest("a").await.unwrap().unwrap().id, second);

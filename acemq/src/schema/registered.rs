@@ -163,7 +163,8 @@ mod tests {
     #[test]
     fn invalid_subject_format_or_definition_is_rejected() {
         let check = |subject: &str, format: &str, definition: &str| {
-            RegisteredSchema::check(subject, &format.into(), definition).map_err(|it| it.kind())
+            RegisteredSchema::check(subject, &format.into(), definition)
+                .map_err(|error| error.kind())
         };
         assert_eq!(check(&"ü".repeat(255), &"f".repeat(32), "d"), Ok(()));
         assert_eq!(check("", "avro", "d"), Err(ErrorKind::Config));

@@ -100,7 +100,8 @@ impl Subscribed {
         expected: Option<u64>,
         anchor: Option<u64>,
     ) -> Result<Self> {
-        let mut arguments = reader.filter.as_ref().map_or_else(Headers::new, |it| it.arguments());
+        let mut arguments =
+            reader.filter.as_ref().map_or_else(Headers::new, |filter| filter.arguments());
         arguments.insert(STREAM_OFFSET.to_owned(), reader.argument(from)?);
         let queue = reader.cx.queue.as_ref().to_owned();
         let prefetch = reader.prefetch;

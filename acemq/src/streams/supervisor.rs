@@ -143,7 +143,9 @@ impl Supervisor {
         };
         let headers = delivery.properties.headers.others();
         match delivered {
-            Delivered::New if reader.filter.as_ref().is_none_or(|it| it.matches(headers)) => {
+            Delivered::New
+                if reader.filter.as_ref().is_none_or(|filter| filter.matches(headers)) =>
+            {
                 return Ok(Some((offset, delivery)));
             }
             Delivered::New => {

@@ -126,10 +126,12 @@ impl Topology {
 impl Objects {
     /// Checks names, which may also conflict between listed and auxiliary objects.
     fn check(&self) -> Result<()> {
-        let exchanges: Vec<&str> = self.exchanges.iter().map(|it| &*it.name).collect();
-        let queues: Vec<&str> = self.queues.iter().map(|it| &*it.name).collect();
-        let ends =
-            self.bindings.iter().flat_map(|it| [it.target.name(), &it.exchange, &it.routing_key]);
+        let exchanges: Vec<&str> = self.exchanges.iter().map(|exchange| &*exchange.name).collect();
+        let queues: Vec<&str> = self.queues.iter().map(|queue| &*queue.name).collect();
+        let ends = self
+            .bindings
+            .iter()
+            .flat_map(|binding| [binding.target.name(), &binding.exchange, &binding.routing_key]);
         let mut names = exchanges.iter().chain(&queues).copied().chain(ends);
         if let Some(name) = names.find(|name| name.chars().any(char::is_control)) {
             return refuse(&format!("the name {name:?} has a control character in it"));

@@ -160,7 +160,9 @@ async fn declare_queue(client: &Client, link: &dyn Link, queue: &Queue) -> Resul
     let info = declare_primary(link, &spec).await?;
     after.declare(link).await?;
     let recorded = client.recorded_topology();
-    for auxiliary in before.queues.into_iter().filter(|it| recorded.declared(&it.name).is_none()) {
+    for auxiliary in
+        before.queues.into_iter().filter(|queue| recorded.declared(&queue.name).is_none())
+    {
         recorded.add_queue(auxiliary);
     }
     recorded.add_queue(spec);
@@ -192,7 +194,7 @@ pub(crate) async fn declare_for_consumer(
     policy: &RetryPolicy,
 ) -> Result<()> {
     let mut objects = Objects::dead_letter_queues(queue, DeadLetterType::Classic);
-    let is_lasting = |it: &QueueSpec| it.durable && !it.exclusive && !it.auto_delete;
+    let is_lasting = |spec: &QueueSpec| spec.durable && !spec.exclusive && !spec.auto_delete;
     for spec in &mut objects.queues {
         if let Some(declared) = client.recorded_topology().declared(&spec.name).filter(is_lasting) {
             *spec = declared;

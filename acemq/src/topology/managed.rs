@@ -65,8 +65,8 @@ impl Client {
                 && !listed.contains(&*declared.name)
             {
                 // Each difference starts with the name of the property.
-                differences.retain(|it| {
-                    it.split(' ').next().is_some_and(|name| is_essential(declared, name))
+                differences.retain(|difference| {
+                    difference.split(' ').next().is_some_and(|name| is_essential(declared, name))
                 });
             }
             let is_anothers = there.as_ref().is_some_and(|there| there.exclusive);
@@ -78,7 +78,7 @@ impl Client {
         let declared_by_key = by_key(&objects.bindings);
         for (item, declared) in bindings.iter_mut().zip(&objects.bindings) {
             let mut similar = existing_by_key.get(&binding_key(declared)).into_iter().flatten();
-            if similar.any(|it| is_same_binding(it, declared)) {
+            if similar.any(|binding| is_same_binding(binding, declared)) {
                 item.status = PlannedStatus::Present;
             }
         }
@@ -114,8 +114,9 @@ fn by_key(bindings: &[BindingSpec]) -> HashMap<[&str; 3], Vec<&BindingSpec>> {
 
 /// The queues and exchanges that the topology declares.
 fn targets(objects: &Objects) -> impl Iterator<Item = BindTarget> {
-    let queues = objects.queues.iter().map(|it| BindTarget::Queue(it.name.clone()));
-    queues.chain(objects.exchanges.iter().map(|it| BindTarget::Exchange(it.name.clone())))
+    let queues = objects.queues.iter().map(|queue| BindTarget::Queue(queue.name.clone()));
+    queues
+        .chain(objects.exchanges.iter().map(|exchange| BindTarget::Exchange(exchange.name.clone())))
 }
 
 /// The existing bindings to every queue and exchange that the topology declares or binds.
@@ -260,7 +261,10 @@ fn is_same_binding(there: &BindingSpec, here: &BindingSpec) -> bool {
         && there.exchange == here.exchange
         && there.routing_key == here.routing_key
         && there.arguments.len() == here.arguments.len()
-        && here.arguments.iter().all(|(name, it)| is_same(there.arguments.get(name), Some(it)))
+        && here
+            .arguments
+            .iter()
+            .all(|(name, value)| is_same(there.arguments.get(name), Some(value)))
 }
 
 /// Compares values, ignoring integer widths, which the management API does not report.
@@ -273,7 +277,7 @@ fn is_same(there: Option<&HeaderValue>, here: Option<&HeaderValue>) -> bool {
         }
         (HeaderValue::Table(there), HeaderValue::Table(here)) => {
             there.len() == here.len()
-                && here.iter().all(|(name, it)| is_same(there.get(name), Some(it)))
+                && here.iter().all(|(name, value)| is_same(there.get(name), Some(value)))
         }
         // The API has no other form for a void value, which `HeaderMatch::present` uses.
         (HeaderValue::Text(there), HeaderValue::Null) => there == "undefined",
@@ -294,7 +298,9 @@ fn shown(value: Option<&HeaderValue>) -> String {
         None => "not set".to_owned(),
         Some(HeaderValue::Text(text)) => text.clone(),
         Some(HeaderValue::Bool(truth)) => truth.to_string(),
-        Some(value) => value.as_i64().map_or_else(|| format!("{value:?}"), |it| it.to_string()),
+        Some(value) => {
+            value.as_i64().map_or_else(|| format!("{value:?}"), |number| number.to_string())
+        }
     }
 }
 
@@ -309,7 +315,8 @@ fn policies(queue: &QueueDetails) -> Option<String> {
         return None;
     }
     let sets = queue.effective_policy.iter();
-    let sets: Vec<String> = sets.map(|(name, it)| format!("{name}={}", shown(Some(it)))).collect();
+    let sets: Vec<String> =
+        sets.map(|(name, value)| format!("{name}={}", shown(Some(value)))).collect();
     let sets = if sets.is_empty() { "nothing".to_owned() } else { sets.join(", ") };
     let verb = if named.len() == 1 { "sets" } else { "set" };
     Some(format!("{} {verb} {sets} on queue {}", named.join(" and "), queue.name))

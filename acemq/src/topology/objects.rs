@@ -111,8 +111,10 @@ impl Objects {
 
     /// Refuses names that are too long, before anything is declared.
     pub(super) fn check_lengths(&self) -> Result<()> {
-        self.exchanges.iter().try_for_each(|it| check_exchange_name("declare", &it.name))?;
-        self.queues.iter().try_for_each(|it| check_queue_name("declare", &it.name))
+        self.exchanges
+            .iter()
+            .try_for_each(|exchange| check_exchange_name("declare", &exchange.name))?;
+        self.queues.iter().try_for_each(|queue| check_queue_name("declare", &queue.name))
     }
 
     /// Declares auxiliary objects. A queue whose node is down is skipped, or that node would stop the

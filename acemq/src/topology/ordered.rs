@@ -34,12 +34,12 @@ impl Queue {
 pub(crate) async fn has_competing_consumers(client: &Client, queue: &str) -> Result<bool> {
     let link = client.consuming_link().await?;
     // RabbitMQ 4.2 closes the connection if it has to truncate a non-ASCII refusal.
-    if !queue.is_ascii() || link.inspect_queue(queue).await?.is_none_or(|it| it.consumers < 2) {
+    if !queue.is_ascii() || link.inspect_queue(queue).await?.is_none_or(|info| info.consumers < 2) {
         return Ok(false);
     }
     let expected = with_dead_letters(&Queue::new(queue).ordered());
     let found = differences(&*link, expected, |argument| argument == SINGLE_ACTIVE).await?;
-    Ok(found.iter().filter_map(Error::conflict).any(|it| it.argument == SINGLE_ACTIVE))
+    Ok(found.iter().filter_map(Error::conflict).any(|conflict| conflict.argument == SINGLE_ACTIVE))
 }
 
 /// Whether the queue is known to have a single active consumer and no delivery limit.

@@ -251,7 +251,7 @@ impl Actions {
         if !is_known || !matches!(order.action.state(), State::Previewed) {
             return;
         }
-        for other in all.iter().filter(|it| it.task.subject() == subject) {
+        for other in all.iter().filter(|other| other.task.subject() == subject) {
             if !other.state().has_started() {
                 *other.state.lock() = State::Outdated;
             }
@@ -290,12 +290,19 @@ impl Actions {
 
     /// The actions that were started, newest first.
     pub(super) fn started(&self) -> Vec<Arc<Action>> {
-        self.all.lock().iter().rev().filter(|it| it.state().has_started()).cloned().collect()
+        self.all
+            .lock()
+            .iter()
+            .rev()
+            .filter(|action| action.state().has_started())
+            .cloned()
+            .collect()
     }
 }
 
 fn forget_oldest(all: &mut Vec<Arc<Action>>, among: impl Fn(&State) -> bool) {
-    let mut excess = all.iter().filter(|it| among(&it.state())).count().saturating_sub(KEPT);
+    let mut excess =
+        all.iter().filter(|action| among(&action.state())).count().saturating_sub(KEPT);
     all.retain(|action| {
         let is_forgotten = excess > 0 && among(&action.state());
         excess -= usize::from(is_forgotten);
@@ -332,7 +339,7 @@ mod tests {
             confirm(&actions, action);
         }
         assert_eq!(orders.len(), 1);
-        let states = [&first, &rival, &meanwhile, &unrelated].map(|it| it.state().name());
+        let states = [&first, &rival, &meanwhile, &unrelated].map(|action| action.state().name());
         assert_eq!(states, ["done", "outdated", "outdated", "preview"]);
     }
 

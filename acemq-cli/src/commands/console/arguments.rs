@@ -107,6 +107,8 @@ fn interval(text: &str) -> Result<Duration, String> {
 }
 
 fn host(text: &str) -> Result<Authority, &'static str> {
-    let is_plain = |it: &Authority| it.as_str() == it.host() || it.port().is_some();
+    let is_plain = |authority: &Authority| {
+        authority.as_str() == authority.host() || authority.port().is_some()
+    };
     text.parse().ok().filter(is_plain).ok_or("expected NAME or NAME:PORT, without a scheme or path")
 }

@@ -40,7 +40,7 @@ impl Audit {
             .map_or(Ok(()), fs::create_dir_all)
             .and_then(|()| options.create(true).append(true).open(&path))
             .and_then(|mut file| {
-                if file.metadata()?.is_file() && last_byte(&path).is_ok_and(|it| it != b'\n') {
+                if file.metadata()?.is_file() && last_byte(&path).is_ok_and(|byte| byte != b'\n') {
                     // A crash has cut the last line.
                     file.write_all(b"\n")?;
                 }

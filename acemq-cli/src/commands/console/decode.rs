@@ -64,7 +64,7 @@ impl Decoded<'_> {
             Some(Err(why)) => format!("not decoded: {why}"),
         };
         self.note =
-            Some(self.note.map_or_else(|| outcome.clone(), |it| format!("{it}; {outcome}")));
+            Some(self.note.map_or_else(|| outcome.clone(), |note| format!("{note}; {outcome}")));
         self
     }
 

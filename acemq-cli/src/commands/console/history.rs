@@ -111,9 +111,10 @@ mod tests {
         });
         fs::write(&log, lines.concat()).unwrap();
         fs::write(folder.path().join("discarded-1.jsonl"), "{}").unwrap();
-        let actions = read(&log, |it| it.broker.as_deref() == Some("ours")).unwrap();
-        let found =
-            actions.iter().map(|it| (&*it.id, it.state(), it.saved_file(folder.path()).is_some()));
+        let actions = read(&log, |action| action.broker.as_deref() == Some("ours")).unwrap();
+        let found = actions.iter().map(|action| {
+            (&*action.id, action.state(), action.saved_file(folder.path()).is_some())
+        });
         assert_eq!(Vec::from_iter(found), [("c", "interrupted", false), ("a", "failed", true)]);
     }
 }

@@ -112,8 +112,9 @@ impl Console {
     fn history(&self, audit: &Audit, mq: &Client, context: &Context) -> Vec<PastAction> {
         // A user's consoles share the default log, and must not offer another broker's messages.
         let broker = mq.consuming().address();
-        let is_ours =
-            |it: &PastAction| self.audit_log.is_some() || broker.is_some() && it.broker == broker;
+        let is_ours = |action: &PastAction| {
+            self.audit_log.is_some() || broker.is_some() && action.broker == broker
+        };
         history::read(audit.path().as_ref(), is_ours).unwrap_or_else(|error| {
             context
                 .output
@@ -158,12 +159,17 @@ impl Console {
             access,
             proxy: self.proxy.clone(),
             discard_dir: self.discard_dir.clone().or_else(|| audit.as_ref()?.folder()),
-            history: audit.as_ref().map(|it| self.history(it, mq, context)).unwrap_or_default(),
+            history: audit
+                .as_ref()
+                .map(|audit| self.history(audit, mq, context))
+                .unwrap_or_default(),
             audit,
             sources: self.sources(database.as_ref(), others, context)?,
             queues: self.queue.clone(),
             management: Err("the management API is not connected".to_owned()).into(),
-            stores: database.map(|it| Stores::new(it, &self.stores, context)).transpose()?,
+            stores: database
+                .map(|database| Stores::new(database, &self.stores, context))
+                .transpose()?,
             registry: self.registry.clone(),
             is_demo: self.demo,
             mq: mq.clone(),
@@ -204,6 +210,8 @@ fn announce(app: &App, address: SocketAddr, context: &Context) -> Result {
         true => "open this URL in a browser; its token grants access until the console stops",
         false => "open this URL in a browser, and enter the token from --token-file",
     });
-    output.note(audit_log.map_or_else(|| "read-only".to_owned(), |it| format!("audit log: {it}")));
+    output.note(
+        audit_log.map_or_else(|| "read-only".to_owned(), |path| format!("audit log: {path}")),
+    );
     Ok(())
 }

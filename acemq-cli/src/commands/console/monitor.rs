@@ -99,14 +99,14 @@ impl Monitor<'_> {
             findings.push(doctor::version(mq));
             // Reaching it again reads the broker's secret files again.
             if let Some(known) = management.as_ref()
-                && known.user().await.is_err_and(|it| it.kind() == ErrorKind::Authentication)
+                && known.user().await.is_err_and(|error| error.kind() == ErrorKind::Authentication)
             {
                 *management = None;
             }
             if management.is_none() {
                 let reached = arguments.management.reach(&arguments.broker, mq, context).await;
                 *app.management.lock() =
-                    reached.as_ref().cloned().map_err(|it| it.text().to_owned());
+                    reached.as_ref().cloned().map_err(|failure| failure.text().to_owned());
                 match reached {
                     Ok(reached) => *management = Some(reached),
                     Err(it) => findings.push(doctor::no_management(it, &arguments.management)),
@@ -143,7 +143,7 @@ impl Monitor<'_> {
     async fn named_depths(&self, absent: &mut BTreeSet<String>) -> Result<Vec<(String, u64)>> {
         let indexed = self.app.snapshots.lock().clone().into_iter();
         let mut names: BTreeSet<_> =
-            indexed.filter_map(|(name, it)| it.snapshot.map(|_| name)).collect();
+            indexed.filter_map(|(name, indexed)| indexed.snapshot.map(|_| name)).collect();
         for name in &self.arguments.queue {
             names.insert(name.clone());
             if home_of(name).is_none() {
@@ -218,7 +218,8 @@ impl Monitor<'_> {
             let counts = bounded_call(outbox.counts()).await.map_err(Arc::new);
             let mut readings = self.app.readings.lock();
             let (_, before) = readings.outboxes.remove(table).and_then(Reading::ok).unzip();
-            let reading = counts.map(|it| (it, before.unwrap_or_default().with(it.pending())));
+            let reading =
+                counts.map(|counts| (counts, before.unwrap_or_default().with(counts.pending())));
             readings.outboxes.insert(table.clone(), reading);
         }
         let outage = self.app.readings.lock().database_outage();

@@ -31,9 +31,10 @@ impl Proxy {
     /// has added its header to the client's.
     pub(super) fn user(&self, peer: IpAddr, headers: &HeaderMap) -> Option<String> {
         // A socket that listens on [::] reports IPv4 peers as IPv6 addresses.
-        let is_trusted = self.trusted_proxy.iter().any(|it| it.contains(&peer.to_canonical()));
+        let is_trusted =
+            self.trusted_proxy.iter().any(|network| network.contains(&peer.to_canonical()));
         let mut values = headers.get_all(self.user_header.as_ref()?).iter();
-        let value = values.next().filter(|it| is_trusted && !it.is_empty())?;
+        let value = values.next().filter(|value| is_trusted && !value.is_empty())?;
         values.next().is_none().then(|| String::from_utf8_lossy(value.as_bytes()).into_owned())
     }
 }
@@ -64,7 +65,7 @@ mod tests {
     #[test]
     fn user_needs_a_trusted_peer_and_one_header() {
         let name = HeaderName::from_static("x-user");
-        let trusted_proxy = ["10.0.0.0/8", "::1"].map(|it| network(it).unwrap()).into();
+        let trusted_proxy = ["10.0.0.0/8", "::1"].map(|cidr| network(cidr).unwrap()).into();
         let proxy = Proxy { user_header: Some(name.clone()), trusted_proxy, ..Proxy::default() };
         let mut headers = HeaderMap::from_iter([(name.clone(), "ada".parse().unwrap())]);
         for (peer, user) in [

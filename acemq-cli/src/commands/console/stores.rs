@@ -61,8 +61,10 @@ impl Stores {
         arguments: &doctor::Stores,
         context: &Context,
     ) -> Result<Self> {
-        let [outbox_places, sagas] = [arguments.outbox_tables(), arguments.saga_tables()]
-            .map(|tables| Vec::from_iter(tables.iter().map(|it| (it.name.to_owned(), it.place()))));
+        let [outbox_places, sagas] =
+            [arguments.outbox_tables(), arguments.saga_tables()].map(|tables| {
+                Vec::from_iter(tables.iter().map(|table| (table.name.to_owned(), table.place())))
+            });
         let mut outboxes = Vec::new();
         let max_attempts = arguments.max_attempts(context);
         for (name, place) in &outbox_places {

@@ -92,7 +92,11 @@ impl Worker<'_> {
         let ended = match &action.task {
             Task::Read { queue, is_automatic } => {
                 // A request that arrives during this read stays for the next sample.
-                self.app.snapshots.lock().entry(queue.clone()).and_modify(|it| it.request = None);
+                self.app
+                    .snapshots
+                    .lock()
+                    .entry(queue.clone())
+                    .and_modify(|indexed| indexed.request = None);
                 let read = self.read(action, queue, *is_automatic).await;
                 let mut snapshots = self.app.snapshots.lock();
                 let indexed = snapshots.entry(queue.clone()).or_default();
@@ -119,7 +123,7 @@ impl Worker<'_> {
             .preview
             .details
             .iter()
-            .map(|(name, it)| (name.replace(' ', "_"), json!(it)))
+            .map(|(name, value)| (name.replace(' ', "_"), json!(value)))
             .collect();
         let entry = |event: &str| {
             json!({
@@ -135,7 +139,10 @@ impl Worker<'_> {
                 "count": action.preview.count,
             })
         };
-        audit.write(&entry("started")).await.map_err(|it| it.during("nothing was changed"))?;
+        audit
+            .write(&entry("started"))
+            .await
+            .map_err(|failure| failure.during("nothing was changed"))?;
         let changed = Changed::default();
         let ended = match &action.task {
             _ if action.stop.is_cancelled() => Ok(State::Stopped),
@@ -240,7 +247,8 @@ impl Worker<'_> {
                     failure.help("restart the console with a writable --discard-dir")
                 })?;
                 let changed = changed.clone();
-                let discard = discard.save_to(file).on_moved(move |it| changed.add(id_of(it)));
+                let discard =
+                    discard.save_to(file).on_moved(move |message| changed.add(id_of(message)));
                 let outcome = follow(discard, action).await;
                 archive::remove_if_empty(path);
                 outcome.and_then(|outcome| verdict(&outcome, action))

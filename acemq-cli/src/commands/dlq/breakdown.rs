@@ -38,7 +38,8 @@ pub(crate) struct Row {
 
 impl Breakdown {
     pub(crate) fn add(&mut self, masked: &str, reason: &str, message: &str) {
-        let [masked, reason] = [masked, reason].map(|it| &it[..it.floor_char_boundary(MAX_REASON)]);
+        let [masked, reason] =
+            [masked, reason].map(|text| &text[..text.floor_char_boundary(MAX_REASON)]);
         self.total += 1;
         if self.groups.len() == COUNTED_GROUPS && !self.groups.contains_key(masked) {
             return;

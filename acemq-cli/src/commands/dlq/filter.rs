@@ -100,7 +100,9 @@ impl Filter {
         // A stored claim check or compression hides the key id.
         let may_have_key = |id: &str| match Encrypted::key_id_of(message.body()) {
             Some(found) => found == id,
-            None => message.content_type().is_some_and(|it| it.starts_with(ENCRYPTED)),
+            None => message
+                .content_type()
+                .is_some_and(|content_type| content_type.starts_with(ENCRYPTED)),
         };
         self.matches_metadata(message, now)
             && self.key_id.as_deref().is_none_or(may_have_key)
@@ -145,7 +147,8 @@ impl Filter {
         let reason = message.reason().unwrap_or_default();
         let has_reason = |text: &str| {
             reason.contains(text)
-                || text.contains('*') && masked_reason(message).is_some_and(|it| it.contains(text))
+                || text.contains('*')
+                    && masked_reason(message).is_some_and(|masked| masked.contains(text))
         };
         (self.id.is_empty() || self.id.iter().any(|id| id == message.id()))
             && (self.position.is_empty() || self.position.contains(&message.position()))

@@ -109,7 +109,12 @@ impl Queues<'_> {
     /// Notes if messages that a client holds without a consumer would go unnoticed.
     pub(super) async fn note_unknown_counts(&self, names: impl Iterator<Item = &String>) {
         for name in names {
-            if self.guard.totals(name).await.is_none_or(|it| it.messages_unacknowledged.is_none()) {
+            if self
+                .guard
+                .totals(name)
+                .await
+                .is_none_or(|totals| totals.messages_unacknowledged.is_none())
+            {
                 let note = "the unacknowledged count is unknown: no data from the management API";
                 return self.context.output.note(note);
             }

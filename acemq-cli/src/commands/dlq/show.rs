@@ -53,9 +53,11 @@ impl Show {
         if self.body_only {
             return output.bytes(message.body(), false);
         }
-        let avro =
-            self.decode(&message, context).await.unwrap_or_else(|it| Some(Err(it.text().into())));
-        let decoded = avro.as_ref().and_then(|it| it.as_deref().ok());
+        let avro = self
+            .decode(&message, context)
+            .await
+            .unwrap_or_else(|failure| Some(Err(failure.text().into())));
+        let decoded = avro.as_ref().and_then(|outcome| outcome.as_deref().ok());
         MessageView::from(&message).decoded(decoded).print(output)?;
         if !output.is_json() {
             inspect::explain_frames(message.body(), message.content_type(), output)?;

@@ -184,7 +184,9 @@ impl Import {
                 confirmed.map_err(|error| Failure::from(error).during(place))
             });
             let confirms = join_all(confirms).await;
-            for ((message, ..), _) in batch.iter().zip(&confirms).filter(|(_, it)| it.is_ok()) {
+            for ((message, ..), _) in
+                batch.iter().zip(&confirms).filter(|(_, confirm)| confirm.is_ok())
+            {
                 tally.imported += 1;
                 tally.forgotten += u64::from(retention::may_be_forgotten(message.timestamp()));
             }

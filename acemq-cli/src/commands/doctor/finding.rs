@@ -90,7 +90,7 @@ impl Finding {
     /// Adds `--config` to the suggested commands, since the file may name other servers.
     pub(crate) fn use_config(&mut self, file: &str) {
         let start = format!("acemq --config {}", quoted(file));
-        for command in self.commands.iter_mut().filter(|it| it.starts_with("acemq ")) {
+        for command in self.commands.iter_mut().filter(|command| command.starts_with("acemq ")) {
             *command = command.replacen("acemq", &start, 1);
         }
     }
@@ -125,7 +125,7 @@ pub(super) fn print(findings: &[Finding], output: &Output) -> Result {
     }
     output.table(&table, "")?;
     let mut advised: Vec<_> =
-        findings.iter().filter_map(|it| Some((it, it.advice.as_ref()?))).collect();
+        findings.iter().filter_map(|finding| Some((finding, finding.advice.as_ref()?))).collect();
     advised.sort_by_key(|(finding, _)| finding.status);
     if !advised.is_empty() {
         output.line("")?;

@@ -129,7 +129,8 @@ impl Doctor {
     }
 
     fn verdict(&self, findings: &[Finding]) -> Result {
-        let count = |status| findings.iter().filter(|it| it.status == status).count() as u64;
+        let count =
+            |status| findings.iter().filter(|finding| finding.status == status).count() as u64;
         let found = match (count(Status::Problem), count(Status::Warning)) {
             (0, warnings) if warnings > 0 && self.strict => counted(warnings, "warning"),
             (0, _) => return Ok(()),

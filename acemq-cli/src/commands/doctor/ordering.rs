@@ -57,7 +57,8 @@ pub(super) async fn check(
     let mut checked = 0;
     for queue in queues.iter().filter(|queue| queue.kind != "stream") {
         let consumers = by_queue.remove(queue.name.as_str()).unwrap_or_default();
-        let ordered = consumers.iter().filter(|it| it.arguments.contains_key(ORDERED)).count();
+        let ordered =
+            consumers.iter().filter(|consumer| consumer.arguments.contains_key(ORDERED)).count();
         if ordered == 0 && !has_single_active_consumer(queue) {
             continue;
         }
@@ -199,8 +200,9 @@ fn of_delivery_limit(
     let text = format!(
         "delivery-limit={limit} skips a failing key's messages after that many redeliveries"
     );
-    let has_priority =
-        |it: &&Consumer| it.arguments.get("x-priority").and_then(HeaderValue::as_i64) > Some(0);
+    let has_priority = |consumer: &&Consumer| {
+        consumer.arguments.get("x-priority").and_then(HeaderValue::as_i64) > Some(0)
+    };
     let moves = 2 * replicas;
     let finding = if consumers.iter().any(has_priority) {
         found(Status::Problem, queue, &format!("{text}, and can stall a handover by priority"))
@@ -243,7 +245,7 @@ fn of_settings(queue: &QueueDetails) -> Option<Finding> {
     ];
     let texts = Vec::from_iter(effects.into_iter().filter_map(|(setting, applies, effect)| {
         let value =
-            value(queue, setting).filter(|it| applies && it.as_str() != Some("disabled"))?;
+            value(queue, setting).filter(|value| applies && value.as_str() != Some("disabled"))?;
         Some(format!("{setting}={} {effect}", header_value(value)))
     }));
     let advice = "unless this is intended, remove it from the queue's policy or arguments";

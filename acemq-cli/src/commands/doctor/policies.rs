@@ -20,8 +20,8 @@ struct Hazard {
 }
 
 pub(super) fn check(queues: &[&QueueDetails], version: &str) -> Vec<Finding> {
-    let is_ours = |it: &&QueueDetails| {
-        home_of(&it.name).or_else(|| delay_target(it)).is_some() || it.name == SCHEDULE_DUE
+    let is_ours = |queue: &&QueueDetails| {
+        home_of(&queue.name).or_else(|| delay_target(queue)).is_some() || queue.name == SCHEDULE_DUE
     };
     let mut findings = Vec::new();
     let mut unknown = Vec::new();
@@ -54,8 +54,8 @@ pub(super) fn check(queues: &[&QueueDetails], version: &str) -> Vec<Finding> {
 fn hazards(queue: &QueueDetails, version: &str) -> Vec<Hazard> {
     // The lower value applies. An argument was chosen for this very queue, so it is only a warning.
     let limit = |setting, worst: Status, effect: &str| {
-        let own = argument(queue, setting).and_then(|it| it.as_i64());
-        let policy = queue.effective_policy.get(setting).and_then(|it| it.as_i64());
+        let own = argument(queue, setting).and_then(|value| value.as_i64());
+        let policy = queue.effective_policy.get(setting).and_then(|value| value.as_i64());
         let value = own.into_iter().chain(policy).min()?;
         let status = if own == Some(value) { Status::Warning } else { worst };
         Some(Hazard { status, setting, text: format!("{setting}={value} {effect}") })

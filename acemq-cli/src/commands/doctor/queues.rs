@@ -62,7 +62,7 @@ pub(super) async fn check(
         _ => named(mq, names, &mut findings).await?,
     };
     let unacknowledged: BTreeMap<_, _> =
-        listed.iter().flatten().map(|it| (&it.name, it.messages_unacknowledged)).collect();
+        listed.iter().flatten().map(|queue| (&queue.name, queue.messages_unacknowledged)).collect();
     for queue in &mut queues {
         queue.unacknowledged = unacknowledged.get(&queue.name).copied().flatten();
     }
@@ -79,7 +79,7 @@ pub(super) async fn check(
         selected.retain(|queue| {
             let owner = home_of(&queue.name).or_else(|| delay_target(queue));
             names.is_empty()
-                || names.iter().any(|it| *it == queue.name || owner == Some(it.as_str()))
+                || names.iter().any(|name| *name == queue.name || owner == Some(name.as_str()))
         });
         findings.extend(retries::check(&selected));
         let is_cluster = replication::is_cluster(listed, management).await;
@@ -107,22 +107,23 @@ async fn list(
         findings.push(Status::Unknown.of("queues", format!("no current message counts: {error}")));
         Vec::new()
     });
-    let totals: BTreeMap<_, _> = totals.iter().map(|it| (&it.name, it)).collect();
+    let totals: BTreeMap<_, _> = totals.iter().map(|total| (&total.name, total)).collect();
     for queue in &mut queues {
         let total = totals.get(&queue.name);
-        queue.messages_ready = total.and_then(|it| it.messages_ready).or(queue.messages_ready);
-        queue.messages_unacknowledged = total.and_then(|it| it.messages_unacknowledged);
+        queue.messages_ready =
+            total.and_then(|total| total.messages_ready).or(queue.messages_ready);
+        queue.messages_unacknowledged = total.and_then(|total| total.messages_unacknowledged);
     }
     Ok(queues)
 }
 
 async fn inspect(mq: &Client, name: &str) -> acemq::Result<Option<Queue>> {
     let queue = mq.inspect_queue(name).await?;
-    Ok(queue.map(|it| Queue {
-        name: it.name,
-        ready: Some(it.messages),
+    Ok(queue.map(|info| Queue {
+        name: info.name,
+        ready: Some(info.messages),
         unacknowledged: None,
-        consumers: Some(it.consumers.into()),
+        consumers: Some(info.consumers.into()),
     }))
 }
 

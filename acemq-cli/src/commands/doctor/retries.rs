@@ -16,7 +16,7 @@ const ADVICE: &str = "quorum delay queues are the default: upgrade the services,
 /// Leaves out the empty delay queues that quorum delay queues have replaced.
 pub(super) fn without_leftovers(queues: &[QueueDetails]) -> Vec<&QueueDetails> {
     let replaced: BTreeSet<_> =
-        queues.iter().filter(|it| is_at_least_once(it)).filter_map(delay_target).collect();
+        queues.iter().filter(|queue| is_at_least_once(queue)).filter_map(delay_target).collect();
     let is_leftover = |queue: &QueueDetails| {
         queue.messages_ready == Some(0)
             && !is_at_least_once(queue)
@@ -29,8 +29,8 @@ pub(super) fn without_leftovers(queues: &[QueueDetails]) -> Vec<&QueueDetails> {
 pub(super) fn check(queues: &[&QueueDetails]) -> Vec<Finding> {
     let targets: BTreeSet<_> = queues
         .iter()
-        .filter(|it| !is_at_least_once(it))
-        .filter_map(|it| delay_target(it))
+        .filter(|queue| !is_at_least_once(queue))
+        .filter_map(|queue| delay_target(queue))
         .collect();
     let warning = |QueueDetails { name, .. }: &QueueDetails| {
         let text = format!(

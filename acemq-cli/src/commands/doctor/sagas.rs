@@ -148,8 +148,9 @@ impl<DB: SqlDatabase> Saga<'_, DB> {
             .advise(format!("{}; `acemq saga show` lists every way out", group.way_out.advice()))
             .command("acemq saga list --halted", self.flags);
         // `--step` also resumes the instances of other groups that have halted there.
-        let mut at_step =
-            all.iter().filter(|it| it.current_step().is_some_and(|at| at.name == *step));
+        let mut at_step = all
+            .iter()
+            .filter(|instance| instance.current_step().is_some_and(|at| at.name == *step));
         if at_step.any(|instance| diagnose(instance).would_resend()) {
             return Some(self.show(finding, &name(latest)));
         }

@@ -40,7 +40,9 @@ pub(super) fn rejects_overflow(queue: &QueueDetails) -> bool {
         let overflow = queue.effective_policy.get("overflow").or(overflow);
         return overflow.and_then(HeaderValue::as_str) == Some("reject-publish");
     }
-    overflow.and_then(HeaderValue::as_str).is_some_and(|it| it.starts_with("reject-publish"))
+    overflow
+        .and_then(HeaderValue::as_str)
+        .is_some_and(|overflow| overflow.starts_with("reject-publish"))
 }
 
 /// The delivery limit in effect on that broker version, if a message can reach it.

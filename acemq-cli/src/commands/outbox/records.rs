@@ -68,7 +68,7 @@ pub(crate) const fn state_name(state: RecordState) -> &'static str {
 
 /// Warns before records are sent again whose ids their receivers may no longer know.
 pub(super) fn warn_if_forgotten(oldest: Option<SystemTime>, store: &Store<'_>) {
-    let is_old = |time: &SystemTime| time.elapsed().is_ok_and(|it| it > RETENTION);
+    let is_old = |time: &SystemTime| time.elapsed().is_ok_and(|age| age > RETENTION);
     if let Some(oldest) = oldest.filter(is_old) {
         store.output().warn(format!(
             "the oldest record is {} old, and receivers remember ids for 24 hours by default; one \

@@ -79,7 +79,9 @@ async fn oldest(
     let mut times = Vec::new();
     for ids in ids.chunks(ENTRIES_PER_READ) {
         let entries = store.bounded_call(outbox.entries(ids)).await?;
-        times.extend(entries.into_iter().flat_map(|it| it.record).map(|it| it.created_at()));
+        times.extend(
+            entries.into_iter().flat_map(|entry| entry.record).map(|record| record.created_at()),
+        );
     }
     Ok(times.into_iter().min())
 }

@@ -67,7 +67,8 @@ impl Show {
         if self.body_only {
             return output.bytes(record.body(), false);
         }
-        let headers = record.headers().iter().map(|(name, it)| (name.clone(), header_value(it)));
+        let headers =
+            record.headers().iter().map(|(name, value)| (name.clone(), header_value(value)));
         let view = RecordView {
             id: record.id(),
             state: state_name(state),

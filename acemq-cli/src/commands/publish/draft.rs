@@ -99,7 +99,8 @@ impl Fields {
         if self.is_transient {
             message = message.transient();
         }
-        let message = self.properties.iter().fold(message, |it, property| property.apply(it));
+        let message =
+            self.properties.iter().fold(message, |message, property| property.apply(message));
         message.headers(self.headers.clone())
     }
 }
@@ -183,9 +184,10 @@ impl Given {
                 "" | "acemq.dlx" => holds_failures(&self.routing_key),
                 "acemq.retry" => false,
                 // The broker routed it through a dead-letter exchange of the application.
-                exchange => {
-                    self.headers.get("x-death").is_some_and(|it| it[0]["exchange"] != exchange)
-                }
+                exchange => self
+                    .headers
+                    .get("x-death")
+                    .is_some_and(|deaths| deaths[0]["exchange"] != exchange),
             }
     }
 }

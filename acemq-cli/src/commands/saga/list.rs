@@ -75,14 +75,16 @@ impl List {
         store: &Store<'_>,
     ) -> Result {
         let limit = self.limit.get();
-        let statuses = Vec::from_iter(SagaStatus::ALL.into_iter().filter(|it| self.wants(*it)));
+        let statuses =
+            Vec::from_iter(SagaStatus::ALL.into_iter().filter(|status| self.wants(*status)));
         let (mut rows, is_partial) = match &self.search {
             None => (self.list(&statuses, sagas, queries, store).await?, false),
             Some(term) => {
                 let found = search::sagas(sagas, queries, self.saga.as_deref(), &statuses, term);
                 let found = store.bounded_call(found).await?;
                 let is_any_status = self.status.is_empty() && self.trouble().is_none();
-                let rows = found.rows.into_iter().map(|(instance, it)| (instance, Some(it)));
+                let rows =
+                    found.rows.into_iter().map(|(instance, matched)| (instance, Some(matched)));
                 let rows = rows.filter(|(instance, _)| is_any_status || self.matches(instance));
                 (rows.collect(), found.is_partial)
             }

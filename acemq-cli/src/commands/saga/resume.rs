@@ -82,7 +82,8 @@ impl Resume {
             let help = format!("{} lists those instances first", store.command("list"));
             return Err(Failure::new(Exit::NotFound, text).help(help));
         }
-        let resent = stuck.iter().filter(|it| diagnose(it).would_resend()).count() as u64;
+        let resent =
+            stuck.iter().filter(|instance| diagnose(instance).would_resend()).count() as u64;
         if resent > 0 && !self.yes {
             return Err(unconfirmed_resend(&counted(resent, "instance"), store));
         }

@@ -291,9 +291,9 @@ impl Definitions {
         vhost: &str,
         warn: impl Fn(String),
     ) -> std::result::Result<(), String> {
-        let named = (self.exchanges.iter().map(|it| &it.vhost))
-            .chain(self.queues.iter().map(|it| &it.vhost))
-            .chain(self.bindings.iter().map(|it| &it.vhost));
+        let named = (self.exchanges.iter().map(|exchange| &exchange.vhost))
+            .chain(self.queues.iter().map(|queue| &queue.vhost))
+            .chain(self.bindings.iter().map(|binding| &binding.vhost));
         let mut others: BTreeSet<_> = named.flatten().map(|name| format!("{name:?}")).collect();
         let has_vhost = others.remove(&format!("{vhost:?}"));
         let count = others.len();
@@ -309,9 +309,9 @@ impl Definitions {
             (true, _) => {
                 warn(format!("skipped virtual hosts: {others}"));
                 let is_wanted = |of: &Option<String>| of.as_deref().is_none_or(|of| of == vhost);
-                self.exchanges.retain(|it| is_wanted(&it.vhost));
-                self.queues.retain(|it| is_wanted(&it.vhost));
-                self.bindings.retain(|it| is_wanted(&it.vhost));
+                self.exchanges.retain(|exchange| is_wanted(&exchange.vhost));
+                self.queues.retain(|queue| is_wanted(&queue.vhost));
+                self.bindings.retain(|binding| is_wanted(&binding.vhost));
             }
         }
         Ok(())
@@ -342,7 +342,7 @@ impl ExchangeEntry {
             exchange = exchange.auto_delete();
         }
         let arguments = self.arguments.0.into_iter();
-        Ok(Some(arguments.fold(exchange, |it, (name, value)| it.argument(name, value))))
+        Ok(Some(arguments.fold(exchange, |exchange, (name, value)| exchange.argument(name, value))))
     }
 }
 
@@ -363,7 +363,11 @@ impl QueueEntry {
                 return Err(format!("queue {:?} has the unknown type {other:?}", self.name));
             }
         }
-        Ok(self.arguments.0.into_iter().fold(queue, |it, (name, value)| it.argument(name, value)))
+        Ok(self
+            .arguments
+            .0
+            .into_iter()
+            .fold(queue, |queue, (name, value)| queue.argument(name, value)))
     }
 }
 

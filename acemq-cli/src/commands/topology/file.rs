@@ -286,7 +286,10 @@ impl ExchangeEntry {
         if self.auto_delete {
             exchange = exchange.auto_delete();
         }
-        self.arguments.0.into_iter().fold(exchange, |it, (name, value)| it.argument(name, value))
+        self.arguments
+            .0
+            .into_iter()
+            .fold(exchange, |exchange, (name, value)| exchange.argument(name, value))
     }
 }
 
@@ -370,7 +373,11 @@ impl QueueEntry {
         if self.dead_letters_at_least_once {
             queue = queue.dead_letters_at_least_once();
         }
-        Ok(self.arguments.0.into_iter().fold(queue, |it, (name, value)| it.argument(name, value)))
+        Ok(self
+            .arguments
+            .0
+            .into_iter()
+            .fold(queue, |queue, (name, value)| queue.argument(name, value)))
     }
 }
 

@@ -177,7 +177,8 @@ impl FileArguments {
 /// A plan that passed validation lists a binding as missing only if it could not be checked.
 fn warn_about_unchecked_bindings(plan: &TopologyPlan, context: &Context) {
     use TopologyObject::{Binding, ExchangeBinding};
-    if plan.changes().any(|it| matches!(it.object, Binding { .. } | ExchangeBinding { .. })) {
+    if plan.changes().any(|change| matches!(change.object, Binding { .. } | ExchangeBinding { .. }))
+    {
         context.output.warn(format!("bindings were not checked; {HOW_TO_NAME}"));
     }
 }

@@ -61,11 +61,13 @@ impl Broker {
         let mut listed = BTreeMap::new();
         if let Ok(api) = &management {
             match api.queue_totals().await {
-                Ok(queues) => listed.extend(queues.into_iter().map(|it| (it.name.clone(), it))),
+                Ok(queues) => {
+                    listed.extend(queues.into_iter().map(|queue| (queue.name.clone(), queue)))
+                }
                 Err(error) => management = Err(error.to_string()),
             }
         }
-        let named = named.iter().map(|it| home_of(it).unwrap_or(it).to_owned()).collect();
+        let named = named.iter().map(|name| home_of(name).unwrap_or(name).to_owned()).collect();
         Self { mq, management, listed, named }
     }
 
@@ -82,8 +84,8 @@ impl Broker {
     /// The known queues that may have a consumer.
     pub(super) fn work_queues(&self) -> BTreeSet<String> {
         let is_work =
-            |it: &&QueueDetails| home_of(&it.name).is_none() && delay_target(it).is_none();
-        let listed = self.listed.values().filter(is_work).map(|it| &it.name);
+            |queue: &&QueueDetails| home_of(&queue.name).is_none() && delay_target(queue).is_none();
+        let listed = self.listed.values().filter(is_work).map(|queue| &queue.name);
         listed.chain(&self.named).cloned().collect()
     }
 

@@ -107,9 +107,9 @@ impl<'a> Coverage<'a> {
     /// Reports the named tables that no database has, and the databases without any table.
     pub(super) fn report_missing(&mut self) {
         let Sources { outboxes, inboxes, sagas, names, .. } = self.sources;
-        let tables = (outboxes.iter().map(|it| (key(it), it.is_named)))
-            .chain(inboxes.iter().map(|it| (key(it), it.is_named)))
-            .chain(sagas.iter().map(|it| (key(it), it.is_named)));
+        let tables = (outboxes.iter().map(|table| (key(table), table.is_named)))
+            .chain(inboxes.iter().map(|table| (key(table), table.is_named)))
+            .chain(sagas.iter().map(|table| (key(table), table.is_named)));
         let (missing, others): (Vec<_>, Vec<_>) =
             tables.partition(|(key, _)| self.missing.contains(key));
         for ((database, name), is_named) in missing {

@@ -41,7 +41,7 @@ impl Tracer<'_> {
                     match keys
                         .iter()
                         .position(|key| *key == found.key)
-                        .and_then(|it| queues.get(it))
+                        .and_then(|index| queues.get(index))
                     {
                         Some(queue) => _ = message.keys.insert(queue.clone(), found),
                         None => message.shared_key = Some(found),
@@ -63,14 +63,15 @@ impl Tracer<'_> {
             }
             sample.extend(keys.into_iter().filter(|key| key.is_confirmed));
         }
-        let retentions =
-            sample.iter().filter_map(|it| it.expires_at?.duration_since(it.recorded_at?).ok());
+        let retentions = sample
+            .iter()
+            .filter_map(|claim| claim.expires_at?.duration_since(claim.recorded_at?).ok());
         let Some(retention) = retentions.min() else { return Inbox::Unseen };
         // Only a key that is made of the message id has a tag. Older versions wrote none.
         if sample.iter().any(|key| key.tag.is_some()) {
             return Inbox::ById(retention);
         }
-        let ids = Vec::from_iter(sample.iter().map(|it| it.key[prefix.len()..].to_owned()));
+        let ids = Vec::from_iter(sample.iter().map(|claim| claim.key[prefix.len()..].to_owned()));
         if self.records_by_id(&ids).await.is_empty() {
             Inbox::Custom
         } else {

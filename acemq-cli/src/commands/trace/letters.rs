@@ -103,7 +103,7 @@ impl Letters {
         let queue = message.queue();
         let position = message.position();
         let kept = if is_related { &mut self.related } else { &mut self.matching };
-        if kept.iter().any(|it| it.queue == queue && it.position == position) {
+        if kept.iter().any(|letter| letter.queue == queue && letter.position == position) {
             return true;
         }
         let slip = Itinerary::of(envelope).ok().flatten().map(|slip| slip.done().len());

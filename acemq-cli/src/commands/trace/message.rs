@@ -106,7 +106,7 @@ impl<'a> Message<'a> {
             ordering_key: record.ok().and_then(OutboxRecord::ordering_key).map(str::to_owned),
             saga_step: header("acemq-saga-step"),
             passed,
-            at: record.ok().map(|it| it.created_at()).or(published_at),
+            at: record.ok().map(|record| record.created_at()).or(published_at),
             record: Some(Stored {
                 table,
                 state,
@@ -114,7 +114,7 @@ impl<'a> Message<'a> {
                 address,
                 attempts: entry.attempts,
                 last_error: entry.last_error,
-                timer: record.ok().and_then(|it| it.timer_name()).map(str::to_owned),
+                timer: record.ok().and_then(|record| record.timer_name()).map(str::to_owned),
             }),
             id: Some(entry.id),
             ..Self::default()
@@ -124,7 +124,7 @@ impl<'a> Message<'a> {
     pub(super) fn of_letter(letter: &Letter) -> Self {
         Self {
             id: letter.id.clone(),
-            message_type: Some(letter.message_type.clone()).filter(|it| !it.is_empty()),
+            message_type: Some(letter.message_type.clone()).filter(|name| !name.is_empty()),
             correlation_id: letter.correlation_id.clone(),
             causation_id: letter.causation_id.clone(),
             passed: letter.passed,
@@ -159,7 +159,7 @@ impl<'a> Message<'a> {
     }
 
     pub(super) fn is_published(&self) -> bool {
-        self.record.as_ref().is_some_and(|it| it.state == RecordState::Published)
+        self.record.as_ref().is_some_and(|record| record.state == RecordState::Published)
     }
 
     /// Whether it may have reached a queue that its routes lack.
@@ -170,7 +170,7 @@ impl<'a> Message<'a> {
 
     /// When it was published, or else created.
     pub(super) fn sent_at(&self) -> Option<SystemTime> {
-        self.record.as_ref().and_then(|it| it.published_at).or(self.at)
+        self.record.as_ref().and_then(|record| record.published_at).or(self.at)
     }
 
     /// `None` if no consumer can have received it.
@@ -190,8 +190,9 @@ impl<'a> Message<'a> {
             .last_error
             .as_ref()
             .map(|error| format!("{} failed: {error}", counted(attempts.into(), "attempt")));
-        let max_attempts = sources.max_attempts.map(|it| it.to_string());
-        let flags = Vec::from_iter(max_attempts.iter().flat_map(|it| ["--max-attempts", it]));
+        let max_attempts = sources.max_attempts.map(|attempts| attempts.to_string());
+        let flags =
+            Vec::from_iter(max_attempts.iter().flat_map(|attempts| ["--max-attempts", attempts]));
         let command = |command, id| sources.on_table(table, command, &flags, id);
         let is_late = self.at.and_then(|at| at.elapsed().ok()).is_some_and(|age| age > LATE);
         let step = match state {

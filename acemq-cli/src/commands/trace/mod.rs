@@ -213,7 +213,8 @@ impl Trace {
             }
         };
         let guard = Guard::new(mq, &self.broker, &self.management, false, context);
-        let management = guard.management().await.as_ref().map_err(|it| it.text().to_owned());
+        let management =
+            guard.management().await.as_ref().map_err(|failure| failure.text().to_owned());
         let broker = Broker::new(Some(mq.clone()), management.cloned(), &self.queue).await;
         let mut tracer = Tracer::start(question, sources, registry, broker).await;
         let mut letters = tracer.letters();
@@ -244,7 +245,7 @@ impl Databases {
             max_attempts: self.max_attempts.or(context.config.relay.max_attempts),
         };
         let names_tables =
-            [tables.outboxes, tables.inboxes, tables.sagas].iter().any(|it| !it.is_empty());
+            [tables.outboxes, tables.inboxes, tables.sagas].iter().any(|names| !names.is_empty());
         if !is_database_given && (names_tables || ambient.is_set(context)) {
             urls.push(ambient.address(context)?);
         }
@@ -269,7 +270,7 @@ fn verdict(story: &Story) -> Result {
 /// This command line with `--read-quorum`, and without URLs, which may hold passwords.
 fn with_read_quorum() -> String {
     let is_url = |word: &str| word.contains("://");
-    let words = std::env::args_os().skip(1).map(|it| it.to_string_lossy().into_owned());
+    let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     let mut words = Vec::from_iter(words.map(|word| match word.split_once('=') {
         _ if !is_url(&word) => quoted(&word).into_owned(),
         Some((flag, _)) if flag.starts_with("--") => format!("{} …", quoted(flag)),

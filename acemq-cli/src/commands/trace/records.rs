@@ -85,7 +85,7 @@ impl<'a> Tracer<'a> {
             self.coverage.gap_in(table, &gap);
         }
         // A record can be published between the two queries.
-        found.retain(|earlier| matching.iter().all(|it| it.id != earlier.id));
+        found.retain(|earlier| matching.iter().all(|entry| entry.id != earlier.id));
         found.extend(matching);
         let oldest = self.coverage.ask(table, search.publish_time(SystemTime::UNIX_EPOCH, 0)).await;
         let name = self.coverage.name(table);

@@ -49,7 +49,9 @@ impl<'a> Tracer<'a> {
 
     /// Adds the instances whose key is the correlation id of a message.
     pub(super) async fn add_sending_sagas(&mut self) {
-        let keys = Vec::from_iter(self.messages.iter().filter_map(|it| it.correlation_id.clone()));
+        let keys = Vec::from_iter(
+            self.messages.iter().filter_map(|message| message.correlation_id.clone()),
+        );
         for table in &self.sources.sagas {
             self.add_existing(table, keys.clone()).await;
         }

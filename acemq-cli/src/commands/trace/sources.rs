@@ -134,7 +134,7 @@ impl Sources {
             Some(operand) if operand.starts_with('-') => flags.chain(["--", operand]).collect(),
             operand => Vec::from_iter(operand.into_iter().chain(flags)),
         };
-        words.into_iter().fold(format!("acemq {command}"), |line, it| line + " " + &quoted(it))
+        words.into_iter().fold(format!("acemq {command}"), |line, word| line + " " + &quoted(word))
     }
 }
 

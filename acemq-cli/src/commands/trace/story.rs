@@ -211,24 +211,25 @@ impl Place {
 pub(super) fn arranged(mut entries: Vec<Entry>) -> Vec<Entry> {
     entries.sort_by_key(|entry| entry.at);
     let place = |kind: Kind, id: &Option<String>| {
-        entries.iter().position(|it| it.kind == kind && it.id.is_some() && it.id == *id)
+        entries.iter().position(|entry| entry.kind == kind && entry.id.is_some() && entry.id == *id)
     };
-    let parent = |it: &Entry| {
-        let cause = place(Kind::Message, &it.causation_id).filter(|_| it.causation_id != it.id);
-        cause.or_else(|| place(Kind::Saga, &it.correlation_id))
+    let parent = |entry: &Entry| {
+        let cause =
+            place(Kind::Message, &entry.causation_id).filter(|_| entry.causation_id != entry.id);
+        cause.or_else(|| place(Kind::Saga, &entry.correlation_id))
     };
     let parents = Vec::from_iter(entries.iter().map(parent));
     let all = 0..entries.len();
     // Ids come from messages, so causes can form a cycle, which no root leads to.
-    let starts = all.clone().filter(|&it| parents[it].is_none()).chain(all.clone());
-    let mut stack = Vec::from_iter(starts.rev().map(|it| (it, 0)));
+    let starts = all.clone().filter(|&index| parents[index].is_none()).chain(all.clone());
+    let mut stack = Vec::from_iter(starts.rev().map(|index| (index, 0)));
     let mut left = Vec::from_iter(entries.into_iter().map(Some));
     let mut arranged = Vec::new();
     while let Some((index, depth)) = stack.pop() {
         let Some(entry) = left[index].take() else { continue };
         arranged.push(Entry { depth, ..entry });
-        let children = all.clone().rev().filter(|&it| parents[it] == Some(index));
-        stack.extend(children.map(|it| (it, depth + 1)));
+        let children = all.clone().rev().filter(|&child| parents[child] == Some(index));
+        stack.extend(children.map(|child| (child, depth + 1)));
     }
     date_publishes_before_their_effects(&mut arranged);
     arranged
@@ -271,7 +272,8 @@ mod tests {
         });
         let mut entries = Vec::from_iter(entries);
         entries.reverse();
-        let shown = arranged(entries).into_iter().map(|it| format!("{}{}", it.name(), it.depth));
+        let shown =
+            arranged(entries).into_iter().map(|entry| format!("{}{}", entry.name(), entry.depth));
         assert_eq!(Vec::from_iter(shown).join(" "), "a0 c1 d2 e1 b0 z0 x0 y1");
     }
 }

@@ -180,9 +180,14 @@ impl<'a> Tracer<'a> {
 
     /// Adds a record, unless it is known.
     pub(super) fn add(&mut self, message: Message<'a>) {
-        let table =
-            |it: &Message<'a>| it.record.as_ref().map(|it| (it.table.database, &it.table.name));
-        if !self.messages.iter().any(|it| it.id == message.id && table(it) == table(&message)) {
+        let table = |message: &Message<'a>| {
+            message.record.as_ref().map(|record| (record.table.database, &record.table.name))
+        };
+        if !self
+            .messages
+            .iter()
+            .any(|known| known.id == message.id && table(known) == table(&message))
+        {
             self.messages.push(message);
         }
     }

@@ -30,7 +30,7 @@ pub(super) struct MySqlSyntax<'t> {
 impl MySqlSyntax<'_> {
     fn force_key(&self) -> String {
         let is_plain =
-            |name: &&str| name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
+            |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         let name = self.layout.record_key().map(|key| key.name.as_str()).filter(is_plain);
         name.map(|name| format!(" FORCE INDEX (`{name}`)")).unwrap_or_default()
     }

@@ -87,7 +87,11 @@ impl TransactionDialect<MySql> for MySqlDialect {
             // A Galera node without a quorum; a temporary engine error; offline mode.
             Some(1047 | 1297 | 3032) => Fault::Unavailable,
             // One statement has filled its own temporary table, as it may on every run.
-            Some(1114) if ["#sql", "(temporary)"].iter().any(|it| error.message().contains(it)) => {
+            Some(1114)
+                if ["#sql", "(temporary)"]
+                    .iter()
+                    .any(|marker| error.message().contains(marker)) =>
+            {
                 Fault::Lost
             }
             // The disk, a table or the undo log is full.

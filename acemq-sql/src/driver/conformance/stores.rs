@@ -34,8 +34,12 @@ pub(super) async fn outbox<D: Driver>(fixture: &Fixture<D>) -> Checked {
     outbox.set_timer(&mut tx, "idle", &timer).await?;
     let moved = outbox.set_timer(&mut tx, "idle", &timer).await?;
     let records = outbox.records(&mut tx).await?;
-    expect("ids", records.iter().map(|it| it.id()).collect(), vec!["r-1", "r-2", &moved])?;
-    expect("bodies are unchanged", records.iter().all(|it| it.body() == first.body()), true)?;
+    expect("ids", records.iter().map(|record| record.id()).collect(), vec!["r-1", "r-2", &moved])?;
+    expect(
+        "bodies are unchanged",
+        records.iter().all(|record| record.body() == first.body()),
+        true,
+    )?;
     expect("a set timer is cancelled", outbox.cancel_timer(&mut tx, "idle").await?, true)?;
     expect("no timer is cancelled", outbox.cancel_timer(&mut tx, "idle").await?, false)?;
     expect("records outside the transaction", fixture.rows("records").await?, 0)?;

@@ -47,7 +47,8 @@ impl Variant {
     /// Identifies a table by its columns. Its shape still has to be checked.
     pub(crate) fn of(layout: &Layout) -> &'static Self {
         let has = |column: &&str| layout.has(column);
-        let matches = |it: &&Self| it.marks.iter().all(has) && !it.lacks.iter().any(has);
+        let matches =
+            |variant: &&Self| variant.marks.iter().all(has) && !variant.lacks.iter().any(has);
         OTHERS.iter().find(matches).unwrap_or(&OWN)
     }
 

@@ -104,7 +104,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         connection: &mut Link<'_, DB>,
         records: &[OutboxRecord],
     ) -> Result<()> {
-        let delayed: Vec<_> = records.iter().filter(|it| it.due().is_some()).cloned().collect();
+        let delayed: Vec<_> =
+            records.iter().filter(|record| record.due().is_some()).cloned().collect();
         if delayed.is_empty() {
             return Ok(());
         }

@@ -48,7 +48,7 @@ fn put(
         }
         (Shape::Enum { symbols, .. }, Json::String(text)) => {
             let symbol = symbols.iter().position(|symbol| symbol == text);
-            put_long(out, symbol.and_then(|it| i64::try_from(it).ok()).ok_or_else(unfit)?);
+            put_long(out, symbol.and_then(|index| i64::try_from(index).ok()).ok_or_else(unfit)?);
         }
         (Shape::Array(of), Json::Array(items)) => {
             put_count(out, items.len());

@@ -149,7 +149,7 @@ impl Layout {
 
     /// The fields of all records.
     pub(super) fn fields(&self) -> impl Iterator<Item = &Field> {
-        self.0.iter().flat_map(|it| match &it.shape {
+        self.0.iter().flat_map(|node| match &node.shape {
             Shape::Record(record) => record.fields.as_slice(),
             _ => &[],
         })
@@ -251,7 +251,11 @@ impl Builder {
             Schema::Array(array) => Shape::Array(self.add(&array.items, namespace)?),
             Schema::Map(map) => Shape::Map(self.add(&map.types, namespace)?),
             Schema::Union(union) => Shape::Union(
-                union.variants().iter().map(|it| self.add(it, namespace)).collect::<Option<_>>()?,
+                union
+                    .variants()
+                    .iter()
+                    .map(|variant| self.add(variant, namespace))
+                    .collect::<Option<_>>()?,
             ),
             Schema::Record(record) => {
                 let names = self.names(id, &record.name, &record.aliases, namespace);

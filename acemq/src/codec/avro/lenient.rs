@@ -76,6 +76,7 @@ pub(super) fn restore(name: &str) -> String {
         let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
         String::from_utf8((0..hex.len()).step_by(2).map(byte).collect::<Option<_>>()?).ok()
     };
-    let segments = name.split('.').map(|it| decode(it).unwrap_or_else(|| it.to_owned()));
+    let segments =
+        name.split('.').map(|segment| decode(segment).unwrap_or_else(|| segment.to_owned()));
     segments.collect::<Vec<_>>().join(".")
 }

@@ -206,7 +206,9 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
             Shape::Enum { symbols, .. } => visitor.visit_str(&symbols[data.choice(symbols.len())?]),
             Shape::Array(of_type) => Typed { data, ..self }.items(*of_type, visitor),
             Shape::Map(of_type) => Typed { data, ..self }.entries(*of_type, visitor),
-            Shape::Union(_) => Typed { data, ..self }.chosen(|it| it.deserialize_any(visitor)),
+            Shape::Union(_) => {
+                Typed { data, ..self }.chosen(|value| value.deserialize_any(visitor))
+            }
             Shape::Record(Record { fields, is_tuple: true, .. }) => {
                 Typed { data, ..self }.tuple(fields, visitor)
             }
@@ -215,11 +217,11 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
-        self.chosen(|it| match it.shape() {
+        self.chosen(|value| match value.shape() {
             Shape::Null => visitor.visit_none(),
             _ => {
-                let branch = it.branch.map(|branch| Branch { optional: true, ..branch });
-                visitor.visit_some(Typed { branch, ..it })
+                let branch = value.branch.map(|branch| Branch { optional: true, ..branch });
+                visitor.visit_some(Typed { branch, ..value })
             }
         })
     }
@@ -229,12 +231,12 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Failure> {
-        self.chosen(|it| match it.shape() {
+        self.chosen(|value| match value.shape() {
             Shape::Record(record) if record.fields.is_empty() => {
-                it.check_name(name)?;
+                value.check_name(name)?;
                 visitor.visit_unit()
             }
-            _ => it.deserialize_any(visitor),
+            _ => value.deserialize_any(visitor),
         })
     }
 
@@ -245,13 +247,13 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
     ) -> Result<V::Value, Failure> {
         // apache-avro writes a newtype as a record with its name. Other records are the inner
         // value.
-        self.chosen(|it| match it.shape() {
+        self.chosen(|value| match value.shape() {
             Shape::Record(record) if record.fields.len() == 1 && record.names.is(name) => {
                 let id = record.fields[0].of_type;
-                let Typed { data, context, .. } = it;
+                let Typed { data, context, .. } = value;
                 data.nested(|data| visitor.visit_newtype_struct(Typed::new(data, context, id)))
             }
-            _ => visitor.visit_newtype_struct(it),
+            _ => visitor.visit_newtype_struct(value),
         })
     }
 
@@ -264,9 +266,9 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
             // apache-avro writes a 1-tuple as its only element.
             return visitor.visit_seq(One(Some(self)));
         }
-        self.chosen(|it| match it.shape() {
-            Shape::Record(Record { fields, .. }) => it.tuple(fields, visitor),
-            _ => it.deserialize_any(visitor),
+        self.chosen(|value| match value.shape() {
+            Shape::Record(Record { fields, .. }) => value.tuple(fields, visitor),
+            _ => value.deserialize_any(visitor),
         })
     }
 
@@ -276,19 +278,19 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         _length: usize,
         visitor: V,
     ) -> Result<V::Value, Failure> {
-        self.chosen(|it| match it.shape() {
+        self.chosen(|value| match value.shape() {
             Shape::Record(Record { fields, .. }) => {
-                it.check_name(name)?;
-                it.tuple(fields, visitor)
+                value.check_name(name)?;
+                value.tuple(fields, visitor)
             }
-            _ => it.deserialize_any(visitor),
+            _ => value.deserialize_any(visitor),
         })
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
-        self.chosen(|it| match it.shape() {
-            Shape::Record(Record { fields, .. }) => it.fields(fields, visitor),
-            _ => it.deserialize_any(visitor),
+        self.chosen(|value| match value.shape() {
+            Shape::Record(Record { fields, .. }) => value.fields(fields, visitor),
+            _ => value.deserialize_any(visitor),
         })
     }
 
@@ -298,11 +300,11 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         _fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Failure> {
-        self.chosen(|it| {
-            it.check_name(name)?;
-            match it.shape() {
-                Shape::Record(Record { fields, .. }) => it.fields(fields, visitor),
-                _ => it.deserialize_any(visitor),
+        self.chosen(|value| {
+            value.check_name(name)?;
+            match value.shape() {
+                Shape::Record(Record { fields, .. }) => value.fields(fields, visitor),
+                _ => value.deserialize_any(visitor),
             }
         })
     }
@@ -313,27 +315,27 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Failure> {
-        self.chosen(|it| enums::read(it, name, variants, visitor))
+        self.chosen(|value| enums::read(value, name, variants, visitor))
     }
 
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
-        self.chosen(|mut it| match it.wide("org.apache.avro.rust.u64")? {
+        self.chosen(|mut value| match value.wide("org.apache.avro.rust.u64")? {
             Some(bytes) => visitor.visit_u64(u64::from_le_bytes(bytes)),
-            None => it.deserialize_any(visitor),
+            None => value.deserialize_any(visitor),
         })
     }
 
     fn deserialize_i128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
-        self.chosen(|mut it| match it.wide("org.apache.avro.rust.i128")? {
+        self.chosen(|mut value| match value.wide("org.apache.avro.rust.i128")? {
             Some(bytes) => visitor.visit_i128(i128::from_le_bytes(bytes)),
-            None => it.deserialize_any(visitor),
+            None => value.deserialize_any(visitor),
         })
     }
 
     fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
-        self.chosen(|mut it| match it.wide("org.apache.avro.rust.u128")? {
+        self.chosen(|mut value| match value.wide("org.apache.avro.rust.u128")? {
             Some(bytes) => visitor.visit_u128(u128::from_le_bytes(bytes)),
-            None => it.deserialize_any(visitor),
+            None => value.deserialize_any(visitor),
         })
     }
 

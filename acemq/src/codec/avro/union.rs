@@ -87,7 +87,8 @@ impl<'a> Union<'a> {
     /// Whether a variant is called `None` or `Null` and no enum branch has that symbol.
     pub(super) fn means_null(self, variant: &str) -> bool {
         let mut symbols = self.branches.iter().flat_map(|&id| self.layout.shape(id).symbols());
-        (similar(variant, "none") || similar(variant, "null")) && !symbols.any(|it| it == variant)
+        (similar(variant, "none") || similar(variant, "null"))
+            && !symbols.any(|symbol| symbol == variant)
     }
 
     /// Returns the branch at a variant's index.
@@ -210,7 +211,8 @@ impl Matcher<'_> {
             {
                 continue;
             }
-            let shares_symbols = symbols.iter().any(|it| self.rust.variants.contains(&it.as_str()));
+            let shares_symbols =
+                symbols.iter().any(|symbol| self.rust.variants.contains(&symbol.as_str()));
             let is_payload = self.rust.payloads.iter().enumerate().any(|(variant, payload)| {
                 let Payload::Newtype(target) = payload else { return false };
                 self.position(variant) == Some(branch)

@@ -43,7 +43,7 @@ impl Encode<Value> for AvroValues<Avro> {
     async fn encode(&self, payload: &Value) -> Result<Bytes> {
         let write = self.0.write(|body, definition| {
             let writer = GenericDatumWriter::builder(&definition.schema).build();
-            let written = writer.and_then(|it| it.write_value_ref(body, payload)).map(drop);
+            let written = writer.and_then(|writer| writer.write_value_ref(body, payload)).map(drop);
             // apache-avro's error can contain the whole schema and the value.
             written.map_err(|_| {
                 let mismatch = mismatch::within(payload, &definition.layout, ROOT, Path::Root);

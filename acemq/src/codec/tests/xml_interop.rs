@@ -67,7 +67,7 @@ fn wrapped_lists_are_unwrapped() {
     for item in ["f", "Line", "OrderLine"] {
         let wrap = |items: &[&str]| {
             let items: String =
-                items.iter().map(|it| format!("\n <{item}>{it}</{item}>")).collect();
+                items.iter().map(|text| format!("\n <{item}>{text}</{item}>")).collect();
             format!("<f>{items}\n</f>")
         };
         reads(&wrap(&["a", ""]), vec!["a".to_owned(), String::new()]);

@@ -52,7 +52,8 @@ fn declared(body: &[u8]) -> Result<Option<String>, Fault> {
     }
     let tag = utf8(body.split_inclusive(|&byte| byte == b'>').next().unwrap_or_default())?;
     let Ok(Event::Decl(declaration)) = Reader::from_str(&tag).read_event() else { return Ok(None) };
-    let encoding = declaration.encoding().transpose().map_err(|it| Fault::new(it.to_string()))?;
+    let encoding =
+        declaration.encoding().transpose().map_err(|error| Fault::new(error.to_string()))?;
     Ok(encoding.map(|name| name.to_ascii_lowercase()))
 }
 

@@ -31,10 +31,10 @@ pub(super) fn wraps(document: &Document<'_>, element: usize, item: Target) -> bo
     // Jackson names items after the list, .NET after their type.
     let has_item_name = |child| {
         name(child) == name(element)
-            || item.name.is_some_and(|it| it.eq_ignore_ascii_case(name(child)))
+            || item.name.is_some_and(|item_name| item_name.eq_ignore_ascii_case(name(child)))
     };
     let has_any =
-        |node, names: &[&str]| document.children(node).any(|it| names.contains(&name(it)));
+        |node, names: &[&str]| document.children(node).any(|child| names.contains(&name(child)));
     match item.kind {
         Kind::Struct(fields) => {
             !has_any(element, fields)

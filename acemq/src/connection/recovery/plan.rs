@@ -27,7 +27,8 @@ impl RecordedTopology {
         let Objects { exchanges, queues, bindings } = self.shared();
         let mut needed = self.dead_letter_exchanges();
         needed.extend(lost);
-        let (urgent, others) = bindings.into_iter().partition(|it| needed.contains(&it.exchange));
+        let (urgent, others) =
+            bindings.into_iter().partition(|binding| needed.contains(&binding.exchange));
         let mut objects = Objects { exchanges, queues, bindings: urgent }.in_order();
         let mut awaited = objects.len();
         let limit = awaited + AWAITED_BINDINGS;
@@ -44,10 +45,16 @@ impl RecordedTopology {
     pub(super) fn shared(&self) -> Objects {
         let recorded = self.objects.lock();
         let mut queues = recorded.queues.clone();
-        queues.retain(|it| !it.exclusive && !it.auto_delete && !self.may_have_expired(it));
+        queues.retain(|queue| {
+            !queue.exclusive && !queue.auto_delete && !self.may_have_expired(queue)
+        });
         let bindings = recorded.bindings_with_upstream(|target| match target {
-            BindTarget::Queue(name) => recorded.queue(name).is_none_or(|it| queues.contains(it)),
-            BindTarget::Exchange(name) => recorded.exchange(name).is_none_or(|it| !it.auto_delete),
+            BindTarget::Queue(name) => {
+                recorded.queue(name).is_none_or(|queue| queues.contains(queue))
+            }
+            BindTarget::Exchange(name) => {
+                recorded.exchange(name).is_none_or(|exchange| !exchange.auto_delete)
+            }
         });
         let mut exchanges = recorded.exchanges.clone();
         exchanges.retain(|exchange| !exchange.auto_delete || is_source(exchange, &bindings));
@@ -66,7 +73,8 @@ impl RecordedTopology {
         let recorded = self.objects.lock();
         let lasting = self.lasting.lock();
         let queues = recorded.queues.iter().chain(lasting.values());
-        let names = queues.filter_map(|it| it.arguments.get("x-dead-letter-exchange")?.as_str());
+        let names =
+            queues.filter_map(|queue| queue.arguments.get("x-dead-letter-exchange")?.as_str());
         names.filter(|name| recorded.exchange(name).is_some()).map(str::to_owned).collect()
     }
 }

@@ -69,7 +69,7 @@ impl Batch {
     pub(super) fn has_ordering_keys(&self) -> bool {
         self.records
             .iter()
-            .any(|record| record.content().is_ok_and(|it| it.ordering_key().is_some()))
+            .any(|record| record.content().is_ok_and(|content| content.ordering_key().is_some()))
     }
 
     pub(super) fn ids(&self) -> impl Iterator<Item = &str> {

@@ -200,7 +200,7 @@ impl Tls {
             _ if self
                 .server_name
                 .as_deref()
-                .is_some_and(|it| ServerName::try_from(it).is_err()) =>
+                .is_some_and(|name| ServerName::try_from(name).is_err()) =>
             {
                 "the server name is not a valid DNS name or IP address"
             }

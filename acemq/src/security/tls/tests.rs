@@ -59,7 +59,7 @@ fn malformed_private_key_is_not_leaked() {
         ] {
             let error = tls.client_config().unwrap_err();
             let shown = format!("{error} {error:?}");
-            let lines: Vec<&str> = one.key.lines().filter(|it| !it.starts_with("--")).collect();
+            let lines: Vec<&str> = one.key.lines().filter(|line| !line.starts_with("--")).collect();
             assert!(lines.iter().all(|line| !shown.contains(line)), "{shown}");
             let bytes = format!("{:?}", lines[0].as_bytes());
             assert!(!shown.contains(bytes.trim_matches(['[', ']'])), "{shown}");

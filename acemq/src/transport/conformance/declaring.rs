@@ -304,7 +304,7 @@ async fn queue_limit_mismatch_names_argument(fixture: Arc<Fixture>) {
             assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
             let conflict = error.conflict().unwrap();
             assert_eq!(conflict.argument, *argument);
-            let has_no = |it: &str| it == "none";
+            let has_no = |value: &str| value == "none";
             assert_eq!(has_no(&conflict.declared), different == spec(&with), "{error}");
             assert_eq!(
                 has_no(&conflict.existing),

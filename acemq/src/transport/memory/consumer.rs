@@ -207,7 +207,7 @@ impl State {
         let Some(consumer) = self.consumers.get_mut(&id) else { return false };
         // Redeliveries are exempt, so that crashes never exhaust a delivery limit.
         if disposition == Disposition::Accept
-            && let Some(stored) = consumer.unsettled.get(&tag).filter(|it| !it.redelivered)
+            && let Some(stored) = consumer.unsettled.get(&tag).filter(|stored| !stored.redelivered)
             && self.faults.strikes(Fault::Crash, &consumer.queue, &stored.message)
         {
             let queue = consumer.queue.clone();
@@ -247,7 +247,9 @@ impl State {
 
     /// Whether any consumer holds messages of a queue.
     pub(super) fn holds_any_of(&self, queue: Id) -> bool {
-        let holds = |it: &MemoryConsumer| it.queue_id == queue && !it.unsettled.is_empty();
+        let holds = |consumer: &MemoryConsumer| {
+            consumer.queue_id == queue && !consumer.unsettled.is_empty()
+        };
         self.consumers.values().any(holds)
     }
 

@@ -130,7 +130,8 @@ impl State {
             routes.exchanges.extend(more.exchanges);
         }
         if routes.queues.is_empty() && routes.exchanges.is_empty() {
-            let alternate = self.exchanges.get(exchange).and_then(|it| it.alternate.clone());
+            let alternate =
+                self.exchanges.get(exchange).and_then(|exchange| exchange.alternate.clone());
             // The default exchange cannot be an alternate.
             routes.exchanges.extend(alternate.filter(|name| !name.is_empty()));
         }

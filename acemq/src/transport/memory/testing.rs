@@ -171,14 +171,15 @@ impl MemoryBroker {
     /// The queues with unsettled deliveries, or with messages for a consumer or in a delay.
     pub(crate) fn busy_queues(&self) -> Vec<String> {
         let mut names: Vec<String> = self.broker.act(|state| {
-            let unsettled = state.consumers.values().filter(|it| it.has_unsettled());
+            let unsettled = state.consumers.values().filter(|consumer| consumer.has_unsettled());
             let waiting = state.queues.values().filter(|queue| {
                 let is_delay =
                     queue.rules.ttl.is_some() && queue.rules.dead_letter_exchange.is_some();
                 let is_consumed = !queue.consumers.is_empty() || queue.crashed_consumers > 0;
                 queue.ready.first().is_some() && (is_delay || is_consumed)
             });
-            let names = unsettled.map(|it| &it.queue).chain(waiting.map(|it| &it.name));
+            let names =
+                unsettled.map(|consumer| &consumer.queue).chain(waiting.map(|queue| &queue.name));
             let names = names.chain(state.faults.delayed.values().map(|(name, _)| name));
             names.map(|name| (**name).to_owned()).collect()
         });

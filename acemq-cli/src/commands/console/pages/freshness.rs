@@ -36,7 +36,7 @@ pub(super) fn is_current(app: &App, queue: &str, summary: &Summary) -> bool {
 /// Whether a new snapshot may be on its way.
 pub(super) fn is_pending(app: &App, queue: &str) -> bool {
     app.indexed(queue).request.is_some()
-        || app.actions.running_on(queue).is_some_and(|it| it.is_read())
+        || app.actions.running_on(queue).is_some_and(|action| action.is_read())
 }
 
 pub(super) async fn search(app: State, body: Bytes) -> Page<Redirect> {

@@ -63,7 +63,7 @@ pub(super) async fn guard(
     let token = take(if is_read { &mut query } else { &mut fields }, "token");
     // A path that starts with two slashes would redirect to another host.
     let target = link(&format!("/{}", parts.uri.path().trim_start_matches(['/', '\\'])), &query);
-    if token.as_ref().is_some_and(|it| matches(it.trim().as_bytes(), &access.token)) {
+    if token.as_ref().is_some_and(|token| matches(token.trim().as_bytes(), &access.token)) {
         return ([(header::SET_COOKIE, cookie(&app, &parts))], Redirect::to(&target))
             .into_response();
     }
@@ -76,11 +76,13 @@ pub(super) async fn guard(
         if !app.may_act() && !parts.uri.path().starts_with(READING) {
             return forbidden("the console is read-only", "start it without --read-only to act");
         }
-        if text(&parts.headers, "origin").is_some_and(|it| !access.accepts_origin(it, &host)) {
+        if text(&parts.headers, "origin")
+            .is_some_and(|origin| !access.accepts_origin(origin, &host))
+        {
             let advice = "behind a proxy, pass the name in the address bar to --allow-host";
             return forbidden("the form came from another site", advice);
         }
-        if !take(&mut fields, "csrf").is_some_and(|it| matches(it.as_bytes(), &access.csrf)) {
+        if !take(&mut fields, "csrf").is_some_and(|csrf| matches(csrf.as_bytes(), &access.csrf)) {
             return forbidden(
                 "the form did not come from this console",
                 "reload the page and retry",
@@ -133,5 +135,5 @@ fn pairs(encoded: &[u8]) -> Vec<(String, String)> {
 }
 
 fn take(pairs: &mut Vec<(String, String)>, name: &str) -> Option<String> {
-    pairs.iter().position(|(it, _)| it == name).map(|at| pairs.remove(at).1)
+    pairs.iter().position(|(key, _)| key == name).map(|at| pairs.remove(at).1)
 }

@@ -58,7 +58,8 @@ fn selection(parameters: &Parameters, fields: &[u8]) -> Page<Selection> {
         return Ok(parameters.selection()?);
     }
     let fields: Vec<(String, String)> = form(fields)?;
-    let ticked = fields.iter().filter(|(name, _)| name == "position").map(|(_, it)| it.parse());
+    let ticked =
+        fields.iter().filter(|(name, _)| name == "position").map(|(_, position)| position.parse());
     match ticked.collect::<Result<Vec<i64>, _>>() {
         Ok(positions) if !positions.is_empty() => {
             Ok(Selection { positions: Some(positions), ..Selection::default() })
@@ -110,7 +111,7 @@ pub(super) async fn preview(
     let filter = parameters.filter();
     details.extend(selection.reason.clone().map(|reason| ("reason", reason)));
     details.extend(
-        filter.search.clone().filter(|_| selection.search.is_some()).map(|it| ("search", it)),
+        filter.search.clone().filter(|_| selection.search.is_some()).map(|term| ("search", term)),
     );
     details.extend(selection.period.since.map(|at| ("failed since", timestamp(at))));
     details.extend(selection.period.before.map(|at| ("failed before", timestamp(at))));

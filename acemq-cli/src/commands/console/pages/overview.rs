@@ -55,12 +55,12 @@ pub(super) async fn show(app: State) -> Page {
 /// A total is shown only if every part of it is known.
 fn tiles(readings: &Readings) -> Markup {
     let depths = readings.depths().filter(|(name, _)| home_of(name).is_some());
-    let dead = readings.depths().next().map(|_| depths.map(|(_, it)| it.latest()).sum());
+    let dead = readings.depths().next().map(|_| depths.map(|(_, depth)| depth.latest()).sum());
     let outboxes: Option<Vec<_>> =
-        readings.outboxes.values().map(|it| Some(it.as_ref().ok()?.0)).collect();
+        readings.outboxes.values().map(|reading| Some(reading.as_ref().ok()?.0)).collect();
     let outboxes = outboxes.filter(|all| !all.is_empty());
-    let backlog = outboxes.as_ref().map(|all| all.iter().map(|it| it.pending()).sum());
-    let stuck = outboxes.as_ref().map(|all| all.iter().map(|it| it.exhausted).sum());
+    let backlog = outboxes.as_ref().map(|all| all.iter().map(|counts| counts.pending()).sum());
+    let stuck = outboxes.as_ref().map(|all| all.iter().map(|counts| counts.exhausted).sum());
     let counts =
         readings.sagas.values().map(|table| Some(table.as_ref().ok()?.instances.len() as u64));
     let sagas = counts.sum::<Option<u64>>().filter(|_| !readings.sagas.is_empty());

@@ -69,8 +69,8 @@ pub(super) fn with_dead_letters(app: &App) -> Vec<(String, Series)> {
     let readings = app.readings.lock();
     let watched = readings.depths().filter(|(name, _)| home_of(name).is_some());
     // The messages that an action holds are not counted as ready.
-    let held =
-        watched.filter(|(name, it)| it.latest() > 0 || app.actions.running_on(name).is_some());
+    let held = watched
+        .filter(|(name, depth)| depth.latest() > 0 || app.actions.running_on(name).is_some());
     let mut queues: Vec<_> = held.map(|(name, series)| (name.clone(), series.clone())).collect();
     queues.sort_by_key(|(_, series)| Reverse(series.latest()));
     queues
@@ -139,7 +139,7 @@ pub(super) async fn summaries(app: &App, origin: Origin, filter: &Parameters) ->
 
 /// Why a queue has no snapshot.
 pub(super) fn why_unread(failure: Option<&Failure>) -> String {
-    failure.map_or_else(|| "Not read yet.".to_owned(), |it| sentence(it.text()))
+    failure.map_or_else(|| "Not read yet.".to_owned(), |failure| sentence(failure.text()))
 }
 
 /// What a filter on the time of failure has found, and what it cannot judge.

@@ -34,8 +34,9 @@ struct Back {
 
 /// The quorum queues that have messages but no snapshot, or whose snapshot is out of date.
 fn unread(app: &App) -> Vec<(String, u64)> {
-    let mut queues =
-        Vec::from_iter(app.readings.lock().depths().map(|(name, it)| (name.clone(), it.latest())));
+    let mut queues = Vec::from_iter(
+        app.readings.lock().depths().map(|(name, depth)| (name.clone(), depth.latest())),
+    );
     queues.retain(|(name, depth)| {
         let indexed = app.indexed(name);
         let is_known = match &indexed.snapshot {
@@ -75,7 +76,10 @@ pub(super) async fn read(app: State, uri: Uri) -> Page<Redirect> {
     }
     let Back { back, filter } = query(&uri)?;
     for (queue, _) in unread(&app) {
-        app.snapshots.lock().entry(queue).and_modify(|it| it.request = Some(Request::Explicit));
+        app.snapshots
+            .lock()
+            .entry(queue)
+            .and_modify(|indexed| indexed.request = Some(Request::Explicit));
     }
     app.changed.send_replace(());
     let path = match back {

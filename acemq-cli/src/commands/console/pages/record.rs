@@ -60,8 +60,8 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
             } }
             div { section.card { h2 { "Record" } dl {
                 (field("Table", Some(&table)))
-                (field("Destination", record.ok().map(|it| destination(it.exchange(), it.routing_key()))))
-                (field(time, record.ok().map(|it| moment(it.created_at()))))
+                (field("Destination", record.ok().map(|record| destination(record.exchange(), record.routing_key()))))
+                (field(time, record.ok().map(|record| moment(record.created_at()))))
                 (field("Failed attempts", Some(entry.attempts)))
             } } }
         }

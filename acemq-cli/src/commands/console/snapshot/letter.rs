@@ -114,18 +114,19 @@ pub(super) async fn insert(
     for message in messages {
         let avro = registry.decode(message.content_type(), message.body()).await;
         // The extra character tells the pages that the text is truncated.
-        decoded.push(
-            avro.map(|it| it.map(|json| cut(&json, LARGEST + char::MAX.len_utf8()).to_owned())),
-        );
+        decoded.push(avro.map(|outcome| {
+            outcome.map(|json| cut(&json, LARGEST + char::MAX.len_utf8()).to_owned())
+        }));
     }
     let rows = messages.iter().zip(&decoded);
-    let stored = rows.clone().map(|(it, avro)| Ok((stored(it)?, serde_json::to_string(avro)?)));
+    let stored =
+        rows.clone().map(|(message, avro)| Ok((stored(message)?, serde_json::to_string(avro)?)));
     let stored = stored.collect::<serde_json::Result<Vec<_>>>();
     let stored = stored.map_err(|error| sqlx::Error::Encode(error.into()))?;
     let mut query = QueryBuilder::<Sqlite>::new("INSERT INTO letters ");
     let mut texts = Vec::new();
     query.push_values(rows.zip(stored), |mut row, ((message, avro), (stored, stored_avro))| {
-        let reason = message.reason().filter(|it| !it.is_empty()).unwrap_or(NO_REASON);
+        let reason = message.reason().filter(|reason| !reason.is_empty()).unwrap_or(NO_REASON);
         let preview = readable_body(json(avro).map_or(message.body(), str::as_bytes), LISTED)
             .unwrap_or_else(|| Body::new(message.content_type(), message.body()).summary());
         let fields = fields(message, avro);
@@ -165,7 +166,7 @@ fn fields<'a>(message: &'a QueuedMessage, avro: &'a Option<AvroText>) -> Fields<
 
 pub(super) fn millis(at: SystemTime) -> i64 {
     let since_epoch = at.duration_since(UNIX_EPOCH);
-    since_epoch.map_or(UNDATED, |it| it.as_millis().try_into().unwrap_or(i64::MAX))
+    since_epoch.map_or(UNDATED, |elapsed| elapsed.as_millis().try_into().unwrap_or(i64::MAX))
 }
 
 pub(super) fn time(millis: i64) -> Option<SystemTime> {

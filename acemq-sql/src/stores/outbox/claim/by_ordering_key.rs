@@ -108,7 +108,7 @@ impl Scan {
     /// The keys with the most blocked rows and no chosen one. SQL may compare a key in its JSON
     /// form, so one that JSON escapes could match another key.
     fn keys_to_exclude(self) -> impl Iterator<Item = String> {
-        let is_plain = |key: &str| !key.contains(|it: char| it == '\\' || it.is_control());
+        let is_plain = |key: &str| !key.contains(|c: char| c == '\\' || c.is_control());
         let mut keys: Vec<_> =
             self.keys.into_iter().filter(|(key, rows)| rows.chosen == 0 && is_plain(key)).collect();
         keys.sort_unstable_by_key(|(_, rows)| Reverse(rows.blocked));

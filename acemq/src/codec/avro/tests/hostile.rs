@@ -120,7 +120,7 @@ fn max_depth_chain_decodes_to_type() {
     on_a_usual_stack(|| async {
         let (schema, body) = chain(LONGEST);
         let read: Chain = read(&schema, body).await.unwrap();
-        let links = std::iter::successors(Some(&read), |it| it.next.as_deref()).count();
+        let links = std::iter::successors(Some(&read), |link| link.next.as_deref()).count();
         assert_eq!(links, LONGEST);
     });
 }

@@ -5,7 +5,7 @@ use super::*;
 /// Resolves a value from one field type to another.
 async fn field(writer: &str, value: Json, reader: &str) -> Result<Json> {
     let body = write_json(&one(writer), json!({ "f": value })).await;
-    resolve_json(&one(writer), &one(reader), body).await.map(|mut it| it["f"].take())
+    resolve_json(&one(writer), &one(reader), body).await.map(|mut record| record["f"].take())
 }
 
 #[tokio::test]

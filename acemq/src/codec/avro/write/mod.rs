@@ -273,7 +273,7 @@ impl<'a> Serializer for Encoder<'a> {
         } else {
             // `Card(String)` may still mean the string at its position, but never another record.
             let position =
-                position.filter(|&it| named.is_none() || union.shape(it).names().is_none());
+                position.filter(|&branch| named.is_none() || union.shape(branch).names().is_none());
             self.slot.within = Within::Variant { named, position };
         }
         value.serialize(self)

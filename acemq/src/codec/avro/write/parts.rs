@@ -84,7 +84,8 @@ impl<'a> Fields<'a> {
         if fields.get(self.written).is_some_and(|field| field.name == name) {
             return Ok(self.written);
         }
-        let by_alias = || fields.iter().position(|field| field.aliases.iter().any(|it| it == name));
+        let by_alias =
+            || fields.iter().position(|field| field.aliases.iter().any(|alias| alias == name));
         self.record.field(name).map(|(index, _)| index).or_else(by_alias).ok_or_else(|| {
             let path = self.encoder.slot.path;
             Failure::Mismatch(mismatch::not_in_schema(path, self.record, may_show.then_some(name)))

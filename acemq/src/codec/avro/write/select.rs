@@ -77,7 +77,9 @@ impl<'a> Slot<'a> {
         let mut all = 0..union.branches.len();
         let branch = match self.within {
             Within::Nothing => all.find(accepted),
-            Within::Some => all.find(|it| accepted(it) && !matches!(union.shape(*it), Shape::Null)),
+            Within::Some => {
+                all.find(|branch| accepted(branch) && !matches!(union.shape(*branch), Shape::Null))
+            }
             Within::Variant { named, position } => named.into_iter().chain(position).find(accepted),
         }?;
         Some((Some(branch), union.shape(branch)))
@@ -126,8 +128,8 @@ impl<'a> Slot<'a> {
         let union = self.union().filter(|_| !matches!(self.within, Within::Variant { .. }))?;
         let position = union.at(index as usize, self.within == Within::Some);
         // Types in different namespaces can share a name.
-        let in_place =
-            position.filter(|&it| union.shape(it).names().is_some_and(|names| names.is(variant)));
+        let in_place = position
+            .filter(|&branch| union.shape(branch).names().is_some_and(|names| names.is(variant)));
         Some((union, in_place.or_else(|| union.named(variant)), position))
     }
 
@@ -141,22 +143,23 @@ impl<'a> Slot<'a> {
     ) -> Option<()> {
         let symbol = |shape: &Shape| shape.symbols().iter().position(|symbol| symbol == variant);
         let Some((union, named, position)) = self.branches_of(index, variant) else {
-            let shape = self.select(out, |it| symbol(it).is_some() && !self.contradicts(name))?;
+            let shape =
+                self.select(out, |shape| symbol(shape).is_some() && !self.contradicts(name))?;
             put_count(out, symbol(shape)?);
             return Some(());
         };
         let own_enum =
-            union.named(name).filter(|&it| matches!(union.shape(it), Shape::Enum { .. }));
+            union.named(name).filter(|&branch| matches!(union.shape(branch), Shape::Enum { .. }));
         let by_symbol = || {
             own_enum
                 .or_else(|| union.only(|shape| symbol(shape).is_some()))
-                .filter(|&it| symbol(union.shape(it)).is_some())
+                .filter(|&branch| symbol(union.shape(branch)).is_some())
         };
         // A missing or misspelled symbol must not become null just because it is listed first.
         let is_symbol = || {
             own_enum.is_some()
                 || self
-                    .find(|shape| shape.symbols().iter().any(|it| similar(it, variant)))
+                    .find(|shape| shape.symbols().iter().any(|symbol| similar(symbol, variant)))
                     .is_some()
         };
         let null = || {
@@ -164,8 +167,10 @@ impl<'a> Slot<'a> {
                 union.null().filter(|_| self.within == Within::Nothing && named.is_none())?;
             (union.means_null(variant) || (position == Some(null) && !is_symbol())).then_some(null)
         };
-        let branch =
-            named.filter(|&it| union.shape(it).is_empty()).or_else(by_symbol).or_else(null)?;
+        let branch = named
+            .filter(|&branch| union.shape(branch).is_empty())
+            .or_else(by_symbol)
+            .or_else(null)?;
         put_count(out, branch);
         if let Some(symbol) = symbol(union.shape(branch)) {
             put_count(out, symbol);

@@ -53,7 +53,7 @@ impl Network {
     {
         let recorded = async {
             let claimed = call.await?;
-            let by_key = claimed.clone().into_iter().map(|it| (it.stored.key, it.claim));
+            let by_key = claimed.clone().into_iter().map(|saga| (saga.stored.key, saga.claim));
             self.claims.lock().unwrap().extend(by_key);
             Ok(claimed)
         };

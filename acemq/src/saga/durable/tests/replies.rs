@@ -168,8 +168,10 @@ async fn concurrent_replies_have_one_winner() {
         for reply in replies.collect::<Vec<_>>() {
             outcomes.push(reply.await.unwrap());
         }
-        let continued = outcomes.iter().filter(|it| **it == ReplyOutcome::Continued).count();
-        let duplicates = outcomes.iter().filter(|it| **it == ReplyOutcome::Duplicate).count();
+        let continued =
+            outcomes.iter().filter(|outcome| **outcome == ReplyOutcome::Continued).count();
+        let duplicates =
+            outcomes.iter().filter(|outcome| **outcome == ReplyOutcome::Duplicate).count();
         assert_eq!((continued, duplicates), (1, 7));
         until(&saga, "t-1", SagaStatus::Completed).await;
         assert_eq!(trace.count("ship"), 1);

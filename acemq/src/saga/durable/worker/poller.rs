@@ -191,7 +191,7 @@ impl<S: SagaStore> Poller<S> {
         let engine = &*self.engine;
         let saga = &*engine.saga;
         let recheck =
-            engine.unreadable.recheck(&engine.store, |it| engine.read_journal(it).is_ok());
+            engine.unreadable.recheck(&engine.store, |stored| engine.read_journal(stored).is_ok());
         if let Err(error) = recheck.await {
             tracing::warn!(saga, %error, "failed to recheck unreadable instances");
         }

@@ -49,7 +49,9 @@ impl ChannelLimit {
     /// The number of channels that a new connection may open, and until when.
     pub(super) fn current(&self) -> Option<(u16, Instant)> {
         let last = self.0.lock();
-        last.as_ref().filter(|it| Instant::now() < it.until).map(|it| (it.open, it.until))
+        last.as_ref()
+            .filter(|limit| Instant::now() < limit.until)
+            .map(|limit| (limit.open, limit.until))
     }
 }
 

@@ -102,7 +102,12 @@ impl ChannelRegistry {
 
     /// The number of registered channels that the broker has opened.
     pub(super) fn count_open(&self) -> usize {
-        self.state.lock().registered.values().filter(|it| it.id.is_open && !it.closed).count()
+        self.state
+            .lock()
+            .registered
+            .values()
+            .filter(|entry| entry.id.is_open && !entry.closed)
+            .count()
     }
 
     /// Removes a channel that has no pending frames, and leaves it open for the next user.
@@ -116,7 +121,7 @@ impl ChannelRegistry {
     /// Starts a round trip on the first channel that can make one.
     pub(crate) fn ping(&self) -> Option<oneshot::Receiver<()>> {
         let channels: Vec<_> =
-            self.state.lock().registered.values().map(|it| Arc::clone(&it.channel)).collect();
+            self.state.lock().registered.values().map(|entry| Arc::clone(&entry.channel)).collect();
         channels.into_iter().find_map(Channel::ping)
     }
 
