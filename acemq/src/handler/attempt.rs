@@ -90,11 +90,12 @@ impl<'a> Attempt<'a> {
     }
 
     /// Records a deferral: the attempt could not finish, but the message is not at fault.
-    pub(super) fn record_deferral(&self) {
+    pub(super) fn record_deferral(&self, reason: Option<&str>) {
         let cx = self.job.cx;
         cx.deferrals.record(
             &cx.queue,
             self.received.envelope.id(),
+            reason,
             self.started,
             cx.in_progress_wait,
         );
@@ -108,7 +109,7 @@ impl<'a> Attempt<'a> {
             interceptor::on_error(interceptors, context, reason);
         }
         match verdict {
-            Verdict::InProgress | Verdict::CommitUnknown => self.record_deferral(),
+            Verdict::InProgress | Verdict::CommitUnknown => self.record_deferral(None),
             _ => cx.deferrals.remove(self.received.envelope.id()),
         }
         if matches!(verdict, Verdict::Accepted) {

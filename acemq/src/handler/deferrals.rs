@@ -49,7 +49,14 @@ impl Deferred {
 impl Deferrals {
     /// Records that the attempt that began at `started` could not proceed. `wait` is the consumer's
     /// delay before each deferral.
-    pub(super) fn record(&self, queue: &str, message_id: &str, started: Instant, wait: Duration) {
+    pub(super) fn record(
+        &self,
+        queue: &str,
+        message_id: &str,
+        reason: Option<&str>,
+        started: Instant,
+        wait: Duration,
+    ) {
         *self.latest.lock() = Some(Instant::now());
         let mut messages = self.messages.lock();
         if messages.len() == CAPACITY && !messages.contains_key(message_id) {
@@ -67,7 +74,7 @@ impl Deferrals {
         drop(messages);
         if became_overdue {
             tracing::warn!(
-                %queue, message_id,
+                %queue, message_id, reason,
                 "a message has been deferred for over {OVERDUE:?}; {CAUSES}"
             );
         }

@@ -146,7 +146,7 @@ impl<T: Send, C: Decode<T>, S: Stages<T>> TypedProcessor<T, C, S> {
                 tracing::info!(run, reason, "a handler's transaction was rolled back or lost");
                 if is_contention {
                     is_contended = true;
-                    attempt.record_deferral();
+                    attempt.record_deferral(Some(&reason));
                 }
                 match run {
                     RUNS if is_contended => return Ok(Verdict::InProgress),
