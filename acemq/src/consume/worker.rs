@@ -13,6 +13,7 @@ use std::{
 
 use futures_util::{FutureExt as _, future::join_all};
 use tokio::time::Instant;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     dispatch::{SpawnWorker, Task},
@@ -271,6 +272,10 @@ impl DeliverySource for WorkerSlot<'_> {
         if !self.released.swap(true, Ordering::Relaxed) {
             self.shared.spawn(self.shared.dispatcher.release_slot());
         }
+    }
+
+    fn try_reserve_wait(&self) -> Option<TaskTrackerToken> {
+        self.shared.retry_waits.try_acquire()
     }
 
     fn settle<'a>(

@@ -12,6 +12,8 @@ use crate::{
 };
 
 pub(super) async fn forward_after_outage(job: &Job<'_>, HeldOutput(encode): HeldOutput) -> Verdict {
+    // Other outputs may not need the store, or it may fail only for this one.
+    job.source.release_slot();
     match wait_for_store(job, encode).await {
         Ok(Ok(output)) => forward(job, output).await,
         Ok(Err(error)) => error.into(),

@@ -1,5 +1,7 @@
 //! A delivery that is being handled, and its source.
 
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
 use super::{context::HandlerContext, message::Received, on_failure::OnFailure, verdict::Verdict};
 use crate::{interceptor::Settlement, util::BoxFuture};
 
@@ -8,8 +10,13 @@ pub(crate) trait DeliverySource: Sync {
     /// `false` once the broker has taken the delivery back, so that it will be redelivered.
     fn is_open(&self) -> bool;
 
-    /// Lets another handler start, because this delivery now only waits for the broker.
+    /// Lets another handler start, because this delivery now only waits for the broker or a store.
     fn release_slot(&self) {}
+
+    /// Reserves a place in the share of the prefetch that may wait, unless that share is full.
+    fn try_reserve_wait(&self) -> Option<TaskTrackerToken> {
+        None
+    }
 
     /// Records that the broker's consumer timeout ended this attempt.
     fn timed_out(&self, _received: &Received, _attempts: u32) {}

@@ -100,8 +100,8 @@ impl<F, D> Replying<F, D> {
         Verdict::Expired
     }
 
-    /// Encodes the reply. It waits out an outage of a claim-check store or schema registry, for as
-    /// long as the caller waits.
+    /// Encodes the reply. It waits out an outage of a claim-check store or schema registry, until
+    /// the request expires. Only some replies wait, because others may not need the store.
     async fn encode<R: Sync>(
         &self,
         job: &Job<'_>,
@@ -118,11 +118,14 @@ impl<F, D> Replying<F, D> {
             }
         };
         // The first call is not a wait, however long a large reply takes to upload.
-        match call().await {
-            Ok(encoded) => Ok(encoded),
-            // Boxed, so that healthy requests do not carry room for it.
-            Err(_) => Box::pin(wait_for_store(job, call)).await,
-        }
+        let outage = match call().await {
+            Ok(encoded) => return Ok(encoded),
+            Err(outage) => outage,
+        };
+        let Some(_waiting) = job.source.try_reserve_wait() else { return Ok(Err(outage)) };
+        job.source.release_slot();
+        // Boxed, so that healthy requests do not carry room for it.
+        Box::pin(wait_for_store(job, call)).await
     }
 
     /// Sends the reply, and retries until it is confirmed and routed.
@@ -191,7 +194,9 @@ where
             Err(verdict) => return verdict,
         };
         let body = match self.encode(job, &received, &payload).await {
-            Ok(Err(error)) if error.is_codec_outage() => return self.expire(job, &received),
+            Ok(Err(error)) if error.is_codec_outage() && is_abandoned(&received) => {
+                return self.expire(job, &received);
+            }
             Ok(body) => body,
             Err(verdict) => return verdict,
         };

@@ -159,6 +159,10 @@ impl TransactionalStore for Server {
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
         error.downcast_ref().is_some_and(Error::is_transient)
     }
+
+    fn is_contention(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        error.is::<std::io::Error>()
+    }
 }
 
 impl<S: IdempotencyStore> IdempotencyStore for Flaky<S> {

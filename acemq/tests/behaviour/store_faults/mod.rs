@@ -1,16 +1,19 @@
 //! A store that fails some of its calls, with any kind of error, only delays the user's work.
 
 mod flaky;
+mod large_outputs;
 mod services;
 
 use std::time::Duration;
 
-use acemq::{ErrorKind, HealthStatus, testing::MemoryBroker};
+use acemq::{
+    ErrorKind, HandlerError, HealthStatus, Message, consume::Router, testing::MemoryBroker,
+};
 use proptest::prelude::*;
 use tokio::time::sleep;
 
 use self::{
-    flaky::{Effects, Fault, Server},
+    flaky::{Effects, Fault, Server, Tx},
     services::{Service, Setup},
 };
 
@@ -91,4 +94,18 @@ fn health_is_degraded_while_work_waits_for_store() {
             assert_eq!(health, HealthStatus::Degraded, "{service:?} with {kind:?}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn warning_of_deferred_message_has_its_error() {
+    async fn book(_: Message<u32>, _: &mut Tx) -> Result<(), HandlerError> {
+        Err(std::io::Error::other("no grant on the outbox").into())
+    }
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let orders = mq.subscribe("orders", Router::new().on("orders", book));
+    let _orders = orders.in_transaction(Server::default()).await.unwrap();
+    mq.send_to_queue("orders", &1).await.unwrap();
+    sleep(Duration::from_secs(45)).await;
+    assert_eq!(log.lines_with(&["WARN", "deferred", "no grant on the outbox"]).len(), 1);
 }
