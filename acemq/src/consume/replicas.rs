@@ -2,6 +2,9 @@
 //!
 //! A delivery count does not say whether moves or a store outage have raised it. But a replica that
 //! waits for its store stops counting, so an outage elsewhere shows as a replica that has left.
+//! Replicas leave in a deploy too. Then the others keep working, which shows as a shrinking backlog.
+
+use std::collections::HashMap;
 
 /// The replicas of a partitioned consumer, as one of them sees them.
 #[derive(Debug, Default)]
@@ -9,8 +12,10 @@ pub(super) struct Replicas {
     others: usize,
     /// Whether this replica has handled a message since the previous count, and waits for no store.
     is_working: bool,
-    /// Whether a replica may have left since this one last worked.
+    /// Whether a replica may have left since any was last seen to work.
     suspects_outage: bool,
+    /// The ready messages of each partition, as last seen after that departure.
+    backlogs: HashMap<usize, u64>,
 }
 
 impl Replicas {
@@ -20,6 +25,19 @@ impl Replicas {
         self.suspects_outage = !is_working && (self.suspects_outage || may_have_left);
         self.others = others.unwrap_or(0);
         self.is_working = is_working;
+        if may_have_left {
+            self.backlogs.clear();
+        }
+    }
+
+    pub(super) fn suspects_outage(&self) -> bool {
+        self.suspects_outage
+    }
+
+    pub(super) fn record_backlog(&mut self, partition: usize, messages: u64) {
+        if self.backlogs.insert(partition, messages).is_some_and(|before| messages < before) {
+            self.suspects_outage = false;
+        }
     }
 
     /// Includes this replica.
@@ -50,6 +68,20 @@ impl Replicas {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn backlog_that_shrinks_after_last_departure_allows_handovers() {
+        let mut replicas = Replicas::default();
+        let mut limit_after = |others, backlog| {
+            replicas.update(Some(others), false);
+            replicas.record_backlog(0, backlog);
+            replicas.handover_limit()
+        };
+        assert_eq!(limit_after(3, 50), 8);
+        assert_eq!(limit_after(2, 40), 1);
+        assert_eq!(limit_after(2, 45), 1);
+        assert_eq!(limit_after(2, 44), 6);
+    }
 
     #[test]
     fn departure_limits_handovers_until_this_replica_works() {

@@ -206,12 +206,61 @@ async fn move_does_not_wait_for_unresponsive_dead_letter_queue() {
 }
 
 mod soak {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use acemq::{Error, Json, codec::Decode};
+    use bytes::Bytes;
+
     use super::*;
+
+    /// Its store fails most calls for one key, so that a partition is always waiting, but never for long.
+    #[derive(Clone, Default)]
+    struct Overloaded(Arc<AtomicU32>);
+
+    impl Decode<Changed> for Overloaded {
+        fn accepts(&self, _: Option<&str>) -> bool {
+            true
+        }
+
+        async fn decode(&self, body: Bytes, content_type: Option<&str>) -> acemq::Result<Changed> {
+            let event: Changed = Json.decode(body, content_type).await?;
+            if event.0 == 'a' && self.0.fetch_add(1, Ordering::Relaxed) % 6 < 5 {
+                return Err(Error::new(ErrorKind::Store, "no connection is free"));
+            }
+            Ok(event)
+        }
+    }
+
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn replica_with_overloaded_store_gives_way() {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        let mq = acemq::connect(host.url()).await.unwrap();
+        let router =
+            Router::with_codec(Log::default(), Overloaded::default()).on(Changed::TYPE, record);
+        let _overloaded = mq.subscribe("billing", router).partitions(8).await.unwrap();
+        for number in 0..5 {
+            let sends = KEYS.chars().map(|key| send_to(&mq, "billing", Changed(key, number)));
+            futures_util::future::join_all(sends).await;
+        }
+        until_it_has(&mq, &start(&host.url()).await, 4).await;
+    }
 
     // promise: OR-11
     #[tokio::test]
     #[ignore = "soak; needs RabbitMQ"]
     async fn cut_off_replica_hands_back_partitions_that_moved_twice() {
+        third_replica_is_cut_off(25, false).await;
+    }
+
+    // promise: OR-11
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn cut_off_replica_hands_back_partitions_after_another_has_left() {
+        third_replica_is_cut_off(40, true).await;
+    }
+
+    async fn third_replica_is_cut_off(each: u32, first_leaves: bool) {
         let host = VirtualHost::create(BrokerVersion::V4).await;
         let mq = acemq::connect(host.url()).await.unwrap();
         let handled = Log::default();
@@ -223,16 +272,18 @@ mod soak {
             let router = Router::with_state(Arc::clone(&handled)).on(Changed::TYPE, job);
             mq.subscribe("billing", router).partitions(8).await.unwrap()
         };
-        let _healthy = [healthy().await, healthy().await];
+        let [first, _second] = [healthy().await, healthy().await];
         let cut_off =
             replica(&mq, "billing", &Remote::down(), &handled).partitions(8).await.unwrap();
-        let each = 25;
         for number in 0..each {
             let sends = KEYS.chars().map(|key| send_to(&mq, "billing", Changed(key, number)));
             futures_util::future::join_all(sends).await;
         }
         let has_moved = async || cut_off.counters().in_flight > 0;
         eventually("a partition reaches the third replica", SOON, has_moved).await;
+        if first_leaves {
+            first.close().await.unwrap();
+        }
         let is_done = async || handled.lock().unwrap().len() >= KEYS.len() * each as usize;
         eventually("the healthy replicas have handled all", 2 * SOON, is_done).await;
         assert_in_order(&handled, KEYS.chars(), each);
