@@ -12,7 +12,6 @@ use crate::{
     connection::{Client, Inner},
     runtime::{Backoff, Consuming},
     telemetry::{BacklogGauges, SAMPLE_INTERVAL},
-    transport::{Link, QueueType},
 };
 
 /// The longest delay after failed samples, each of which the broker may log.
@@ -53,8 +52,6 @@ fn consumed_queues(client: &Client) -> HashMap<Arc<str>, Consuming> {
 struct Sampler {
     /// Set while samples fail.
     retry: Option<Retry>,
-    /// Asked at most once, because the broker logs the question.
-    is_quorum: Option<bool>,
 }
 
 struct Retry {
@@ -74,7 +71,7 @@ impl Sampler {
         let link = client.0.consuming.current()?;
         let may_ask = match consuming {
             Consuming::Recovering => false,
-            Consuming::Suspended => !self.may_renew_expiry(client, &*link, queue).await,
+            Consuming::Suspended => !is_known_to_expire(client, queue),
             Consuming::Subscribed => true,
         };
         if !may_ask {
@@ -95,18 +92,6 @@ impl Sampler {
         is_known.then_some(counts.messages)
     }
 
-    /// A passive declare counts as a use of a classic queue.
-    async fn may_renew_expiry(&mut self, client: &Client, link: &dyn Link, queue: &str) -> bool {
-        if let Some(declared) = client.recorded_topology().declared(queue) {
-            return declared.arguments.contains_key("x-expires");
-        }
-        if self.is_quorum.is_none() && !link.is_at_channel_limit() {
-            self.is_quorum =
-                Some(matches!(link.queue_type(queue).await, Ok(Some(QueueType::Quorum))));
-        }
-        self.is_quorum != Some(true)
-    }
-
     fn back_off(&mut self, consuming: Consuming) {
         let mut backoff = match self.retry.take() {
             Some(retry) => retry.backoff,
@@ -114,4 +99,11 @@ impl Sampler {
         };
         self.retry = Some(Retry { at: Instant::now() + backoff.next_delay(), backoff, consuming });
     }
+}
+
+/// A passive declare counts as a use of a classic queue. AMQP does not reveal an expiry that
+/// another client or a policy has set.
+fn is_known_to_expire(client: &Client, queue: &str) -> bool {
+    let declared = client.recorded_topology().declared(queue);
+    declared.is_some_and(|declared| declared.arguments.contains_key("x-expires"))
 }

@@ -3,7 +3,7 @@
 use std::{future::pending, time::Duration};
 
 use acemq::{
-    Client, HandlerError, HealthStatus, Message, Queue, Subscribe, consume::Router,
+    Client, ConsumerState, HandlerError, HealthStatus, Message, Queue, Subscribe, consume::Router,
     testing::MemoryBroker,
 };
 use futures_util::FutureExt as _;
@@ -127,6 +127,26 @@ async fn sample_beside_health_checks_at_channel_limit_keeps_the_connection() {
     assert!(events.next().now_or_never().is_none());
 }
 
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn paused_consumer_of_undeclared_queue_needs_no_spare_channel() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let owner = acemq::connect(host.url()).await.unwrap();
+    owner.declare_queue(&Queue::new("orders")).await.unwrap();
+    let user = host.node().add_user().await;
+    host.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
+    let metrics = Scraper::of_this_thread();
+    let mq =
+        acemq::connect(host.url().replace("guest:guest", &format!("{user}:secret"))).await.unwrap();
+    let consumer = mq.consumer("orders").declare(false).start(hang).await.unwrap();
+    host.node().ctl(&["set_user_limits", &user, r#"{"max-channels": 2}"#]).await;
+    let mut events = mq.events();
+    consumer.pause().await.unwrap();
+    send(&owner, "orders", 3).await;
+    until_backlog(&metrics, "orders", Some(3)).await;
+    assert!(events.next().now_or_never().is_none());
+}
+
 mod soak {
     use super::*;
 
@@ -180,6 +200,25 @@ mod soak {
             assert_eq!(consumer.counters().losses, 0);
             consumer.close().await.unwrap();
         }
+    }
+
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn revoked_permissions_only_delay_running_consumer() {
+        let broker = own_broker().await;
+        let metrics = Scraper::of_this_thread();
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        let consumer = subscribe(&mq, "orders").await.unwrap();
+        broker.ctl(&["set_permissions", "guest", "^$", "^amq.default$", "^$"]).await;
+        send(&mq, "orders", 23).await;
+        if testkit::is_rabbitmq_4_3(&broker.url()).await {
+            let is_down = async || mq.health().await.status == HealthStatus::Down;
+            eventually("the refusal is visible", SOON, is_down).await;
+            until_backlog(&metrics, "orders", None).await;
+            broker.ctl(&["set_permissions", "guest", ".*", ".*", ".*"]).await;
+        }
+        until_backlog(&metrics, "orders", Some(3)).await;
+        assert_eq!(consumer.state(), ConsumerState::Receiving);
     }
 
     /// RabbitMQ 4.2.5 needs no permission for a sample, but refuses one of a missing queue.
