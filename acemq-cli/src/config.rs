@@ -58,8 +58,6 @@ impl Config {
             }),
             (None, Some(path)) => match text_file::read(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-                // A system account's home can be `/dev/null`.
-                Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(Self::default()),
                 text => Self::parse(&path, text),
             },
             (None, None) => Ok(Self::default()),
@@ -81,10 +79,36 @@ impl Config {
 
 /// The user's default config file.
 fn own_file() -> Option<PathBuf> {
-    let base = match env::var_os("XDG_CONFIG_HOME") {
-        Some(folder) if !folder.is_empty() => PathBuf::from(folder),
-        // An account without a home must not lead to the current directory.
-        _ => env::home_dir().filter(|home| !home.as_os_str().is_empty())?.join(".config"),
-    };
-    Some(base.join("acemq").join("config.toml"))
+    let folder = |name| env::var_os(name).filter(|folder| !folder.is_empty()).map(PathBuf::from);
+    match folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(".config"))) {
+        Some(folder) => Some(file_in(&folder)),
+        None => account_file(&env::home_dir()?),
+    }
+}
+
+/// A service's account may have no home, or one that it cannot enter.
+fn account_file(home: &Path) -> Option<PathBuf> {
+    Some(file_in(&home.join(".config"))).filter(|file| file.is_absolute() && file.is_file())
+}
+
+fn file_in(folder: &Path) -> PathBuf {
+    folder.join("acemq").join("config.toml")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn account_with_unusable_home_has_no_config_file() {
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join(".config/acemq/config.toml");
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(&file, "").unwrap();
+        // Not even root can enter a file.
+        assert_eq!(account_file(&file), None);
+        assert_eq!(account_file(home.path()), Some(file));
+    }
 }
