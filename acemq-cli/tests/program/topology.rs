@@ -196,6 +196,9 @@ async fn binding_without_its_queue_is_skipped_only_in_an_export() {
         assert_ne!(handwritten.code, Some(0), "{handwritten:?}");
         assert!(handwritten.stderr.contains(exclusive), "{handwritten:?}");
 
+        definitions["rabbit_version"] = "4.2.5".into();
+        assert_eq!(apply(&definitions).code, handwritten.code);
+
         definitions["rabbit_version"] = "4.3.6".into();
         let exported = apply(&definitions).done();
         assert_eq!(exported.stderr.matches(exclusive).count(), 1, "{exported:?}");
