@@ -24,7 +24,7 @@ const DOWNTIME_MILLIS: Range<u64> = 0..500;
 const BATCH_WAIT: Duration = Duration::from_secs(2);
 const FRESH_CLAIM: Duration = Duration::from_millis(3);
 
-/// How far a run may overrun to cover all its faults.
+/// How long a run that is past its length waits for the next of its untried faults.
 const OVERTIME: Duration = Duration::from_secs(60);
 /// The maximum number of workers killed at once.
 const MAX_KILLS: usize = 2;
@@ -119,7 +119,7 @@ async fn kill(
     fleet: &mut Fleet<'_>,
     run_log: &RunLog,
     random: &mut fastrand::Rng,
-    deadlines: Deadlines,
+    mut deadlines: Deadlines,
 ) -> Result<Vec<String>> {
     let victims = scenario.victims();
     let mut next_progress = Instant::now() + PROGRESS;
@@ -131,7 +131,13 @@ async fn kill(
         Switch::Rejections.set(true, run_log)?;
     }
     let mut untried = untried_in(fleet)?;
+    let mut committed = 0;
     while deadlines.continues(untried.is_empty()) {
+        // Kills that outpace the takeovers stop all work, and leave no publish to reject. These
+        // writers wait for the consumers, so a commit shows that work gets through.
+        if is_ordered && Instant::now() > deadlines.earliest {
+            committed = fleet.wait_for_commit(committed).await?;
+        }
         sleep(mean_pause.mul_f64(0.5 + random.f64())).await;
         fleet.reap()?;
         if is_ordered
@@ -144,7 +150,11 @@ async fn kill(
             fleet.kill_one(victims).await?;
         }
         if !untried.is_empty() {
-            untried = untried_in(fleet)?;
+            let left = untried_in(fleet)?;
+            if left != untried {
+                deadlines.latest = deadlines.latest.max(Instant::now() + OVERTIME);
+            }
+            untried = left;
         }
         if Instant::now() > next_progress {
             next_progress += PROGRESS;

@@ -41,6 +41,7 @@ use crate::{
     run::conclude,
     run_log::RunLog,
     shop::{Effect, Shop, order_kind::OrderKind, routes},
+    switch::Switch,
     tables,
 };
 
@@ -136,6 +137,7 @@ async fn run_on(
         rate: Some(settings.rate),
         faketime: Some(faketime),
     };
+    Switch::NoOrders.set(true, run_log)?;
     let mut fleet = Fleet::new(common, run_log, random.fork());
     for role in Role::CORE.into_iter().chain(Role::SHOP) {
         fleet.start_replicas(role, &[])?;
@@ -145,10 +147,10 @@ async fn run_on(
     observer.close().await?;
     fleet.start_replicas(Role::Proxy, &[])?;
     eprintln!("warming up and deploying");
-    settle::warm_up(&mut fleet, &shop).await?;
+    settle::warm_up(&mut fleet, &shop, run_log).await?;
     let deploys = match settings.without.contains(&Fault::WorkerDeploy) {
         true => None,
-        false => Some(deploy::before_faults(&mut fleet, &*tables, &shop).await?),
+        false => Some(deploy::before_faults(&mut fleet, &*tables, &shop, run_log).await?),
     };
     let plan = |target| Plan::new(target, settings, random.fork());
     let [for_workers, for_broker, for_database] =

@@ -17,15 +17,13 @@ use tokio::{
 
 use crate::{
     entities::OrderedRelay,
+    ledger::Event,
     role::{CrashPoint, Role},
     run_log::RunLog,
 };
 
 /// The timeout of a worker's graceful shutdown.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(40);
-/// How long a worker with a crash point is spared from random kills, so that it can reach the
-/// point.
-const CRASH_POINT_GRACE: Duration = Duration::from_secs(2);
 /// A worker aborts on a random visit to its crash point, up to this one.
 const MAX_VISITS: u32 = 8;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -87,7 +85,6 @@ struct Worker {
     slot: usize,
     process: String,
     point: Option<CrashPoint>,
-    started: Instant,
     paused_until: Option<Instant>,
     child: Child,
     /// Closing it asks the worker to shut down.
@@ -186,17 +183,7 @@ impl<'a> Fleet<'a> {
         let plan = point.map(|point| format!(", to die at {}", point.name())).unwrap_or_default();
         self.run_log.record(format_args!("start {process}{plan}"))?;
         let input = child.stdin.take();
-        let started = Instant::now();
-        self.workers.push(Worker {
-            role,
-            slot,
-            process,
-            point,
-            started,
-            paused_until: None,
-            child,
-            input,
-        });
+        self.workers.push(Worker { role, slot, process, point, paused_until: None, child, input });
         Ok(())
     }
 
@@ -208,14 +195,12 @@ impl<'a> Fleet<'a> {
         points.iter().copied().cycle().nth(turn / 2).filter(|_| turn.is_multiple_of(2))
     }
 
-    /// Kills a random victim and starts its replacement.
+    /// Kills a random victim and starts its replacement. One with a crash point is left to reach it.
     pub(crate) async fn kill_one(&mut self, victims: &[Role]) -> Result<()> {
         let candidates: Vec<usize> = (0..self.workers.len())
             .filter(|index| {
                 let worker = &self.workers[*index];
-                let has_time =
-                    worker.point.is_some() && worker.started.elapsed() < CRASH_POINT_GRACE;
-                victims.contains(&worker.role) && !has_time
+                victims.contains(&worker.role) && worker.point.is_none()
             })
             .collect();
         let Some(index) = self.random.choice(candidates) else { return Ok(()) };
@@ -327,6 +312,16 @@ impl<'a> Fleet<'a> {
             sleep(POLL_INTERVAL).await;
             self.reap()?;
         }
+    }
+
+    /// Waits until the writers have committed more than `count` transactions, and returns how many.
+    pub(crate) async fn wait_for_commit(&mut self, count: usize) -> Result<usize> {
+        let run_log = self.run_log;
+        let more = async || {
+            let committed = run_log.lines(Event::Committed)?.len();
+            Ok((committed > count).then_some(committed))
+        };
+        self.wait_for("a commit", more).await
     }
 
     fn record_exit(&mut self, worker: Worker, status: ExitStatus, killed: bool) -> Result<()> {

@@ -164,9 +164,7 @@ async fn run_on(
     // The timeout applies to each step, so that a long phase fails only if it stalls.
     let mut committed = 0;
     while committed < settings.calm {
-        let more =
-            async || Ok(Some(run_log.lines(Event::Committed)?.len()).filter(|n| *n > committed));
-        committed = fleet.wait_for("a commit", more).await?;
+        committed = fleet.wait_for_commit(committed).await?;
     }
     let faults = Faults {
         scenario,

@@ -11,6 +11,8 @@ use crate::run_log::RunLog;
 pub(crate) enum Switch {
     /// The broker rejects some of the relays' publishes.
     Rejections,
+    /// The writers place no orders, which would pile up on a slow machine while the driver waits.
+    NoOrders,
     /// Handlers fail for the busiest entity.
     FailingKey,
     /// Handlers fail for every message.

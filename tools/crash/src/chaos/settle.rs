@@ -15,6 +15,7 @@ use crate::{
     run_log::RunLog,
     settle::{undecided, unfinished},
     shop::{Shop, routes},
+    switch::Switch,
     tables::{Table, Tables},
 };
 
@@ -42,12 +43,15 @@ pub(super) async fn subscriptions(
     Ok(())
 }
 
-/// Waits until an order has completed each route, so that faults hit a busy system.
-pub(super) async fn warm_up(fleet: &mut Fleet<'_>, shop: &Shop) -> Result<()> {
+/// Lets orders in, and waits until one has completed each route, so that faults hit a busy system.
+pub(super) async fn warm_up(fleet: &mut Fleet<'_>, shop: &Shop, run_log: &RunLog) -> Result<()> {
     const IS_WARM: &str = "SELECT count(DISTINCT effect) = 4 FROM journal \
-        WHERE effect IN ('posted', 'captured', 'shipped', 'reminded')";
+        WHERE effect IN ('posted', 'captured', 'shipped', 'reminded') AND position > $1";
+    const LAST: &str = "SELECT coalesce(max(position), 0) FROM journal";
+    let last: i64 = sqlx::query_scalar(LAST).fetch_one(&shop.pool).await?;
+    Switch::NoOrders.set(false, run_log)?;
     let end = Instant::now() + STALL_TIMEOUT;
-    while !sqlx::query_scalar::<_, bool>(IS_WARM).fetch_one(&shop.pool).await? {
+    while !sqlx::query_scalar::<_, bool>(IS_WARM).bind(last).fetch_one(&shop.pool).await? {
         ensure!(Instant::now() < end, "no order gets through, even without faults");
         supervise(fleet, POLL_INTERVAL).await?;
     }

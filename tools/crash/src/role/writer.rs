@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::{CrashPoint, Role, Worker, relay};
 use crate::{
     ledger::{Event, Moment},
+    switch::Switch,
     workload::{Intent, Transaction, Workload},
 };
 
@@ -27,7 +28,9 @@ pub(super) async fn run(mut worker: Worker) -> Result<()> {
     let batch = if worker.default_relay { relay::DEFAULT_BATCH } else { relay::BATCH };
     let mut workload = Workload::new(&worker.process, batch, worker.random.fork());
     while !worker.stop.is_cancelled() {
-        if !worker.is_ordered {
+        if Switch::NoOrders.is_on(&worker.folder) {
+            sleep(RETRY_DELAY).await;
+        } else if !worker.is_ordered {
             let transaction = workload.plain();
             place(&worker, &mq, &transaction).await;
             let count = transaction.orders(transaction.intent).len();
