@@ -71,7 +71,7 @@ impl Sampler {
         let link = client.0.consuming.current()?;
         let may_ask = match consuming {
             Consuming::Recovering => false,
-            Consuming::Suspended => !is_known_to_expire(client, queue),
+            Consuming::Suspended => !may_expire(client, queue),
             Consuming::Subscribed => true,
         };
         if !may_ask {
@@ -101,9 +101,9 @@ impl Sampler {
     }
 }
 
-/// A passive declare counts as a use of a classic queue. AMQP does not reveal an expiry that
-/// another client or a policy has set.
-fn is_known_to_expire(client: &Client, queue: &str) -> bool {
+/// A passive declare counts as a use of a classic queue. AMQP does not reveal a queue's expiry,
+/// and asking for its type needs a channel, which can cost the connection at a limit.
+fn may_expire(client: &Client, queue: &str) -> bool {
     let declared = client.recorded_topology().declared(queue);
-    declared.is_some_and(|declared| declared.arguments.contains_key("x-expires"))
+    declared.is_none_or(|declared| declared.arguments.contains_key("x-expires"))
 }

@@ -99,9 +99,11 @@ async fn standby_and_paused_consumers_report_the_backlog() {
         consumer.pause().await.unwrap();
         send(&mq, consumer.queue(), 3).await;
     }
-    for queue in ["standby", "plain", "ordered", "undeclared"] {
+    for queue in ["standby", "plain", "ordered"] {
         until_backlog(&metrics, queue, Some(3)).await;
     }
+    // It may have an expiry, which a sample would renew.
+    until_backlog(&metrics, "undeclared", None).await;
 }
 
 #[tokio::test]
@@ -139,11 +141,12 @@ async fn paused_consumer_of_undeclared_queue_needs_no_spare_channel() {
     let mq =
         acemq::connect(host.url().replace("guest:guest", &format!("{user}:secret"))).await.unwrap();
     let consumer = mq.consumer("orders").declare(false).start(hang).await.unwrap();
-    host.node().ctl(&["set_user_limits", &user, r#"{"max-channels": 2}"#]).await;
+    let _running = subscribe(&mq, "invoices").await.unwrap();
+    host.node().ctl(&["set_user_limits", &user, r#"{"max-channels": 3}"#]).await;
     let mut events = mq.events();
     consumer.pause().await.unwrap();
-    send(&owner, "orders", 3).await;
-    until_backlog(&metrics, "orders", Some(3)).await;
+    send(&owner, "invoices", 23).await;
+    until_backlog(&metrics, "invoices", Some(3)).await;
     assert!(events.next().now_or_never().is_none());
 }
 
