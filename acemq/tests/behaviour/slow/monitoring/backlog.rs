@@ -215,6 +215,8 @@ mod soak {
         broker.ctl(&["set_permissions", "guest", "^$", "^amq.default$", "^$"]).await;
         send(&mq, "orders", 23).await;
         if testkit::is_rabbitmq_4_3(&broker.url()).await {
+            // Health checks would keep the channel busy, and with it the broker's cached permission.
+            eventually("a sample is refused", SOON, async || consumer.counters().losses > 0).await;
             let is_down = async || mq.health().await.status == HealthStatus::Down;
             eventually("the refusal is visible", SOON, is_down).await;
             until_backlog(&metrics, "orders", None).await;
