@@ -74,9 +74,12 @@ impl Ledger {
         self.store.load(&self.stream, READER).await.unwrap()
     }
 
+    /// Stops the readers first. RabbitMQ drops a connection that subscribes during the deletion.
     async fn end(self) {
-        self.mq.delete_queue(&self.stream).await.unwrap();
         self.mq.close().await.unwrap();
+        let operator = acemq::connect(self.url).await.unwrap();
+        operator.delete_queue(&self.stream).await.unwrap();
+        operator.close().await.unwrap();
     }
 }
 

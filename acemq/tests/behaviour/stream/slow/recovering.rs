@@ -19,6 +19,13 @@ use crate::{
     support::Broker,
 };
 
+/// Uses its own client, because RabbitMQ drops a connection that subscribes during the deletion.
+async fn delete_under_readers(broker: &Broker, log: &Log) {
+    let operator = broker.client().await;
+    operator.delete_queue(&log.stream).await.unwrap();
+    operator.close().await.unwrap();
+}
+
 async fn receiving(consumer: &StreamConsumer) {
     let mut states = consumer.states();
     let receiving = states.wait_for(|state| *state == ConsumerState::Receiving);
@@ -137,7 +144,7 @@ on_every_rabbitmq! {
         let (waits, mut unseen) = recorder();
         let waiting = log.reader().start(waits).await.unwrap();
         assert_eq!(take(&mut seen, 2).await, same(3..5));
-        log.mq.delete_queue(&log.stream).await.unwrap();
+        delete_under_readers(&broker, &log).await;
         for consumer in [&consumer, &waiting] {
             let mut states = consumer.states();
             let lost = states
@@ -166,7 +173,7 @@ on_every_rabbitmq! {
             checkpoints.load(&log.stream, "billing").await.unwrap() == Some(5)
         })
         .await;
-        log.mq.delete_queue(&log.stream).await.unwrap();
+        delete_under_readers(&broker, &log).await;
         eventually("it stops", SOON, async || consumer.stopped_by().is_some()).await;
         let stop = consumer.stopped_by().unwrap();
         assert!(matches!(stop, StreamStop::MadeAnew { last_handled: Some(4), .. }), "{stop:?}");
@@ -230,7 +237,7 @@ on_every_rabbitmq! {
         let reader = log.reader().from(StreamOffset::First).reader("billing");
         let consumer = reader.checkpoint(checkpoints.clone()).start(handler).await.unwrap();
         eventually("it is in hand", SOON, async || consumer.counters().in_flight == 1).await;
-        log.mq.delete_queue(&log.stream).await.unwrap();
+        delete_under_readers(&broker, &log).await;
         eventually("it stops", SOON, async || consumer.stopped_by().is_some()).await;
         let stop = consumer.stopped_by().unwrap();
         assert!(matches!(stop, StreamStop::MadeAnew { last_handled: None, .. }), "{stop:?}");
