@@ -1,7 +1,7 @@
 //! The lease protocols and the settlement of a delivery as state machines for [`stateright`].
 //!
-//! Each property is named after its promise in `docs/contributing/promises.md`. Each model has known-bad
-//! variants, its `Flaw`s, that the properties must catch. `docs/contributing/model.md` says what is abstracted.
+//! Each property is named after its promise in `tools/promises.md`. Each model has known-bad
+//! variants, its `Flaw`s, that the properties must catch. `tools/model/README.md` says what is abstracted.
 
 pub mod batch;
 pub mod idempotency;

@@ -27,11 +27,8 @@ trait Checked:
         checker.assert_properties();
         let counts = format!("| {} | {} |", checker.unique_state_count(), checker.state_count());
         println!("{self:?}: states and transitions {counts}");
-        let page = include_str!("../../../docs/contributing/model.md");
-        assert!(
-            page.contains(&counts),
-            "docs/contributing/model.md is to say {counts} of {self:?}"
-        );
+        let page = include_str!("../README.md");
+        assert!(page.contains(&counts), "tools/model/README.md is to say {counts} of {self:?}");
     }
 
     /// Each flaw violates its property, and every promise has such a flaw.

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 
 use crate::command::output;
 
-const PAGE: &str = "docs/contributing/promises.md";
+const PAGE: &str = "tools/promises.md";
 
 /// Every promise of these groups needs a mutant.
 const GROUPS: [&str; 4] = ["ID-", "OB-", "RT-", "BX-"];

@@ -41,7 +41,7 @@ impl Repository {
         repository.write(".gitignore", "/target\n");
         repository.write("src/lib.rs", LIBRARY);
         repository.write("tests/mutants.rs", &(test("right", 4) + &test("wrong", 5)));
-        repository.write("docs/contributing/promises.md", "| OB-1 | It doubles. |\n");
+        repository.write("tools/promises.md", "| OB-1 | It doubles. |\n");
         repository.write("scripts/check-promises", include_str!("../../../scripts/check-promises"));
         let git = Command::new("git").arg("init").current_dir(&repository.0).output().unwrap();
         assert!(git.status.success());
@@ -119,8 +119,7 @@ fn check_reports_every_mutant_list_fault() {
         ["garbled", "n * 2", "n *", "right"],
         ["untested", "n * 2", "n", "other"],
     ]);
-    repository
-        .write("docs/contributing/promises.md", "| OB-2 | Now. |\n| TE-3 | Needs no mutant. |\n");
+    repository.write("tools/promises.md", "| OB-2 | Now. |\n| TE-3 | Needs no mutant. |\n");
     let said = repository.run(&["--check"]).unwrap_err();
     let faults = [
         "gone: src/lib.rs: `n + n` matches 0 times",
