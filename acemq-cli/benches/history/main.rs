@@ -1,6 +1,6 @@
 //! Counts the pages that sagas and the CLI read in old PostgreSQL tables.
 //!
-//! docs/benchmarks/history.md has the command and the method.
+//! README.md has the command and the method.
 
 mod from_start;
 mod sagas;

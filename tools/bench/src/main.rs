@@ -1,6 +1,6 @@
 //! Compares acemq with the raw client, pair by pair in one run.
 //!
-//! `docs/benchmarks/README.md` explains how to run it and read the results.
+//! `tools/bench/README.md` explains how to run it, and `docs/benchmarks/README.md` the results.
 
 mod bench;
 mod countdown;
