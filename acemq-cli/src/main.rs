@@ -1,7 +1,7 @@
 //! The acemq CLI: publishing, consuming, and inspecting and repairing queues and stores.
 //!
 //! `main` parses the arguments and turns a command's result into an exit code. Each command is a
-//! module in [`commands`]. CONTRIBUTING.md describes how to add one.
+//! module in [`commands`], which describes how to add one.
 
 mod avro;
 mod commands;

@@ -74,7 +74,8 @@
 //!   [`ordered`](Subscribe::ordered). Events from an outbox also need a relay with
 //!   [`PerOrderingKey`](outbox::RelayOrder::PerOrderingKey).
 //! - A [durable saga](Saga::durable) resumes after a crash, in any replica that runs its worker.
-//! - Waits are bounded. Cancelling a future does not lose messages.
+//! - Waits are bounded, except that a saga's `run` waits for as long as a step's transaction cannot
+//!   use one of acemq's tables. Cancelling a future does not lose messages.
 //! - A background task stops when its handle, such as a [`Consumer`] or an [`OutboxRelay`], is
 //!   dropped.
 //!

@@ -1,8 +1,26 @@
 //! The commands, a file or folder each.
 //!
-//! A command is a struct of its arguments, whose doc comment is its help and which has
-//! `async fn run(self, context: &Context) -> Result`. It is added by its `mod` line and its line in
-//! `commands!`, in the order of the help.
+//! To add a command:
+//!
+//! 1. Write a `clap::Args` struct with `after_help` examples and
+//!    `async fn run(self, context: &Context) -> Result`. Its doc comment is its help.
+//! 2. Flatten the shared arguments that it needs: `BrokerArguments`, `ManagementArguments`,
+//!    `DatabaseArguments` or `TableArguments`. Comment flattened structs with `//`, because clap
+//!    turns doc comments into help text.
+//! 3. Add its `mod` line, and its line in `commands!`, which is in the order of the help. A test
+//!    snapshots its help and parses its examples.
+//!
+//! Every command follows these rules:
+//!
+//! - Print only through `context.output`, which escapes untrusted text. Use `object` if `is_json()`,
+//!   and otherwise `table`, `line` or `MessageView`. `note` and `warn` go to standard error.
+//! - Convert `acemq::Error` with `?`. Use `Failure::usage(…).help(…)` for mistakes that the user can
+//!   fix.
+//! - Writing to a closed pipe exits with 0. If work or a verdict follows, use `ignore_broken_pipe`.
+//! - Parse durations with `duration::parse`, which bounds them.
+//! - The first Ctrl-C drops the command's future. To shut down gracefully instead, await
+//!   `context.interrupt.requested()`.
+//! - Report how much was changed, and require `--yes` for irreversible changes.
 
 mod certs;
 mod completions;

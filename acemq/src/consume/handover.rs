@@ -2,8 +2,9 @@
 //!
 //! A hand-over requeues the prefetch, which counts against the queue's delivery limit. A policy can
 //! set that limit, and AMQP does not reveal policies. A consumer therefore keeps the queue while it
-//! holds a redelivered message. Even if every replica is cut off, each message is requeued only once,
-//! or twice in a balanced partition.
+//! holds a redelivered message. A balanced partition does hand such a message over, as long as moves
+//! between replicas explain its delivery count: see `Replicas::handover_limit`. Even if every replica
+//! is cut off, each message is requeued only once, or twice in a balanced partition.
 
 use std::{future::pending, sync::Arc};
 
@@ -19,8 +20,8 @@ use crate::{
 };
 
 impl Shared {
-    /// Suspends an ordered consumer once it holds no redelivered message, unless the queue was
-    /// declared with a delivery limit.
+    /// Suspends an ordered consumer once none of its redelivered messages prevents that, unless the
+    /// queue was declared with a delivery limit.
     pub(super) async fn hand_over(&self, received: &Arc<Received>, settler: &dyn Settler) {
         let Self { cx, settings, control, may_hand_over, redeliveries, .. } = self;
         let check = async || match settings.declares && settings.is_ordered() {

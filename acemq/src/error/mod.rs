@@ -39,9 +39,9 @@ pub enum ErrorKind {
     Closed,
     /// A setting, name or URL is invalid. Not transient.
     Config,
-    /// A queue or exchange exists with different arguments (see [`Error::conflict`]), or an outbox
-    /// has the id for another message. Not transient. It is also the kind for a saga instance whose
-    /// steps only another release has, and then it is transient.
+    /// A queue or exchange exists with different arguments (see [`Error::conflict`]), a request with
+    /// the same id is pending, or an outbox has the id for another message. Not transient. It is also
+    /// the kind for a saga instance whose steps only another release has, and then it is transient.
     Conflict,
     /// A connection could not be established. Transient.
     Connect,
@@ -54,8 +54,8 @@ pub enum ErrorKind {
     Incomplete,
     /// An interceptor refused the message. Not transient.
     Interceptor,
-    /// Graceful shutdown was cut short by a second signal, or the application's server failed. See
-    /// [`Client::run_until_signal`](crate::Client::run_until_signal). Not transient.
+    /// Graceful shutdown was cut short by a second signal, or the application's server or startup
+    /// failed. See [`Client::run_until_signal`](crate::Client::run_until_signal). Not transient.
     Interrupted,
     /// A limit on channels, connections or queues was reached. Transient.
     LimitReached,
