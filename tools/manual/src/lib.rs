@@ -10,3 +10,11 @@ macro_rules! block {
         include!(concat!(env!("OUT_DIR"), "/", $page, "-", $number, ".rust"));
     };
 }
+
+/// Includes a program of `examples/recipes`, which the manual links to: `recipe!("debounce")`.
+#[macro_export]
+macro_rules! recipe {
+    ($name:literal) => {
+        include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/recipes/", $name, ".rs"));
+    };
+}

@@ -67,7 +67,7 @@ example!(shared_state, "how_to_consuming", 1, |mq| {
     ensure!(total.load(Ordering::Relaxed) == 42);
 });
 
-example!(flow_control, "how_to_flow_control", 1, |mq| {
+example!(flow_control, "how_to_retries", 2, |mq| {
     tokio::time::pause();
     mq.send_to_queue("orders", "o-1").message_type("order.placed").await?;
     let consumer = start(&mq).await?;
@@ -95,7 +95,7 @@ example!(dead_letters, "how_to_dead_letters", 1, |mq| {
     ensure!(replay_timeouts(&mq).await? == 1);
 });
 
-example!(partitions, "how_to_partitions", 1, |mq| {
+example!(partitions, "how_to_ordered_queues", 1, |mq| {
     let (pool, _) = database().await?;
     let inbox = SqliteIdempotency::new(pool);
     inbox.create_table_if_absent().await?;
@@ -105,6 +105,29 @@ example!(partitions, "how_to_partitions", 1, |mq| {
         paid.ordering_key(order.to_string()).await?;
     }
     eventually("all are handled", DEADLINE, async || consumer.counters().acknowledged == 3).await;
+});
+
+example!(own_key, "how_to_idempotency", 1, |mq| {
+    use acemq::consume::Router;
+    use acemq_sql::{SqliteIdempotency, SqliteTx};
+    async fn book(_: Message<Order>, _: &mut SqliteTx) -> anyhow::Result<()> {
+        Ok(())
+    }
+    let inbox = SqliteIdempotency::new(database().await?.0);
+    inbox.create_table_if_absent().await?;
+    let router = Router::new().on("order.placed", book).on("order.paid", book);
+    let billing = mq.subscribe("billing", router).consumer(|it| it.idempotency_key(key));
+    let billing = billing.in_transaction(inbox).await?;
+
+    for event in ["order.placed", "order.paid", "order.paid"] {
+        mq.send_to_queue("billing", &Order { id: 1 }).message_type(event).await?;
+    }
+    for order in [Order { id: 2 }, Order { id: 3 }] {
+        let send = mq.send_to_queue("billing", &order).message_type("order.placed");
+        send.header("_watermill_message_uuid", "the same").await?;
+    }
+    acknowledges(&billing, 5).await;
+    ensure!(billing.counters().duplicates == 2);
 });
 
 example!(recurring_job, "how_to_scheduling", 1, |mq| {
@@ -149,9 +172,9 @@ example!(pipeline_routes, "how_to_pipeline_routes", 1, |mq| {
     holds(&mq, "orders", 1).await;
 });
 
-example!(process_manager, "how_to_joining_events", 1, |mq| {
+example!(process_manager, "how_to_recipes", 1, |mq| {
     let (pool, outbox) = database().await?;
-    let table = include_str!(concat!(env!("OUT_DIR"), "/how_to_joining_events-1.sql"));
+    let table = include_str!(concat!(env!("OUT_DIR"), "/how_to_recipes-1.sql"));
     sqlx::raw_sql(table).execute(&pool).await?;
     let (paid, packed) = ((true, false), (false, true));
     let events = [
@@ -201,7 +224,7 @@ example!(saga_replies, "how_to_saga_steps", 1, |mq| {
     ensure!(replies.counters().retried == 0);
 });
 
-example!(changed_saga, "how_to_saga_steps", 4, |mq| {
+example!(changed_saga, "how_to_saga_steps", 3, |mq| {
     let (pool, _) = database().await?;
     let store = SqliteSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;

@@ -7,7 +7,7 @@ use testkit::{BrokerVersion, Proxy, VirtualHost, eventually};
 
 use crate::DEADLINE;
 
-manual::block!("how_to_broadcast", 1);
+manual::recipe!("broadcast");
 
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]

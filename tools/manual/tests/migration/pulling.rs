@@ -1,7 +1,7 @@
 //! The recipe for pulling deliveries.
 
 pub(super) mod recipe {
-    manual::block!("how_to_lapin", 4);
+    manual::recipe!("pulling");
 }
 
 use acemq::{Message, Queue};

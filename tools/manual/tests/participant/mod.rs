@@ -1,4 +1,4 @@
-//! Runs the saga of `docs/how-to/saga-steps.md` against that page's participant.
+//! Runs the saga of `docs/how-to/saga-steps.md` against the participant in `examples/recipes`.
 
 use acemq::{OutboxRelay, Queue, testing::MemoryBroker};
 use anyhow::ensure;
@@ -16,7 +16,7 @@ mod courier {
     use acemq_sql::SqliteIdempotency;
     use sqlx::SqlitePool;
 
-    manual::block!("how_to_saga_steps", 2);
+    manual::recipe!("participant");
 
     pub(super) struct Service {
         courier: Courier,

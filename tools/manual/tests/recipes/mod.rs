@@ -23,11 +23,7 @@ struct Service {
 async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<()> {
     let database = PostgresDatabase::create().await;
     let pool = PgPool::connect(database.url()).await?;
-    let tables = concat!(
-        include_str!(concat!(env!("OUT_DIR"), "/how_to_parallel_work-1.sql")),
-        include_str!(concat!(env!("OUT_DIR"), "/how_to_saga_recipes-1.sql")),
-        include_str!(concat!(env!("OUT_DIR"), "/how_to_timer_recipes-1.sql")),
-    );
+    let tables = include_str!("../../../../examples/recipes/tables.sql");
     sqlx::raw_sql(tables).execute(&pool).await?;
     let store = PostgresSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;
@@ -46,7 +42,7 @@ async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<
 mod fan_out {
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_parallel_work", 1);
+    manual::recipe!("fan_out");
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -115,7 +111,7 @@ mod fan_out {
 mod debounce {
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_timer_recipes", 2);
+    manual::recipe!("debounce");
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -146,7 +142,7 @@ mod debounce {
 mod fairness {
     use super::{Service, ensure, with_service};
 
-    manual::block!("how_to_timer_recipes", 3);
+    manual::recipe!("fairness");
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]

@@ -10,7 +10,7 @@ use crate::DEADLINE;
 mod send_then_wait {
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_saga_recipes", 1);
+    manual::recipe!("send_then_wait");
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -58,7 +58,7 @@ mod giving_up {
 
     use super::{DEADLINE, OutboxRelay, Service, ensure, timeout, with_service};
 
-    manual::block!("how_to_saga_recipes", 2);
+    manual::recipe!("giving_up");
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -162,7 +162,7 @@ mod vote {
 mod children {
     use super::{DEADLINE, Service, ensure, timeout, with_service};
 
-    manual::block!("how_to_parallel_work", 2);
+    manual::recipe!("child_sagas");
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -195,7 +195,7 @@ mod membership {
 
     use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
 
-    manual::block!("how_to_timer_recipes", 1);
+    manual::recipe!("renewals");
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]

@@ -1,9 +1,5 @@
-# An event for every replica
+// A cache in each replica, from which an event evicts an entry.
 
-Replicas that [subscribe](../guide/events.md) with one queue name share its events. To clear a cache in each replica's memory, every
-replica needs a queue of its own. Make it *exclusive*, so that the broker deletes it with the connection, also after a kill.
-
-```rust
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use acemq::{Client, Consumer, ConsumerState, Event, Message, Queue, RetryPolicy, consume::Router};
@@ -42,23 +38,9 @@ async fn listen(mq: &Client, cache: Cache) -> acemq::Result<Consumer> {
     let topology = router.topology(Queue::new(&name).exclusive());
     mq.declare(&topology.queue(failed("dlq")).queue(failed("parked"))).await?;
 
-    let subscription = mq.subscribe(name, router).retry(RetryPolicy::fixed(3, Duration::from_secs(1)));
+    let subscription =
+        mq.subscribe(name, router).retry(RetryPolicy::fixed(3, Duration::from_secs(1)));
     let consumer = subscription.consumer(|consumer| consumer.declare(false)).await?;
     tokio::spawn(clear_after_outages(cache, consumer.states()));
     Ok(consumer)
 }
-```
-
-`declare(false)` keeps `subscribe` from adding permanent dead-letter and delay queues, which every restart would leave behind. Without it, a
-consumer of an exclusive, auto-delete or expiring queue logs a warning. The short retries wait in the consumer, so they need no delay queue.
-
-A disconnected replica has no queue, so it misses events until it reconnects and declares the queue again. **Clear the cache when the consumer
-receives again.** The start of the outage is too early: a price that is cached after that can still change unnoticed.
-
-## Limits
-
-- The cache can be stale during an outage. Let its entries expire if that matters.
-- A direct `send` can fail with `Rejected` whenever a replica stops, because RabbitMQ refuses a message for a queue that it is deleting. Send it again, or
-  use the [outbox](../guide/outbox.md).
-- Waiting messages and dead letters vanish with the connection. If a replica must see every event, read a [stream](streams.md) instead.
-- The generated name begins with the client's name, so the broker user's [permissions](../operations/checklist.md#broker-permissions) must cover that prefix.

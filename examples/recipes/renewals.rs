@@ -1,0 +1,36 @@
+// A monthly charge: a loop of delayed records, which runs until `is_active` is cleared.
+
+use std::time::Duration;
+
+use acemq::{Client, Event, Message, saga::DurableSaga};
+use acemq_sql::{PostgresOutbox, PostgresSagaStore, PostgresTx};
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct RenewalDue {
+    member: String,
+    period: u32,
+}
+
+impl Event for RenewalDue {
+    const EXCHANGE: &str = "memberships";
+    const TYPE: &str = "renewal.due";
+}
+
+type Charge = DurableSaga<String, (), PostgresSagaStore>;
+
+const PERIOD: Duration = Duration::from_hours(30 * 24);
+
+async fn renew(
+    (mq, outbox, charge): (Client, PostgresOutbox, Charge),
+    due: Message<RenewalDue>,
+    tx: &mut PostgresTx,
+) -> anyhow::Result<()> {
+    let RenewalDue { member, period } = due.payload();
+    let active = sqlx::query("SELECT FROM memberships WHERE id = $1 AND is_active FOR UPDATE");
+    if active.bind(member).fetch_optional(&mut **tx).await?.is_some() {
+        let _ = charge.begin(tx, &format!("{member}-{period}"), member).await?;
+        let next = RenewalDue { member: member.clone(), period: period + 1 };
+        outbox.add(tx, &mq.record(&next).after(PERIOD).await?).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,8 @@
+-- The tables of the recipes for PostgreSQL.
+CREATE TABLE reviews (order_id TEXT PRIMARY KEY, is_approved BOOLEAN NOT NULL);
+CREATE TABLE rides (order_id TEXT PRIMARY KEY);
+CREATE TABLE pages (report TEXT, page INT, PRIMARY KEY (report, page));
+CREATE TABLE parcels (id TEXT PRIMARY KEY, order_id TEXT NOT NULL, has_shipped BOOLEAN NOT NULL);
+CREATE TABLE memberships (id TEXT PRIMARY KEY, is_active BOOLEAN NOT NULL DEFAULT TRUE);
+CREATE TABLE products (id TEXT PRIMARY KEY, timer TEXT, indexed INT NOT NULL DEFAULT 0);
+CREATE TABLE slots (tenant TEXT PRIMARY KEY, at TIMESTAMPTZ NOT NULL);
