@@ -36,6 +36,45 @@
 //!
 //! To test only a handler's logic, call it directly with [`Message::for_test`]. For a saga's step,
 //! use [`StepContext::for_test`](crate::saga::StepContext::for_test).
+//! To see what a handler added to an SQL outbox, call that outbox's `records`.
+//!
+//! To cause an outage at a point of your choice, call [`MemoryBroker::block`],
+//! [`drop_connections`](MemoryBroker::drop_connections) or [`restart`](MemoryBroker::restart).
+//!
+//! # Virtual time
+//!
+//! The in-memory broker follows tokio's clock. Pause that with `#[tokio::test(start_paused = true)]`,
+//! which needs tokio's feature `test-util`, and hours of retries take milliseconds:
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> acemq::Result<()> {
+//! use std::time::Duration;
+//! use acemq::{Message, consume::Router, testing::MemoryBroker};
+//!
+//! async fn charge(_: Message<u32>) -> anyhow::Result<()> {
+//!     anyhow::bail!("the bank is down")
+//! }
+//!
+//! let broker = MemoryBroker::new();
+//! let mq = acemq::connect(broker.url()).await?;
+//! let _billing = mq.subscribe("billing", Router::new().on("billing", charge)).await?;
+//! mq.send_to_queue("billing", &7).await?;
+//!
+//! broker.wait_until_idle(Duration::from_secs(3_600)).await?;
+//! assert_eq!(broker.messages::<u32>("billing.dlq").await?[0].attempt(), 10);
+//! # mq.close().await
+//! # }
+//! ```
+//!
+//! sqlx does not work with the paused clock. Code without SQL can keep it, with
+//! [`MemoryOutboxStore`](crate::outbox::MemoryOutboxStore),
+//! [`MemorySagaStore`](crate::saga::MemorySagaStore) and
+//! [`MemoryIdempotencyStore`](crate::idempotency::MemoryIdempotencyStore).
+//!
+//! With a database, an outbox's `fast_forward` brings timers and the next occurrence of a recurring
+//! message forward. A saga's [`pass_time`](crate::saga::DurableSaga::pass_time) goes through waits,
+//! timeouts, retry delays and deadlines. Neither moves SQL's `now()`.
 
 mod faults;
 

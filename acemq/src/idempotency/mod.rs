@@ -147,8 +147,47 @@ impl Lease {
 /// consumer then keeps the message and retries. Compare keys byte for byte: under a collation that
 /// ignores case or trailing spaces, new messages would be skipped as duplicates.
 ///
+/// A claim must be atomic in the database. If you read a row and then write it, two replicas can
+/// both claim it, and a mutex protects only one process. A claim must also expire, or a crashed
+/// replica holds its keys forever.
+///
 /// A wrapper must forward every method, including the provided ones. Without [`lease`](Self::lease)
 /// and [`renew`](Self::renew), a slow handler's message runs a second time beside it.
+///
+/// # Without a consumer
+///
+/// Claim the key before the work, and confirm it afterwards. The claim expires after the store's
+/// lease, so call [`renew`](Self::renew) during longer work, as a consumer does.
+///
+/// ```
+/// use acemq::idempotency::{Claim, IdempotencyStore};
+///
+/// async fn once(
+///     store: &impl IdempotencyStore,
+///     key: &str,
+///     work: impl Future<Output = anyhow::Result<()>>,
+/// ) -> anyhow::Result<()> {
+///     let lease = match store.try_claim(key).await? {
+///         Claim::Owned(lease) => lease,
+///         Claim::AlreadyConfirmed => return Ok(()),
+///         Claim::InProgress => anyhow::bail!("{key} is in progress; try again later"),
+///     };
+///     let done = work.await;
+///     match done {
+///         Ok(()) => store.confirm(&lease).await?,
+///         Err(_) => store.release(&lease).await?,
+///     }
+///     done
+/// }
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> anyhow::Result<()> {
+/// # let store = acemq::idempotency::MemoryIdempotencyStore::new();
+/// # assert!(once(&store, "k", async { anyhow::bail!("unavailable") }).await.is_err());
+/// # once(&store, "k", async { Ok(()) }).await?;
+/// # assert!(store.is_confirmed("k").await?);
+/// # once(&store, "k", async { anyhow::bail!("it ran twice") }).await
+/// # }
+/// ```
 pub trait IdempotencyStore: Send + Sync + 'static {
     /// Claims a free key and returns `true`. Returns `false` if the key is confirmed or in
     /// progress; consumers call [`try_claim`](Self::try_claim) to distinguish the two.

@@ -98,7 +98,10 @@ pub enum Discard {
 /// A custom store must implement [`claim_batch`](Self::claim_batch),
 /// [`mark_published`](Self::mark_published) and [`mark_failed`](Self::mark_failed). The methods can
 /// be written as `async fn`. Adding records is not part of the trait, because each store has its
-/// own transaction type.
+/// own transaction type, and must add a record in the caller's transaction.
+///
+/// A claim must be atomic in the database, or two relays can take the same record. It must also
+/// expire, or a crashed relay holds its records forever.
 ///
 /// A *fenced* method must ignore claims whose token no longer matches the record's.
 ///

@@ -16,8 +16,8 @@ const DEFAULT_PROBABILITY: f64 = 0.1;
 /// Runs a test repeatedly on a [`MemoryBroker`] that injects the faults of at-least-once delivery.
 ///
 /// Each run has a seed, which decides the faults that the first, second and later messages of each
-/// queue meet. With tokio's clock paused, a seed repeats the same run. With the real clock, timing
-/// can change the order in which messages reach a queue.
+/// queue meet, so keep queue names fixed. With tokio's clock paused, a seed repeats the same run.
+/// With the real clock, timing can change the order in which messages reach a queue.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -119,7 +119,9 @@ impl Faults {
         self
     }
 
-    /// Sets the seeds to run. Default `0..20`. The environment variable `ACEMQ_SEED` replaces them
+    /// Sets the seeds to run. Default `0..20`, so that CI does not fail at random.
+    ///
+    /// The environment variable `ACEMQ_SEED` replaces them
     /// with a single seed.
     pub fn seeds(mut self, seeds: Range<u64>) -> Self {
         self.seeds = seeds;

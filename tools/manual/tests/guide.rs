@@ -359,14 +359,6 @@ example!(traces, "reference_telemetry", 1, |mq| {
     ensure!(exporter.get_finished_spans()?.iter().any(|span| span.name == "traced publish"));
 });
 
-example!(own_store, "how_to_own_store", 2, |mq| {
-    let store = acemq::idempotency::MemoryIdempotencyStore::new();
-    ensure!(once(&store, "k", async { anyhow::bail!("unavailable") }).await.is_err());
-    once(&store, "k", async { Ok(()) }).await?;
-    ensure!(store.is_confirmed("k").await?);
-    once(&store, "k", async { anyhow::bail!("it ran twice") }).await?;
-});
-
 example!(java_saga, "reference_acemq_libraries", 1, |mq| {
     place(1).await?;
 });

@@ -23,7 +23,11 @@ use crate::{
 /// Routing, delivery, expiry and dead-lettering follow RabbitMQ 4.2. It uses tokio's clock, so
 /// `tokio::time::pause` skips delays. Streams, priorities, direct reply-to, and disk, cluster,
 /// plugin or unknown arguments fail with [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported).
-/// The only user is `guest`.
+/// It is a single node without policies, and its only user is `guest`.
+///
+/// It passes the same conformance suite as RabbitMQ, but do not rely on its exact timing. A real
+/// quorum queue checks its expiry only every five seconds, and can exceed its length limit by
+/// several messages.
 ///
 /// ```
 /// use acemq::testing::MemoryBroker;
