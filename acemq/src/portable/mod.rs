@@ -35,6 +35,31 @@
 //! }
 //! ```
 //!
+//! # Writing a client
+//!
+//! Implement [`Connection`], and pass a function that connects to [`Database::new`]. Add
+//! [`is_contention`](Connection::is_contention), so that a deadlock uses no attempt.
+//!
+//! - Each running handler holds a connection, and none is kept free. Set
+//!   [`max_connections`](Database::max_connections) above your total concurrency.
+//! - The [`timeout`](Database::timeout) limits each statement, including yours, and a handler that
+//!   exceeds it uses an attempt. It cannot interrupt a blocking call. Such calls can fill the pool,
+//!   so set the driver's own timeouts too.
+//! - If your database lacks `CLOB` or `FETCH NEXT`, set [`text_types`](Database::text_types) or
+//!   [`limit_clause`](Database::limit_clause).
+//! - On MySQL, set each connection to `READ COMMITTED`. Oracle has no `BIGINT`, so the generated
+//!   `CREATE TABLE` needs another integer type there.
+//!
+//! Enable the `conformance` feature in your dev-dependencies, and call `conformance::portable` in a
+//! test. The suite fails on a database whose writers block readers, where one open transaction
+//! would stop the relay. It cannot tell whether a commit survives a crash, so check your database's
+//! settings for that.
+//!
+//! In production, each store first tries its table with a throwaway row, for which it needs
+//! `SELECT`, `INSERT` and `DELETE` besides the usual `UPDATE`. It refuses a table without
+//! transactions or a primary key, a collation that ignores punctuation, and a client that truncates
+//! text, misbinds integers or miscounts rows.
+//!
 //! # Clocks
 //!
 //! Leases, retention and due times use the hosts' clocks, which must agree to well within the

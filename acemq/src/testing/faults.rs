@@ -121,8 +121,7 @@ impl Faults {
 
     /// Sets the seeds to run. Default `0..20`, so that CI does not fail at random.
     ///
-    /// The environment variable `ACEMQ_SEED` replaces them
-    /// with a single seed.
+    /// The environment variable `ACEMQ_SEED` replaces them with a single seed.
     pub fn seeds(mut self, seeds: Range<u64>) -> Self {
         self.seeds = seeds;
         self
