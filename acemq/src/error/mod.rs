@@ -420,6 +420,10 @@ impl fmt::Debug for Error {
         if let Some(cause) = &self.0.cause {
             out.field("source", cause);
         }
+        // A store looks for it here if a wrapper has no source.
+        if let Some(hint) = &self.0.hint {
+            out.field("hint", hint);
+        }
         out.finish()
     }
 }
