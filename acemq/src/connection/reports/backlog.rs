@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     connection::{Client, Inner},
+    error::{ErrorKind, Result},
     runtime::{Backoff, Consuming},
     telemetry::{BacklogGauges, SAMPLE_INTERVAL},
 };
@@ -17,7 +18,7 @@ use crate::{
 /// The longest delay after failed samples, each of which the broker may log.
 const MAX_BACKOFF: Duration = Duration::from_hours(1);
 
-/// Samples one queue at a time, until the client is dropped.
+/// Samples one queue at a time, until the client is dropped or meets a channel limit.
 pub(super) async fn sample(client: Weak<Inner>) {
     let mut gauges = BacklogGauges::default();
     let mut samplers = HashMap::<Arc<str>, Sampler>::new();
@@ -30,8 +31,18 @@ pub(super) async fn sample(client: Weak<Inner>) {
         for (queue, consuming) in queues {
             let Some(client) = upgrade() else { return };
             let sampler = samplers.entry(Arc::clone(&queue)).or_default();
-            let backlog = sampler.sample(&client, &queue, consuming).await;
-            backlogs.push((queue, backlog));
+            match sampler.sample(&client, &queue, consuming).await {
+                Ok(backlog) => backlogs.push((queue, backlog)),
+                Err(error) => {
+                    // The broker may close the connection for each further attempt.
+                    tracing::warn!(
+                        %error,
+                        "stopped sampling `acemq.consume.backlog`, which needs a spare channel; \
+                         raise the channel limit and restart the service"
+                    );
+                    return;
+                }
+            }
         }
         let Some(client) = upgrade() else { return };
         gauges.set(client.meters(), backlogs);
@@ -62,34 +73,44 @@ struct Retry {
 }
 
 impl Sampler {
-    /// The number of ready messages, or `None` if it is unknown.
-    async fn sample(&mut self, client: &Client, queue: &str, consuming: Consuming) -> Option<u64> {
+    /// The number of ready messages, or `None` if it is unknown. Fails at a channel limit.
+    async fn sample(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        consuming: Consuming,
+    ) -> Result<Option<u64>> {
         self.retry.take_if(|retry| retry.consuming != consuming);
         if self.retry.as_ref().is_some_and(|retry| Instant::now() < retry.at) {
-            return None;
+            return Ok(None);
         }
-        let link = client.0.consuming.current()?;
+        let Some(link) = client.0.consuming.current() else { return Ok(None) };
         let may_ask = match consuming {
             Consuming::Recovering => false,
             Consuming::Suspended => !may_expire(client, queue),
             Consuming::Subscribed => true,
         };
         if !may_ask {
-            return None;
+            return Ok(None);
         }
-        let answer = link.sample_queue(queue).await.unwrap_or_else(|error| {
-            tracing::debug!(queue, %error, "cannot sample the backlog");
-            None
-        });
+        // Not on the subscription's channel, which a refusal would close.
+        let answer = match link.inspect_queue(queue).await {
+            Ok(answer) => answer,
+            Err(error) if error.kind() == ErrorKind::LimitReached => return Err(error),
+            Err(error) => {
+                tracing::debug!(queue, %error, "cannot sample the backlog");
+                None
+            }
+        };
         let Some(counts) = answer else {
             self.back_off(consuming);
-            return None;
+            return Ok(None);
         };
         self.retry = None;
         // A quorum queue without a responsive leader reports two zeros, and a stream no consumers.
         let is_known =
             counts.consumers > 0 || consuming == Consuming::Suspended && counts.messages > 0;
-        is_known.then_some(counts.messages)
+        Ok(is_known.then_some(counts.messages))
     }
 
     fn back_off(&mut self, consuming: Consuming) {
@@ -102,7 +123,7 @@ impl Sampler {
 }
 
 /// A passive declare counts as a use of a classic queue. AMQP does not reveal a queue's expiry,
-/// and asking for its type needs a channel, which can cost the connection at a limit.
+/// so only this client's own declaration can rule one out.
 fn may_expire(client: &Client, queue: &str) -> bool {
     let declared = client.recorded_topology().declared(queue);
     declared.is_none_or(|declared| declared.arguments.contains_key("x-expires"))

@@ -1,8 +1,6 @@
 //! Exchanges, queues and bindings.
 
-use std::{sync::Arc, time::Duration};
-
-use tokio::time::timeout;
+use std::sync::Arc;
 
 use super::{
     consume,
@@ -24,9 +22,6 @@ use crate::{
         },
     },
 };
-
-/// Twice the time for which RabbitMQ waits for a quorum queue's counts.
-const SAMPLE_TIME: Duration = Duration::from_millis(500);
 
 pub(crate) async fn exchange(connection: &Arc<Connection>, spec: &ExchangeSpec) -> Result<()> {
     check_exchange(spec, connection.limits)?;
@@ -86,25 +81,6 @@ pub(crate) async fn inspect(connection: &Arc<Connection>, name: &str) -> Result<
     found(reply.and_then(info)).map_err(|error| error.with_queue(name))
 }
 
-/// Prefers a subscription's channel: at a channel limit, opening another would cost the connection.
-pub(crate) async fn sample(connection: &Arc<Connection>, name: &str) -> Result<Option<QueueInfo>> {
-    let channel = match connection.registry.consuming(name) {
-        // A refusal would end the subscription.
-        Some(channel) if !connection.quirks.inspect_needs_configure => channel,
-        _ => return inspect(connection, name).await,
-    };
-    let owner = Arc::clone(connection);
-    let borrowed = async move {
-        // A ping may be using the channel.
-        let probing = owner.probing.lock().await;
-        let _sampling = owner.sampling.try_lock();
-        let Some(answer) = channel.sample() else { return Ok(None) };
-        drop(probing);
-        Ok(answer.await)
-    };
-    connection.complete(format!("inspect queue {name:?}"), borrowed).await
-}
-
 /// AMQP cannot query a queue's type. Only a stream accepts a consumer with an offset, and other
 /// queues name their type in the refusal, unless it is cut at 255 bytes.
 pub(crate) async fn queue_type(
@@ -150,12 +126,7 @@ pub(crate) async fn ping(connection: &Arc<Connection>) -> Result<()> {
     let owner = Arc::clone(connection);
     let borrowed = async move {
         let _probing = owner.probing.lock().await;
-        let mut pong = owner.registry.ping();
-        // A sample may occupy the only channel.
-        if pong.is_none() && timeout(SAMPLE_TIME, owner.sampling.lock()).await.is_ok() {
-            pong = owner.registry.ping();
-        }
-        Ok(match pong {
+        Ok(match owner.registry.ping() {
             Some(pong) => pong.await.is_ok(),
             None => false,
         })

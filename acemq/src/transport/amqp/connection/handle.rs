@@ -41,8 +41,6 @@ pub(crate) struct Connection {
     channel_limit: Arc<ChannelLimit>,
     /// Held during a ping or an exchange check, so that concurrent ones share a channel.
     pub(crate) probing: Mutex<()>,
-    /// Held while a sample occupies a subscription's channel.
-    pub(crate) sampling: Mutex<()>,
     end_reason: OnceLock<String>,
     runtime: Handle,
     tasks: TaskTracker,
@@ -67,7 +65,6 @@ impl Connection {
             ids: ChannelIds::new(channel_max),
             channel_limit,
             probing: Mutex::new(()),
-            sampling: Mutex::new(()),
             end_reason: OnceLock::new(),
             runtime: Handle::current(),
             tasks: TaskTracker::new(),

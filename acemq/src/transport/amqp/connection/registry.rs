@@ -11,10 +11,7 @@ use futures_util::task::AtomicWaker;
 use tokio::sync::oneshot;
 
 use super::ids::ChannelId;
-use crate::{
-    transport::{QueueInfo, amqp::frame::buffer::WriteBuffer},
-    util::{BoxFuture, sync::Mutex},
-};
+use crate::{transport::amqp::frame::buffer::WriteBuffer, util::sync::Mutex};
 
 /// The driver's view of a channel. The watchdog calls it too, outside any runtime.
 pub(crate) trait Channel: Send + Sync {
@@ -28,16 +25,6 @@ pub(crate) trait Channel: Send + Sync {
 
     /// Starts a round trip, if the channel can make one now. The receiver fails if it closes first.
     fn ping(self: Arc<Self>) -> Option<oneshot::Receiver<()>> {
-        None
-    }
-
-    /// Whether this is an open channel of a subscription to the queue. It must take no lock.
-    fn consumes(&self, _queue: &str) -> bool {
-        false
-    }
-
-    /// Starts a passive declare of that queue, if the channel can make one now.
-    fn sample(self: Arc<Self>) -> Option<BoxFuture<'static, Option<QueueInfo>>> {
         None
     }
 }
@@ -123,13 +110,6 @@ impl ChannelRegistry {
         let channels: Vec<_> =
             self.state.lock().registered.values().map(|entry| Arc::clone(&entry.channel)).collect();
         channels.into_iter().find_map(Channel::ping)
-    }
-
-    /// The channel of a subscription to the queue.
-    pub(crate) fn consuming(&self, queue: &str) -> Option<Arc<dyn Channel>> {
-        let state = self.state.lock();
-        let mut channels = state.registered.values().map(|registered| &registered.channel);
-        channels.find(|channel| channel.consumes(queue)).cloned()
     }
 
     /// See [`ChannelId::mark_closing`].

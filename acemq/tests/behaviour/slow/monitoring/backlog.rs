@@ -3,14 +3,14 @@
 use std::{future::pending, time::Duration};
 
 use acemq::{
-    Client, ConsumerState, HandlerError, HealthStatus, Message, Queue, Subscribe, consume::Router,
+    Client, Consumer, HandlerError, HealthStatus, Message, Queue, Subscribe, consume::Router,
     testing::MemoryBroker,
 };
 use futures_util::FutureExt as _;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, VirtualHost, eventually};
 use tokio::time::sleep;
 
-use super::scrape::Scraper;
+use super::scrape::{Scraper, Series};
 
 /// The time until the next sample has been taken, on a paused clock.
 const SAMPLE: Duration = Duration::from_secs(16);
@@ -23,6 +23,15 @@ async fn hang(_: Message<u32>) -> Result<(), HandlerError> {
 /// It holds 20 messages.
 fn subscribe(mq: &Client, queue: &str) -> Subscribe {
     mq.subscribe(queue, Router::new().on(queue, hang)).handler_timeout(Duration::from_hours(1))
+}
+
+async fn subscribe_and_acknowledge(mq: &Client, queue: &str) -> Consumer {
+    let router = Router::new().on(queue, async |_: Message<u32>| anyhow::Ok(()));
+    mq.subscribe(queue, router).await.unwrap()
+}
+
+async fn until_acknowledged(consumer: &Consumer, count: u64) {
+    eventually("all are handled", SOON, async || consumer.counters().acknowledged >= count).await;
 }
 
 async fn send(mq: &Client, queue: &str, count: u32) {
@@ -106,24 +115,38 @@ async fn standby_and_paused_consumers_report_the_backlog() {
     until_backlog(&metrics, "undeclared", None).await;
 }
 
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn sample_beside_health_checks_at_channel_limit_keeps_the_connection() {
-    let host = VirtualHost::create(BrokerVersion::V4).await;
+/// Connects as a new user with all permissions, and returns the client and the user's name.
+async fn connect_as_new_user(host: &VirtualHost) -> (Client, String) {
     let user = host.node().add_user().await;
     host.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
+    let url = host.url().replace("guest:guest", &format!("{user}:secret"));
+    (acemq::connect(url).await.unwrap(), user)
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn samples_and_health_checks_need_only_one_spare_channel() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let owner = acemq::connect(host.url()).await.unwrap();
+    owner.declare_queue(&Queue::new("undeclared")).await.unwrap();
     let metrics = Scraper::of_this_thread();
-    let mq =
-        acemq::connect(host.url().replace("guest:guest", &format!("{user}:secret"))).await.unwrap();
-    let _consumer = subscribe(&mq, "orders").await.unwrap();
-    send(&mq, "orders", 23).await;
-    host.node().ctl(&["set_user_limits", &user, r#"{"max-channels": 2}"#]).await;
+    let (mq, user) = connect_as_new_user(&host).await;
+    let paused = mq.consumer("undeclared").declare(false).start(hang).await.unwrap();
+    let queues = ["orders", "invoices"];
+    let mut consumers = Vec::new();
+    for queue in queues {
+        consumers.push(subscribe(&mq, queue).await.unwrap());
+        send(&mq, queue, 23).await;
+    }
+    // Three consumers, publishing, and the spare one.
+    host.node().ctl(&["set_user_limits", &user, r#"{"max-channels": 5}"#]).await;
     let mut events = mq.events();
-    eventually("the backlog is sampled", SOON, async || {
+    paused.pause().await.unwrap();
+    eventually("the backlogs are sampled", SOON, async || {
         for _ in 0..50 {
             assert_eq!(mq.health().await.status, HealthStatus::Up);
         }
-        backlog(&metrics, "orders") == Some(3)
+        queues.map(|queue| backlog(&metrics, queue)) == [Some(3); 2]
     })
     .await;
     assert!(events.next().now_or_never().is_none());
@@ -131,23 +154,45 @@ async fn sample_beside_health_checks_at_channel_limit_keeps_the_connection() {
 
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
-async fn paused_consumer_of_undeclared_queue_needs_no_spare_channel() {
+async fn sample_at_channel_limit_is_the_last_and_the_consumer_resumes() {
     let host = VirtualHost::create(BrokerVersion::V4).await;
-    let owner = acemq::connect(host.url()).await.unwrap();
-    owner.declare_queue(&Queue::new("orders")).await.unwrap();
-    let user = host.node().add_user().await;
-    host.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
+    let (log, _logging) = testkit::logs::of_this_thread();
     let metrics = Scraper::of_this_thread();
-    let mq =
-        acemq::connect(host.url().replace("guest:guest", &format!("{user}:secret"))).await.unwrap();
-    let consumer = mq.consumer("orders").declare(false).start(hang).await.unwrap();
-    let _running = subscribe(&mq, "invoices").await.unwrap();
-    host.node().ctl(&["set_user_limits", &user, r#"{"max-channels": 3}"#]).await;
-    let mut events = mq.events();
-    consumer.pause().await.unwrap();
-    send(&owner, "invoices", 23).await;
-    until_backlog(&metrics, "invoices", Some(3)).await;
-    assert!(events.next().now_or_never().is_none());
+    let (mq, user) = connect_as_new_user(&host).await;
+    let consumer = subscribe_and_acknowledge(&mq, "orders").await;
+    send(&mq, "orders", 1).await;
+    until_acknowledged(&consumer, 1).await;
+    host.node().ctl(&["set_user_limits", &user, r#"{"max-channels": 2}"#]).await;
+
+    let has_warned = async || !log.lines_with(&["WARN", "stopped sampling"]).is_empty();
+    eventually("a sample meets the limit", SOON, has_warned).await;
+    send(&mq, "orders", 29).await;
+    until_acknowledged(&consumer, 30).await;
+    let is_up = || metrics.value("components", &["orders", "up"]) == 1.0;
+    eventually("health is still sampled", SOON, async || is_up()).await;
+    assert_eq!((consumer.counters().losses, backlog(&metrics, "orders")), (1, None));
+}
+
+/// From RabbitMQ 4.2.6, a sample needs a permission on the queue.
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn revoked_permissions_cost_at_most_the_gauge() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let metrics = Scraper::of_this_thread();
+    let (mq, user) = connect_as_new_user(&host).await;
+    let consumer = subscribe_and_acknowledge(&mq, "orders").await;
+    host.ctl(&["set_permissions", &user, "^$", "^amq.default$", "^$"]).await;
+    let is_sampled = |series: &Series| series.name == "acemq_consume_backlog";
+    eventually("a sample is taken", SOON, async || metrics.scrape().iter().any(is_sampled)).await;
+    let is_refused = testkit::is_rabbitmq_4_3(&host.url()).await;
+    assert_eq!(backlog(&metrics, "orders"), (!is_refused).then_some(0));
+    assert_eq!(consumer.counters().losses, 0);
+
+    send(&mq, "orders", 30).await;
+    until_acknowledged(&consumer, 30).await;
+    assert_eq!(mq.health().await.status, HealthStatus::Up);
+    host.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
+    until_backlog(&metrics, "orders", Some(0)).await;
 }
 
 mod soak {
@@ -203,27 +248,6 @@ mod soak {
             assert_eq!(consumer.counters().losses, 0);
             consumer.close().await.unwrap();
         }
-    }
-
-    #[tokio::test]
-    #[ignore = "soak; needs RabbitMQ"]
-    async fn revoked_permissions_only_delay_running_consumer() {
-        let broker = own_broker().await;
-        let metrics = Scraper::of_this_thread();
-        let mq = acemq::connect(broker.url()).await.unwrap();
-        let consumer = subscribe(&mq, "orders").await.unwrap();
-        broker.ctl(&["set_permissions", "guest", "^$", "^amq.default$", "^$"]).await;
-        send(&mq, "orders", 23).await;
-        if testkit::is_rabbitmq_4_3(&broker.url()).await {
-            // Health checks would keep the channel busy, and with it the broker's cached permission.
-            eventually("a sample is refused", SOON, async || consumer.counters().losses > 0).await;
-            let is_down = async || mq.health().await.status == HealthStatus::Down;
-            eventually("the refusal is visible", SOON, is_down).await;
-            until_backlog(&metrics, "orders", None).await;
-            broker.ctl(&["set_permissions", "guest", ".*", ".*", ".*"]).await;
-        }
-        until_backlog(&metrics, "orders", Some(3)).await;
-        assert_eq!(consumer.state(), ConsumerState::Receiving);
     }
 
     /// RabbitMQ 4.2.5 needs no permission for a sample, but refuses one of a missing queue.

@@ -32,7 +32,7 @@ use crate::{
             },
         },
     },
-    util::{BoxFuture, sync::Mutex},
+    util::sync::Mutex,
 };
 
 pub(super) struct SubscriptionChannel {
@@ -140,18 +140,9 @@ impl SubscriptionChannel {
         if self.connection.quirks.inspect_needs_configure {
             return Ok(None);
         }
-        self.reply(self.request_inspect()?).await?;
-        Ok(self.lock().queue.clone())
-    }
-
-    fn request_inspect(&self) -> Result<Pending, CloseReason> {
         let inspect = Request::find_queue(&self.subscription.queue);
-        self.request(|state, number| inspect.write(&mut state.out, number))
-    }
-
-    /// A pending request may be waiting for an unavailable queue.
-    fn is_free(&self) -> bool {
-        self.lock().pending.is_empty()
+        self.reply(self.request(|state, number| inspect.write(&mut state.out, number))?).await?;
+        Ok(self.lock().queue.take())
     }
 
     /// Queues a `basic.qos` that changes nothing.
@@ -367,19 +358,9 @@ impl Channel for SubscriptionChannel {
     }
 
     fn ping(self: Arc<Self>) -> Option<oneshot::Receiver<()>> {
-        self.is_free().then(|| self.request_qos().ok())?.map(|Pending(answer)| answer)
-    }
-
-    fn consumes(&self, queue: &str) -> bool {
-        self.subscription.queue == queue && self.is_open()
-    }
-
-    fn sample(self: Arc<Self>) -> Option<BoxFuture<'static, Option<QueueInfo>>> {
-        let pending = self.is_free().then(|| self.request_inspect())?.ok()?;
-        Some(Box::pin(async move {
-            self.reply(pending).await.ok()?;
-            self.lock().queue.clone()
-        }))
+        // An earlier request may be waiting for an unavailable queue.
+        let is_free = self.lock().pending.is_empty();
+        is_free.then(|| self.request_qos().ok())?.map(|Pending(answer)| answer)
     }
 }
 
