@@ -80,8 +80,7 @@ pub struct OutboxRelayBuilder {
 
 impl OutboxRelayBuilder {
     /// Sets the name shown by [`Client::health`](crate::Client::health) and in metrics. Default
-    /// `outbox`. With several relays, use each one's table name, or they overwrite each other's
-    /// gauges.
+    /// `outbox`. Relays that share a name in one process report the worst of their gauges' values.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.settings.name = name.into().into();
         self

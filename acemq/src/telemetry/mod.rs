@@ -29,6 +29,7 @@ pub(crate) mod saga_endings;
 pub(crate) mod saga_trace;
 mod sampled;
 mod schedule;
+mod shared;
 mod span;
 #[cfg(feature = "opentelemetry")]
 mod trace_context;

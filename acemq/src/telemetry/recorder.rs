@@ -6,6 +6,7 @@
 use std::{
     marker::PhantomData,
     panic::{AssertUnwindSafe, catch_unwind},
+    ptr,
     sync::Arc,
     time::Duration,
 };
@@ -87,6 +88,11 @@ pub(super) fn gauge(key: &Key) -> Gauge {
 /// back to has no fields in which to keep a value. Any zero-sized recorder therefore counts as none.
 pub(crate) fn is_recording() -> bool {
     with_recorder(|recorder| size_of_val(recorder) > 0)
+}
+
+/// Tells the global recorder and those of threads apart.
+pub(super) fn recorder_id() -> usize {
+    with_recorder(|recorder| ptr::from_ref(recorder).addr())
 }
 
 pub(super) fn label(name: &'static str, value: &str) -> Label {

@@ -10,7 +10,8 @@ use tokio::time::sleep;
 
 use super::{
     names,
-    recorder::{is_recording, label, set},
+    recorder::{is_recording, label},
+    shared::SharedGauge,
 };
 use crate::{
     error::{ErrorKind, Result},
@@ -23,12 +24,12 @@ pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 /// The most rows that a store reads for one gauge.
 pub(crate) const SAMPLE_LIMIT: u64 = 100_000;
 
-/// The gauges of one outbox or saga. Dropping them marks their values as unknown.
+/// One relay's or worker's part in the gauges of its name. Dropping the last marks the store as
+/// down and the values as unknown.
 #[derive(Debug)]
 pub(crate) struct SampledGauges<const N: usize> {
-    up: Key,
-    values: [Key; N],
-    is_supported: bool,
+    up: SharedGauge,
+    values: [SharedGauge; N],
 }
 
 impl SampledGauges<4> {
@@ -41,7 +42,7 @@ impl SampledGauges<4> {
             names::OUTBOX_STUCK,
             names::OUTBOX_SCHEDULED,
         ];
-        Self { up: key(names::OUTBOX_STORE_UP), values: values.map(key), is_supported: true }
+        Self::new(key(names::OUTBOX_STORE_UP), values.map(key))
     }
 }
 
@@ -55,11 +56,17 @@ impl SampledGauges<6> {
         });
         let values =
             [first, second, third, fourth, key(names::SAGA_HALTED), key(names::SAGA_RETRYING)];
-        Self { up: key(names::SAGA_STORE_UP), values, is_supported: true }
+        Self::new(key(names::SAGA_STORE_UP), values)
     }
 }
 
 impl<const N: usize> SampledGauges<N> {
+    fn new(up: Key, values: [Key; N]) -> Self {
+        let mut up = SharedGauge::lowest(up);
+        up.final_value = 0.0;
+        Self { up, values: values.map(SharedGauge::highest) }
+    }
+
     /// Samples until the future is dropped. It never completes, and calls `read` only while a
     /// recorder is installed.
     pub(crate) async fn sample<F: Future<Output = Result<[f64; N]>>>(
@@ -67,36 +74,29 @@ impl<const N: usize> SampledGauges<N> {
         read: impl Fn() -> F,
     ) {
         self.set(f64::NAN, [f64::NAN; N]);
-        while self.is_supported {
+        loop {
             if is_recording() {
                 match bounded_as("sample the store", &read).await {
                     Ok(values) => self.set(1.0, values),
-                    Err(error) if error.kind() == ErrorKind::Unsupported => {
-                        self.is_supported = false;
-                    }
+                    Err(error) if error.kind() == ErrorKind::Unsupported => break,
                     Err(error) => {
-                        tracing::debug!(%error, gauge = %self.up, "sampling the store failed");
+                        tracing::debug!(%error, gauge = %self.up.key(), "sampling the store failed");
                         self.set(0.0, [f64::NAN; N]);
                     }
                 }
             }
             sleep(SAMPLE_INTERVAL).await;
         }
+        // A store that cannot count is never reported as down.
+        self.up.final_value = f64::NAN;
+        self.set(f64::NAN, [f64::NAN; N]);
         std::future::pending().await
     }
 
     fn set(&self, up: f64, values: [f64; N]) {
-        for (key, value) in self.values.iter().zip(values) {
-            set(key, value);
+        for (gauge, value) in self.values.iter().zip(values) {
+            gauge.set(value);
         }
-        set(&self.up, up);
-    }
-}
-
-impl<const N: usize> Drop for SampledGauges<N> {
-    fn drop(&mut self) {
-        if self.is_supported {
-            self.set(0.0, [f64::NAN; N]);
-        }
+        self.up.set(up);
     }
 }

@@ -86,6 +86,26 @@ async fn queues_of_one_label_add_up_and_count_once() {
     assert_eq!(backlog(&metrics, "cache-*"), Some(10));
 }
 
+#[tokio::test(start_paused = true)]
+async fn queues_of_one_name_on_two_clients_report_the_larger_backlog() {
+    let metrics = Scraper::of_this_thread();
+    let mut tenants = Vec::new();
+    for count in [27, 23] {
+        let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+        let consumer = subscribe(&mq, "orders").await.unwrap();
+        send(&mq, "orders", count).await;
+        tenants.push((mq, consumer));
+        sleep(Duration::from_secs(1)).await;
+    }
+    for ((_mq, consumer), expected) in tenants.iter().zip([7, 3]) {
+        sleep(SAMPLE).await;
+        assert_eq!(backlog(&metrics, "orders"), Some(expected));
+        consumer.close().await.expect_err("its handler hangs");
+    }
+    sleep(SAMPLE).await;
+    assert_eq!(backlog(&metrics, "orders"), None);
+}
+
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
 async fn standby_and_paused_consumers_report_the_backlog() {

@@ -1,6 +1,7 @@
 //! The gauges of connections, outboxes and sagas.
 
 use std::{
+    fmt::Debug,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -10,9 +11,9 @@ use std::{
 
 use acemq::{
     ClaimedRecord, ConnectionState, Envelope, Error, ErrorKind, FailedRecord, HandlerError,
-    MemoryOutboxStore, MemorySagaStore, NewSaga, OutboxRecord, OutboxRelay, OutboxStore, Queue,
-    RecordClaim, RelayOrder, RelayState, Result, Saga, SagaNext, SagaStatus, SagaStore, SagaWrite,
-    StepContext, outbox::OutboxSample, testing::MemoryBroker,
+    HealthStatus, MemoryOutboxStore, MemorySagaStore, NewSaga, OutboxRecord, OutboxRelay,
+    OutboxStore, Queue, RecordClaim, RelayOrder, RelayState, Result, Saga, SagaNext, SagaStatus,
+    SagaStore, SagaWrite, StepContext, outbox::OutboxSample, testing::MemoryBroker,
 };
 use tokio::{sync::watch, time::sleep};
 
@@ -20,6 +21,7 @@ use super::scrape::Scraper;
 use crate::support::stores::Minimal;
 
 const MOMENT: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(15);
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -136,6 +138,61 @@ async fn failed_sample_or_closed_relay_leaves_no_stale_gauge() {
     assert_eq!(outbox_gauges(&metrics, "outbox"), DOWN);
 }
 
+/// Checks every scrape of a minute, because the sources of a gauge take their samples in turn.
+async fn assert_steady<T: PartialEq + Debug>(expected: T, scrape: impl Fn() -> T) {
+    for second in 0..60 {
+        assert_eq!(scrape(), expected, "after {second} s");
+        sleep(SECOND).await;
+    }
+}
+
+// promise: TE-11
+#[tokio::test(start_paused = true)]
+async fn relays_of_one_name_report_their_worst_values() {
+    let metrics = Scraper::of_this_thread();
+    let gauges = || outbox_gauges(&metrics, "outbox");
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let outbox = MemoryOutboxStore::new().max_attempts(1);
+    outbox.add(&record("nobody"));
+    let stuck = OutboxRelay::builder(&mq, outbox).start();
+    sleep(INTERVAL + 3 * SECOND).await;
+    let store = Sampled::default();
+    store.fault.send_replace(Some(Fault::Fails));
+    let lost = OutboxRelay::builder(&mq, store).start();
+    sleep(3 * SECOND).await;
+    let healthy = OutboxRelay::builder(&mq, MemoryOutboxStore::new()).start();
+    let without_counts = OutboxRelay::builder(&mq, Minimal::default()).start();
+    assert_steady("store_up 0, backlog 0, oldest_age 0, stuck 1, scheduled 0".into(), gauges).await;
+
+    let health = mq.health().await.components;
+    let relays = health.iter().filter(|component| component.name == "outbox");
+    let statuses: Vec<_> = relays.map(|relay| relay.status).collect();
+    assert_eq!(statuses[..3], [HealthStatus::Degraded, HealthStatus::Up, HealthStatus::Up]);
+    assert_eq!(metrics.value("components", &["outbox", "degraded"]), 1.0);
+
+    lost.close().await.unwrap();
+    without_counts.close().await.unwrap();
+    assert_steady("store_up 1, backlog 0, oldest_age 0, stuck 1, scheduled 0".into(), gauges).await;
+    stuck.close().await.unwrap();
+    assert_steady(EMPTY.into(), gauges).await;
+    healthy.close().await.unwrap();
+    assert_eq!(gauges(), DOWN);
+}
+
+#[tokio::test(start_paused = true)]
+async fn relays_of_one_name_and_two_recorders_stay_apart() {
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let outbox = MemoryOutboxStore::new();
+    outbox.add(&record("orders").after(HOUR));
+    let first = Scraper::of_this_thread();
+    let _scheduled = OutboxRelay::builder(&mq, outbox).start();
+    sleep(MOMENT).await;
+    let second = Scraper::of_this_thread();
+    let _empty = OutboxRelay::builder(&mq, MemoryOutboxStore::new()).start();
+    sleep(MOMENT).await;
+    assert_eq!([&first, &second].map(|it| it.value("outbox_scheduled", &[])), [1.0, 0.0]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn store_without_counts_is_not_reported_as_down() {
     let metrics = Scraper::of_this_thread();
@@ -193,6 +250,33 @@ async fn saga_worker_reports_instances_by_status() {
     worker.close().await.unwrap();
     assert_eq!(metrics.value("saga_store_up", &["order"]), 0.0);
     assert!(gauges().iter().all(|gauge| gauge.is_nan()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn workers_of_one_saga_on_two_stores_report_their_worst_values() {
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    let mut workers = Vec::new();
+    for status in [SagaStatus::Unresolved, SagaStatus::Waiting] {
+        let store = MemorySagaStore::new();
+        let new = NewSaga::new("order/1", "order", "steps", "{}");
+        let claim = store.insert(&new, HOUR).await.unwrap().unwrap().claim;
+        store.write(&claim, &SagaWrite::new(status, "{}", SagaNext::Never)).await.unwrap();
+        let step = async |given: u32, _: StepContext| Ok::<_, HandlerError>(given);
+        let saga = Saga::durable("order", store).step("pay", step).build().unwrap();
+        workers.push(saga.worker().owned_by(&mq).start());
+        sleep(3 * SECOND).await;
+    }
+    let gauges = || {
+        let instances = |status| metrics.value("saga_instances", &["order", status]);
+        [metrics.value("saga_store_up", &["order"]), instances("unresolved"), instances("waiting")]
+    };
+    assert_steady([1.0, 1.0, 1.0], gauges).await;
+    let health = mq.health().await.components;
+    assert_eq!(health.iter().filter(|component| component.name == "order").count(), 2);
+
+    workers[1].close().await.unwrap();
+    assert_steady([1.0, 1.0, 0.0], gauges).await;
 }
 
 // promise: SG-23
