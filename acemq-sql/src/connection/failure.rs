@@ -7,12 +7,12 @@ use sqlx::error::DatabaseError;
 use super::bridge::{NoTransaction, Refusal};
 use crate::database::{
     DialectOf,
-    fault::{Inaccessible, Retryable},
+    fault::Retryable,
     transaction::{Fault, TransactionDialect as _},
 };
 
-/// The file or the connection is read-only.
-const SQLITE_READONLY: &str = "8";
+/// The file, its directory or the connection is read-only: the primary code and its extended ones.
+const SQLITE_READONLY: [&str; 7] = ["8", "264", "520", "776", "1032", "1288", "1544"];
 /// The file is not a database.
 const SQLITE_NOTADB: &str = "26";
 
@@ -48,13 +48,7 @@ pub(crate) fn failed_in_transaction(
         ),
         _ => None,
     };
-    move |cause| {
-        let error = error(&context(), cause, advice);
-        match error.kind() {
-            ErrorKind::Refused | ErrorKind::NotFound => error.with_hint(Inaccessible),
-            _ => error,
-        }
-    }
+    move |cause| error(&context(), cause, advice)
 }
 
 fn error(
@@ -75,8 +69,7 @@ fn error(
     }
     let kind = kind(refusal);
     // SQLite has no privileges.
-    let is_read_only_file = refusal.code().as_deref() == Some(SQLITE_READONLY);
-    if let Some(advice) = advice(kind).filter(|_| !is_read_only_file) {
+    if let Some(advice) = advice(kind).filter(|_| !is_read_only_file(refusal)) {
         text = format!("{text}; {advice}");
     }
     let error = match fault(refusal) {
@@ -84,6 +77,10 @@ fn error(
         None => Error::new(kind, text),
     };
     error.with_quoted_source(cause)
+}
+
+fn is_read_only_file(error: &dyn DatabaseError) -> bool {
+    error.code().is_some_and(|code| SQLITE_READONLY.contains(&&*code))
 }
 
 /// The effect of a refusal that is no fault of its statement. Each dialect knows only its own errors.
@@ -167,7 +164,7 @@ fn kind(error: &dyn DatabaseError) -> ErrorKind {
     // SQLite has no error code for a missing table.
     if error.message().starts_with("no such table") {
         ErrorKind::NotFound
-    } else if error.code().as_deref() == Some(SQLITE_READONLY) {
+    } else if is_read_only_file(error) {
         ErrorKind::Refused
     } else if error.code().as_deref() == Some(SQLITE_NOTADB) {
         ErrorKind::Config

@@ -2,12 +2,13 @@
 
 use std::{
     any::Any,
+    collections::HashMap,
     sync::{Arc, Once, Weak},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
-use sqlx::Pool;
+use sqlx::{Connection as _, Pool};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -15,7 +16,11 @@ use tokio::{
 
 #[cfg(feature = "_postgres")]
 use super::location::Location;
-use crate::database::{DialectOf, SqlDatabase, limits::TransactionLimits as _};
+use super::session::Session;
+use crate::{
+    database::{Dialect as _, DialectOf, SqlDatabase, limits::TransactionLimits as _},
+    sql::statement::Statement,
+};
 
 /// Shorter than the timeout of a store call, so that the error names the pool.
 pub(crate) const MAX_PERMIT_WAIT: Duration = Duration::from_secs(25);
@@ -38,8 +43,10 @@ pub(crate) struct PoolState {
     demand: Arc<()>,
     too_small: Once,
     /// At most one connection is open outside the pool.
-    #[cfg(any(feature = "_mysql", feature = "_postgres"))]
     extra_connection: Semaphore,
+    /// For each statement that a transaction was refused: since when the pool is known to be allowed
+    /// to run it. It is not kept in the store, because a handler may create a store for each message.
+    pub(crate) allowed_since: Mutex<HashMap<Arc<str>, Instant>>,
     /// The sessions' own values of the settings that transactions tighten.
     #[cfg(feature = "_postgres")]
     pub(crate) settings: tokio::sync::OnceCell<Vec<(String, u64)>>,
@@ -68,8 +75,8 @@ impl PoolState {
             handlers: Arc::new(Semaphore::new(handlers.min(Semaphore::MAX_PERMITS))),
             demand: Arc::default(),
             too_small: Once::new(),
-            #[cfg(any(feature = "_mysql", feature = "_postgres"))]
             extra_connection: Semaphore::new(1),
+            allowed_since: Mutex::default(),
             #[cfg(feature = "_postgres")]
             settings: tokio::sync::OnceCell::new(),
             #[cfg(feature = "_postgres")]
@@ -126,13 +133,32 @@ pub(crate) fn is_pool_contended<DB: SqlDatabase>(pool: &Pool<DB>) -> bool {
     is_contended(max_size, pool.size() as usize, pool.num_idle())
 }
 
+/// Runs a statement in one of the pool's sessions, while the caller may hold another.
+pub(crate) async fn run_beside_transaction<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    statement: Statement,
+) -> sqlx::Result<u64> {
+    if pool.options().get_max_connections() > 1 {
+        return Session::new(pool).run(statement).await;
+    }
+    let state = PoolState::of(pool);
+    let _permit = state.extra_connection.acquire().await;
+    // A copy of the pool, because its `after_connect` may set the role or the schema.
+    let options = pool.options().clone().min_connections(0);
+    let copy = options.connect_lazy_with((*pool.connect_options()).clone());
+    let mut connection = Box::pin(copy.acquire()).await?.detach();
+    let result = DialectOf::<DB>::run(&mut connection, statement).await;
+    let _ = connection.close().await;
+    result
+}
+
 /// Runs `work` on a connection outside the pool, all of whose connections may be blocked.
 #[cfg(any(feature = "_mysql", feature = "_postgres"))]
 pub(crate) async fn on_extra_connection<DB: SqlDatabase, T>(
     pool: &Pool<DB>,
     work: impl AsyncFnOnce(&mut DB::Connection) -> sqlx::Result<T>,
 ) -> sqlx::Result<T> {
-    use sqlx::{ConnectOptions as _, Connection as _};
+    use sqlx::ConnectOptions as _;
 
     let state = PoolState::of(pool);
     let options = pool.connect_options();

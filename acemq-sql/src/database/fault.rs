@@ -47,20 +47,26 @@ impl fmt::Display for Retryable {
 
 impl StdError for Retryable {}
 
-/// The source of an error of ours, if the caller's transaction could not use one of our tables. The
-/// same refusal for a table of the application is the handler's own failure.
+/// The source of an error of ours, if one of our tables may refuse every transaction. Any other
+/// refusal is the handler's own failure.
 #[derive(Debug)]
-pub(crate) struct Inaccessible;
+pub(crate) struct Inaccessible {
+    pub(crate) table: String,
+}
 
 impl Inaccessible {
     pub(crate) fn is_behind(error: &(dyn StdError + 'static)) -> bool {
-        std::iter::successors(Some(error), |&error| error.source()).any(<dyn StdError>::is::<Self>)
+        std::iter::successors(Some(error), |&error| error.source()).any(|error| {
+            // The error of SeaORM's `transaction` helper has no source.
+            error.is::<Self>()
+                || last_debug(error).is_some_and(|debug| debug.contains("Inaccessible { table: \""))
+        })
     }
 }
 
 impl fmt::Display for Inaccessible {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the table is inaccessible")
+        write!(f, "table {} is inaccessible", self.table)
     }
 }
 
@@ -69,6 +75,15 @@ impl StdError for Inaccessible {}
 /// Recognizes an error without a source, of which a wrapper may leave only the text.
 pub(crate) fn displays_as(error: &dyn StdError, sample: &dyn fmt::Display) -> bool {
     error.source().is_none() && error.to_string() == sample.to_string()
+}
+
+/// The `Debug` output, on one line, of the last error in a chain. Some clients' errors have no source,
+/// so a wrapper that hides their type leaves nothing else. The quotes in a text field are escaped, so
+/// a pattern with a quote cannot match the text of another error.
+pub(crate) fn last_debug(error: &dyn StdError) -> Option<String> {
+    // In the other format, `anyhow` prints only the message.
+    let debug = error.source().is_none().then(|| format!("{error:#?}"))?;
+    Some(debug.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 /// An error and its sources.

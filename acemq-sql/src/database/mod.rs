@@ -87,6 +87,12 @@ pub trait Dialect<DB: sqlx::Database>: Parameters {
         connection: &mut DB::Connection,
     ) -> impl Future<Output = sqlx::Result<bool>> + Send;
 
+    /// SQL that fails if the session may not run `sql`, and has no effect. `None` if transactions
+    /// have no role or schema of their own, so that a refusal applies to all.
+    fn explain(_sql: &str) -> Option<String> {
+        None
+    }
+
     /// Whether DDL failed only because its object exists.
     fn already_exists(_: &sqlx::Error) -> bool {
         false

@@ -36,7 +36,7 @@ use crate::{
     database::{Dialect, Failure, SqlDatabase, StoreSyntax, Visit, read_rows, visit_rows},
     sql::{
         layout::Layout,
-        statement::{Parameters, Statement, Value},
+        statement::{Parameters, Statement, Value, fill},
         table::Table,
         time,
     },
@@ -93,6 +93,12 @@ impl Dialect<MySql> for MySqlDialect {
 
     async fn in_transaction(connection: &mut MySqlConnection) -> sqlx::Result<bool> {
         run_if_in_transaction(connection, Vec::new(), Vec::new()).await
+    }
+
+    // Privileges do not depend on the values. `LIMIT` does not take NULL.
+    fn explain(sql: &str) -> Option<String> {
+        let sql = fill(sql, |_, sql| sql.push('1'));
+        Some(format!("EXPLAIN {}", sql.replace(';', "; EXPLAIN ")))
     }
 
     // MySQL has no CREATE INDEX IF NOT EXISTS.

@@ -32,7 +32,7 @@ use crate::{
     database::{Dialect, SqlDatabase, StoreSyntax, Visit, bound, visit_rows},
     sql::{
         layout::Layout,
-        statement::{Parameters, Planned, Statement},
+        statement::{Parameters, Planned, Statement, fill},
         table::Table,
         time,
     },
@@ -91,6 +91,11 @@ impl Dialect<Postgres> for PostgresDialect {
 
     async fn in_transaction(connection: &mut PgConnection) -> sqlx::Result<bool> {
         run_if_in_transaction(&mut Link::Sqlx(connection), "").await
+    }
+
+    // Privileges do not depend on the values, which must stay out of the server's log.
+    fn explain(sql: &str) -> Option<String> {
+        Some(format!("EXPLAIN {}", fill(sql, |_, sql| sql.push_str("NULL"))))
     }
 
     // IF NOT EXISTS does not see what a concurrent session is creating. The statement waits for

@@ -13,13 +13,3 @@ mod sqlx_0_8;
 /// too, so it counts only while ours has no free connection.
 #[cfg(any(feature = "deadpool-postgres-0_15", feature = "diesel-async-0_10"))]
 const DEADPOOL_TIMEOUT: &str = "Timeout occurred while waiting for a slot to become available";
-
-/// The `Debug` output, on one line, of the last error in a chain. Some clients' errors have no source,
-/// so a wrapper that hides their type leaves nothing else. The quotes in a text field are escaped, so
-/// a pattern with a quote cannot match the text of another error.
-#[cfg(any(feature = "diesel-async-0_10", feature = "sea-orm-2"))]
-fn last_debug(error: &dyn std::error::Error) -> Option<String> {
-    // In the other format, `anyhow` prints only the message.
-    let debug = error.source().is_none().then(|| format!("{error:#?}"))?;
-    Some(debug.split_whitespace().collect::<Vec<_>>().join(" "))
-}

@@ -55,7 +55,8 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
 
     /// Applies `fallback` to a cached statement if the pool has no cache or is behind a pooler.
     pub(crate) fn plan(&self, mut statement: Statement, fallback: Planned) -> Statement {
-        let mut can_cache = self.has_statement_cache && self.is_driver_pooled.get() != Some(&true);
+        let is_driver_pooled = self.driver.get().is_some_and(|driver| driver.is_pooled);
+        let mut can_cache = self.has_statement_cache && !is_driver_pooled;
         if let Some(inspected) = &*self.inspection.current.lock() {
             can_cache &= !inspected.is_pooled;
             // PostgreSQL refuses a prepared statement once a result column has another type. An

@@ -1,5 +1,6 @@
 //! A store's table and its statements, built after the table is validated.
 
+pub(crate) mod blame;
 mod inspection;
 mod purge;
 #[cfg(feature = "_postgres")]
@@ -64,7 +65,13 @@ pub(crate) struct StoreTable<DB: SqlDatabase, S: StoreSql<DB>> {
     /// Whether a session of the pool has passed [`check_settings`](Self::check_settings).
     has_checked_settings: Arc<AtomicBool>,
     /// Set once a driver has been found to reach the same table.
-    is_driver_pooled: Arc<OnceLock<bool>>,
+    driver: Arc<OnceLock<CheckedDriver>>,
+}
+
+/// How the connections of another client differ from those of the store's pool.
+struct CheckedDriver {
+    is_pooled: bool,
+    has_pool_user: bool,
 }
 
 /// What a store and its clones know of their table.
@@ -101,21 +108,21 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             options: S::Options::default(),
             inspection: Arc::default(),
             has_checked_settings: Arc::default(),
-            is_driver_pooled: Arc::default(),
+            driver: Arc::default(),
         }
     }
 
     pub(crate) fn set_name(&mut self, name: &str) -> Result<()> {
         self.table.set_name(name)?;
         self.inspection = Arc::default();
-        self.is_driver_pooled = Arc::default();
+        self.driver = Arc::default();
         Ok(())
     }
 
     pub(crate) fn set_schema(&mut self, schema: &str) -> Result<()> {
         self.table.set_schema(schema)?;
         self.inspection = Arc::default();
-        self.is_driver_pooled = Arc::default();
+        self.driver = Arc::default();
         Ok(())
     }
 
@@ -154,7 +161,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             options,
             inspection: Arc::default(),
             has_checked_settings,
-            is_driver_pooled: Arc::default(),
+            driver: Arc::default(),
         }
     }
 
@@ -207,7 +214,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     }
 
     pub(crate) fn has_checked_driver(&self) -> bool {
-        self.is_driver_pooled.get().is_some()
+        self.driver.get().is_some()
     }
 
     /// The statements for a write in the caller's transaction. If the database needs the write to
@@ -255,7 +262,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> Clone for StoreTable<DB, S> {
             options: self.options.clone(),
             inspection: Arc::clone(&self.inspection),
             has_checked_settings: Arc::clone(&self.has_checked_settings),
-            is_driver_pooled: Arc::clone(&self.is_driver_pooled),
+            driver: Arc::clone(&self.driver),
         }
     }
 }

@@ -8,7 +8,7 @@
 use acemq::{Error, ErrorKind, Result};
 use tokio::time::timeout;
 
-use super::{StoreSql, StoreTable, inspection::RECHECK_TIMEOUT};
+use super::{CheckedDriver, StoreSql, StoreTable, inspection::RECHECK_TIMEOUT};
 use crate::{
     connection::{failure::failed, link::Link, location::Location, pool_location::LOCATION_WAIT},
     database::SqlDatabase,
@@ -21,8 +21,8 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         let location = Location::find(driver, Some(&self.table)).await;
         let location = location.map_err(failed(|| self.context(OPERATION)))?;
         let own = Location::remembered(&self.pool);
-        if own.is_some_and(|own| location.resolves_like(&own, &self.table)) {
-            self.is_driver_pooled.get_or_init(|| location.is_pooled);
+        if let Some(own) = own.filter(|own| location.resolves_like(own, &self.table)) {
+            self.accept_driver(&location, &own);
             return Ok(());
         }
         // It outlives this call, so that it can use the connection that the failed call frees.
@@ -43,7 +43,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         let own = Location::of_pool(&self.pool, Some(&self.table)).await;
         let own = own.map_err(failed(|| self.context(OPERATION)))?;
         if driver.has_table_of(&own) {
-            self.is_driver_pooled.get_or_init(|| driver.is_pooled);
+            self.accept_driver(&driver, &own);
             return Ok(());
         }
         let text = format!(
@@ -52,5 +52,10 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             self.context(OPERATION)
         );
         Err(Error::new(ErrorKind::Config, text))
+    }
+
+    fn accept_driver(&self, driver: &Location, own: &Location) {
+        let has_pool_user = driver.has_user_of(own);
+        self.driver.get_or_init(|| CheckedDriver { is_pooled: driver.is_pooled, has_pool_user });
     }
 }

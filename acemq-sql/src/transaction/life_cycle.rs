@@ -252,7 +252,7 @@ pub(crate) fn is_conflict<DB: SqlDatabase, D: TransactionSource<DB>>(
 }
 
 /// Whether a handler failed only because others held the rows or the connections that it needed,
-/// or because the server or one of our tables is unavailable.
+/// or because the server or one of our tables is unavailable to everybody.
 pub(crate) fn is_contention<DB: SqlDatabase, D: TransactionSource<DB>>(
     error: &(dyn StdError + 'static),
     source: &D,

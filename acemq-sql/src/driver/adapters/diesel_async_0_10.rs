@@ -22,12 +22,12 @@ use diesel_async::{
     pooled_connection::deadpool::{Object, Pool},
 };
 
-use super::{DEADPOOL_TIMEOUT, last_debug};
+use super::DEADPOOL_TIMEOUT;
 use crate::{
     connection::pool_state::is_contended,
     database::{
         driver::{Driver, Execute},
-        fault::displays_as,
+        fault::{displays_as, last_debug},
         query::{Query, Row},
     },
 };

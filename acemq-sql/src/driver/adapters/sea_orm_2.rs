@@ -9,11 +9,11 @@ use sea_orm::{
 };
 use sqlx::{PgPool, Row as _, ValueRef as _};
 
-use super::last_debug;
 use crate::{
     connection::pool_state::is_pool_contended,
     database::{
         driver::{Driver, Execute},
+        fault::last_debug,
         query::{Query, Row},
     },
 };

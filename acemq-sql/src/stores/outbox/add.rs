@@ -19,6 +19,7 @@ use crate::{
         shape::BINARY_COLLATION,
         statement::{Planned, Statement},
     },
+    store_table::blame::Sent,
 };
 
 const PRIVILEGES: &str = "INSERT and SELECT (id, exchange_name, routing_key, headers)";
@@ -56,7 +57,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             Some(existing) if !records.is_empty() => {
                 // An id that the column cannot hold must not reach the lookup.
                 insert.batches::<DB::Dialect>(records)?;
-                new = without_repeats(records, self.known(connection, existing, records).await?)?;
+                let (sent, known) = self.known(connection, existing, records).await;
+                new = without_repeats(records, self.adding.blame(sent, known).await?)?;
                 if new.len() < records.len() {
                     self.warn_if_fired(insert, connection, records).await?;
                 }
@@ -82,11 +84,12 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             let known = match self.known_if_readable(connection, &insert.known, batch).await? {
                 // Earlier releases advised a user who may read only the ids. Failing would turn that
                 // user's harmless repeats into dead letters.
-                Err(error) if !insert.has_loose_ids => {
+                Err((_, error)) if !insert.has_loose_ids => {
                     tracing::warn!(%error, "ignored a known id without checking that it is a repeat");
                     continue;
                 }
-                known => known?,
+                Err((sent, error)) => return self.adding.blame(sent, Err(error)).await,
+                Ok(known) => known,
             };
             for record in batch {
                 let stored = known.get(record.id()).ok_or_else(|| self.not_added(insert, record));
@@ -129,12 +132,12 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         statement: Statement,
     ) -> Result<Option<u64>> {
         let statement = self.adding.plan(statement, Planned::Uncached);
-        match connection.run(statement).await {
-            Err(error) if insert.is_duplicate(&error) => Ok(None),
-            added => {
-                added.map(Some).map_err(failed_in_transaction(PRIVILEGES, || self.adding(records)))
-            }
-        }
+        let sent = Sent::now(&statement);
+        let added = match connection.run(statement).await {
+            Err(error) if insert.is_duplicate(&error) => return Ok(None),
+            added => added.map_err(failed_in_transaction(PRIVILEGES, || self.adding(records))),
+        };
+        self.adding.blame(sent, added).await.map(Some)
     }
 
     /// The inner error is a missing privilege, after which the transaction is still usable.
@@ -143,17 +146,17 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         connection: &mut Link<'_, DB>,
         sql: &Arc<str>,
         records: &[OutboxRecord],
-    ) -> Result<Result<HashMap<String, Known>>> {
+    ) -> Result<Result<HashMap<String, Known>, (Sent, Error)>> {
         let context = || self.adding(records);
         // On PostgreSQL, a refused read aborts the transaction.
         connection.script("SAVEPOINT acemq_known").await.map_err(failed(context))?;
         let known = match self.known(connection, sql, records).await {
-            Err(error) if error.kind() == ErrorKind::Refused => {
+            (sent, Err(error)) if error.kind() == ErrorKind::Refused => {
                 let undone = connection.script("ROLLBACK TO SAVEPOINT acemq_known").await;
                 undone.map_err(failed(context))?;
-                Err(error)
+                Err((sent, error))
             }
-            known => Ok(known?),
+            (sent, known) => Ok(self.adding.blame(sent, known).await?),
         };
         connection.script("RELEASE SAVEPOINT acemq_known").await.map_err(failed(context))?;
         Ok(known)
@@ -164,11 +167,12 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         connection: &mut Link<'_, DB>,
         sql: &Arc<str>,
         records: &[OutboxRecord],
-    ) -> Result<HashMap<String, Known>> {
+    ) -> (Sent, Result<HashMap<String, Known>>) {
         let ids = records.iter().map(|record| record.id().to_owned()).collect();
         let statement = Statement::new(sql).inlined().list(ids);
+        let sent = Sent::now(&statement);
         let rows = connection.fetch(statement).await;
-        let rows = rows.map_err(failed_in_transaction(PRIVILEGES, || self.adding(records)))?;
+        let rows = rows.map_err(failed_in_transaction(PRIVILEGES, || self.adding(records)));
         let read = |row: RowRef<'_, DB>| {
             let text = |column| row.text(column).unwrap_or_default();
             let known = Known {
@@ -178,7 +182,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             };
             (text(KnownColumns::id), known)
         };
-        Ok(rows.iter().map(read).collect())
+        (sent, rows.map(|rows| rows.iter().map(read).collect()))
     }
 
     /// The error for a record that was neither inserted nor found.

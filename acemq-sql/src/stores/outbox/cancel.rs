@@ -7,6 +7,7 @@ use crate::{
     connection::{failure::failed_in_transaction, link::Link},
     database::SqlDatabase,
     sql::statement::{Planned, Statement},
+    store_table::blame::Sent,
     transaction::OpenTransaction,
 };
 
@@ -55,10 +56,12 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             return Ok(false);
         }
         let cancel = self.adding.plan(Statement::new(&sql.cancel).text(id), Planned::Uncached);
+        let sent = Sent::now(&cancel);
         let deleted = connection.run(cancel).await.inspect_err(|_| self.adding.recheck_now());
         // An incompatible table explains a failed statement, so that error takes precedence.
         self.adding.sql_on(connection).await?;
         let context = || self.table.context(&format!("cancel record {id}"));
-        Ok(deleted.map_err(failed_in_transaction("SELECT and DELETE", context))? > 0)
+        let deleted = deleted.map_err(failed_in_transaction("SELECT and DELETE", context));
+        Ok(self.adding.blame(sent, deleted).await? > 0)
     }
 }

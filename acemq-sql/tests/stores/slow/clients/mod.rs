@@ -4,6 +4,7 @@ mod errors;
 mod first_use;
 mod pools;
 mod program;
+mod refusals;
 mod sharing;
 #[cfg(feature = "_mysql")]
 mod troubles;
@@ -114,6 +115,12 @@ macro_rules! tests_of {
         #[ignore = "needs PostgreSQL"]
         async fn effect_of_error_is_independent_of_wrapper() {
             crate::slow::clients::errors::check::<$client>().await;
+        }
+
+        #[tokio::test]
+        #[ignore = "needs PostgreSQL"]
+        async fn only_own_refusal_uses_attempts() {
+            crate::slow::clients::refusals::check::<$client>().await;
         }
 
         mod soak {
