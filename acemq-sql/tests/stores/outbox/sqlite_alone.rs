@@ -2,10 +2,11 @@
 
 use std::{process::Command, time::Duration};
 
-use acemq::OutboxStore;
+use acemq::{ErrorKind, OutboxStore, TransactionalStore as _};
 use sqlx::sqlite::SqlitePoolOptions;
 
-use super::database::{Database, Outbox};
+use super::database::{Database, Idempotency, Outbox};
+use crate::support::record;
 
 const NOW: Duration = Duration::ZERO;
 const SOON: Duration = Duration::from_secs(20);
@@ -43,7 +44,7 @@ async fn lock_file_error_names_file() {
     let outbox = database.outbox().await;
     std::fs::create_dir(database.file("test.sqlite-acemq_outbox.relay")).unwrap();
     let error = outbox.lead(NOW).await.unwrap_err();
-    assert_eq!(error.kind(), acemq::ErrorKind::Store);
+    assert_eq!(error.kind(), ErrorKind::Store);
     assert!(testkit::said_once(&error).contains("acemq_outbox.relay"), "{error}");
 }
 
@@ -56,4 +57,23 @@ async fn in_memory_database_has_one_leader() {
     assert!(outbox.clone().lead(NOW).await.unwrap().is_none());
     lock.release().await;
     assert!(outbox.lead(NOW).await.unwrap().is_some());
+}
+
+/// A read-only directory has an extended code too, but does not stop root.
+#[tokio::test]
+async fn extended_read_only_code_is_refusal_that_waits() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("shop.sqlite");
+    let url = format!("sqlite://{}?mode=rwc", file.display());
+    let pool = SqlitePoolOptions::new().max_connections(1).connect(&url).await.unwrap();
+    let outbox = Outbox::new(pool.clone());
+    outbox.create_table_if_absent().await.unwrap();
+    std::fs::rename(&file, folder.path().join("moved.sqlite")).unwrap();
+    for _ in 0..2 {
+        let mut transaction = pool.begin().await.unwrap();
+        let error = outbox.add(&mut transaction, &record("a")).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
+        assert!(error.to_string().ends_with("readonly database"), "{error}");
+        assert!(Idempotency::new(pool.clone()).is_contention(&error));
+    }
 }
