@@ -230,6 +230,20 @@ impl<S, X: 'static, C: Send + Sync + 'static> Subscribe<S, InTransaction<X>, C> 
     /// The default [prefetch](ConsumerBuilder::prefetch) becomes `26 × concurrency`, unless the
     /// subscription is [`ordered`](Self::ordered). Messages with the same ordering key never share.
     ///
+    /// # The time limit
+    ///
+    /// A batch holds the locks of all its messages, so it could deadlock where single messages
+    /// cannot. On PostgreSQL it therefore waits at most 20 ms for a lock. A handler or trigger
+    /// might catch that error, so a batch commits only if each handler took less than 20 ms,
+    /// including its check. The commit itself uses your own `lock_timeout`.
+    ///
+    /// After a slower handler, messages of its type run alone, until one of them takes less than
+    /// 10 ms. Other types keep sharing.
+    ///
+    /// Catch an SQL error only inside a savepoint. If a handler ignores the lock error and then
+    /// ignores a failed nested transaction too, sqlx and SeaORM send a `ROLLBACK`. Its message can
+    /// then be dead-lettered, although it would have succeeded alone.
+    ///
     /// # Errors
     /// See [`in_transaction`](Self::in_transaction). Also [`ErrorKind::Config`] with a
     /// [`rate_limit`](ConsumerBuilder::rate_limit) or a prefetch of 1.

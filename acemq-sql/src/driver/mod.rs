@@ -31,6 +31,29 @@
 //!
 //! For another client, implement [`Execute`] and [`Driver`], and test them with the `conformance`
 //! feature. acemq supplies the SQL, decides whether to commit and classifies the errors.
+//!
+//! # Errors that use an attempt
+//!
+//! A conflict or an outage normally uses none of a message's attempts. After a handler fails, acemq
+//! asks the connection whether it is lost. These errors use an attempt although they should not:
+//!
+//! | Error | Remedy |
+//! |---|---|
+//! | On Diesel, a deadlock, lock timeout, full disk or lack of memory, if the server's messages are not in English. `anyhow` and `#[error(transparent)]` hide Diesel's code | Add `.context(…)`, or use `#[source]` |
+//! | The loss of a second connection that the handler uses, if `anyhow` or `#[error(transparent)]` wraps the error | Add `.context(…)`, or use `#[source]` |
+//! | Any error that you format into a new message | Keep it as the source |
+//! | SeaORM's `TransactionError` around an error whose `Debug` output omits the `DbErr` | Derive `Debug` |
+//!
+//! Behind those two wrappers, Diesel's errors are recognized by PostgreSQL's wording. Do not raise
+//! one of its exact messages, such as `deadlock detected`, from your own SQL.
+//!
+//! # Behind a pooler
+//!
+//! A call in your transaction takes no second connection, so a full pooler cannot block it. The
+//! exception is a store's first use, if the two pools differ in their `search_path`, if the server
+//! has restarted, or if the store's pool is not from `driver::connect`. It then waits up to 5 s for
+//! the store's pool, and fails with a transient error that names the cause. The check finishes in
+//! the background, so a later call succeeds.
 
 mod adapters;
 #[cfg(feature = "conformance")]

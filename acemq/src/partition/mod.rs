@@ -41,6 +41,21 @@
 //! That saves the forwarding, and works with the other AceMQ libraries. A [`PartitionedPublisher`]
 //! hashes each key to one of a fixed number of queues, and a [`PartitionedConsumer`] handles each
 //! queue in order, without a subscription's presets.
+//!
+//! # Differences from `ordered`
+//!
+//! The handler of a subscription with partitions gets the forwarded copy, which has the original's
+//! body, headers and properties. These differ:
+//!
+//! | Setting | With partitions |
+//! |---|---|
+//! | A message's `expiration`, or the queue's `message_ttl` | The time starts again in the partition, so a message can live twice as long. If it expires there, it goes to the partition's `.dlq`. |
+//! | `max_length` and `max_length_bytes` | The first queue and each partition have the whole limit. With `RejectPublish`, a full partition stops the forwarding, and sends fail once the first queue is full too. |
+//! | Other arguments from `queue(…)` | Each partition gets them. |
+//! | `priority` | It counts only within a partition. |
+//! | `user_id` | It is removed, because the broker accepts only the forwarder's own user. |
+//! | The delivery mode and message id | The copy is persistent, and gets an id if it had none. |
+//! | `CC`, `x-death`, the delivery count and `redelivered()` | Those from the first queue are removed. A crash of the forwarder can repeat a message without marking it. |
 
 mod batch;
 mod consumer;

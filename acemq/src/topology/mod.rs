@@ -27,6 +27,37 @@
 //! # mq.close().await
 //! # }
 //! ```
+//!
+//! # After a reconnect
+//!
+//! The client cannot tell a broker restart from a lost connection, so after each reconnect it
+//! restores what a restart could have deleted.
+//!
+//! | Case | After a reconnect |
+//! |---|---|
+//! | A transient exchange or queue | It is restored with its bindings. |
+//! | A durable exchange or queue, or a binding between them | It is never restored, even if another service declared the exchange or queue. |
+//! | An exclusive queue | It is restored with its bindings. If the broker still holds it for the old connection, only its consumer tries again. |
+//! | A transient queue with `expires` | It is restored with its consumer, or if it was declared too recently to have expired. So declare it in the service that consumes it. |
+//! | An auto-delete queue or exchange | The queue is restored only with its consumer, and the exchange only with a binding. |
+//! | A durable queue's binding to another service's transient or auto-delete exchange | Before RabbitMQ 4.3, it is restored as soon as the exchange exists. From 4.3, the broker keeps it. |
+//! | A binding whose durable queue is gone, or that this client has removed with `unbind` | It is never restored. |
+//!
+//! Before 4.3, the client asks whether another service's exchange is durable when it first binds to
+//! it. The broker logs that as up to four `precondition_failed` errors, or one `access_refused`.
+//! They change nothing, and declaring the exchange avoids them. The client cannot ask without the
+//! configure permission on the exchange, for a plugin's type, or if the exchange, user or virtual
+//! host has a non-ASCII name. It then treats the exchange as transient.
+//!
+//! A client can have thousands of bindings, and after a mere reconnect all of them still exist.
+//! Consumers therefore wait only for these:
+//!
+//! 1. All bindings of an exchange that this client declares and finds missing, because handlers may
+//!    publish to it. An exchange that another replica has just restored is not missing.
+//! 2. All bindings of a dead-letter exchange that it declares, because the broker discards a
+//!    rejected message without them.
+//! 3. Up to 200 other bindings, starting with the exchanges that have the fewest. The rest are
+//!    restored in the background.
 
 mod check;
 mod compare;

@@ -224,6 +224,26 @@ example!(saga_replies, "how_to_saga_steps", 1, |mq| {
     ensure!(replies.counters().retried == 0);
 });
 
+example!(impatient_checkout, "how_to_saga_steps", 2, |mq| {
+    use acemq::saga::{Saga, SagaStatus, StepContext};
+    use acemq_sql::SqliteTx;
+    async fn in_stock(_: (), _: StepContext, _: &mut SqliteTx) -> anyhow::Result<Option<()>> {
+        Ok(None)
+    }
+    let directory = tempfile::tempdir()?;
+    let url = format!("sqlite:{}/shop.db?mode=rwc", directory.path().display());
+    let pool = SqlitePool::connect(&url).await?;
+    let store = SqliteSagaStore::new(pool.clone());
+    store.create_table_if_absent().await?;
+    let saga = Saga::durable("checkout", store);
+    let saga = saga.wait_until("in_stock", Duration::from_hours(1), in_stock).build()?;
+    let _worker = saga.worker().owned_by(&mq).start();
+
+    ensure!(!place(&saga, &pool, "o-1").await?);
+    let instance = saga.instances().find("o-1").await?;
+    ensure!(instance.map(|instance| instance.status) == Some(SagaStatus::Compensated));
+});
+
 example!(changed_saga, "how_to_saga_steps", 3, |mq| {
     let (pool, _) = database().await?;
     let store = SqliteSagaStore::new(pool.clone());
