@@ -14,7 +14,7 @@ use super::{
 
 /// Decodes one value of type `id`.
 pub(super) fn read(data: &mut Data<'_>, layout: &Layout, id: TypeId) -> Result<Value, Fault> {
-    let Type { shape, logical_type } = layout.get(id);
+    let Type { shape, logical_type, .. } = layout.get(id);
     match shape {
         Shape::Null => Ok(Value::Null),
         Shape::Boolean => Ok(Value::Boolean(data.boolean()? == 1)),

@@ -87,6 +87,10 @@ impl<'a> Data<'a> {
         Ok(taken)
     }
 
+    pub(super) fn take_rest(&mut self) -> &'a [u8] {
+        std::mem::take(&mut self.rest)
+    }
+
     pub(super) fn long(&mut self) -> Result<i64, Fault> {
         let mut bits = 0;
         for (place, byte) in self.rest.iter().enumerate() {

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use super::lenient;
 
 /// A schema's types, with the root first. Named types appear once, so recursive schemas are finite.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Layout(Vec<Type>);
 
 /// An index into a [`Layout`].
@@ -19,14 +19,23 @@ pub(super) type TypeId = usize;
 /// The schema's top-level type.
 pub(super) const ROOT: TypeId = 0;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Type {
     pub(super) shape: Shape,
     /// Data of one logical type is never read as another.
     pub(super) logical_type: Option<LogicalType>,
+    /// Whether it is a writer's union branch, named or null, that the codec's own schema lacks. Its
+    /// position then says nothing about the Rust type.
+    pub(super) is_unknown_branch: bool,
 }
 
-#[derive(Debug)]
+impl Type {
+    fn new(shape: Shape, logical_type: Option<LogicalType>) -> Self {
+        Self { shape, logical_type, is_unknown_branch: false }
+    }
+}
+
+#[derive(Clone, Debug)]
 pub(super) enum Shape {
     Null,
     Boolean,
@@ -88,7 +97,7 @@ pub(super) enum LogicalType {
     Duration,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Record {
     pub(super) names: Names,
     pub(super) fields: Vec<Field>,
@@ -96,10 +105,27 @@ pub(super) struct Record {
     pub(super) is_tuple: bool,
     /// Whether apache-avro derived it to wrap an enum variant's payload, because a union cannot
     /// repeat a type.
-    is_wrapper: bool,
+    pub(super) is_wrapper: bool,
+    /// Whether the codec's own schema and the writer's disagree about the fields' positions, so
+    /// that only a Rust type with named fields can read it.
+    pub(super) is_shifted: bool,
+    /// Whether no field has an alias or is a fallback.
+    pub(super) has_plain_names: bool,
 }
 
 impl Record {
+    pub(super) fn new(names: Names, fields: Vec<Field>) -> Self {
+        let has_plain_names = fields.iter().all(|it| it.aliases.is_empty() && !it.is_fallback);
+        Self {
+            names,
+            fields,
+            is_tuple: false,
+            is_wrapper: false,
+            is_shifted: false,
+            has_plain_names,
+        }
+    }
+
     /// Looks up a field and its index by name.
     pub(super) fn field(&self, name: &str) -> Option<(usize, &Field)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
@@ -107,7 +133,7 @@ impl Record {
 }
 
 /// A type's full name and aliases.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Names {
     pub(super) name: String,
     pub(super) aliases: Vec<String>,
@@ -124,15 +150,22 @@ pub(super) fn unqualified(name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(_namespace, name)| name)
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Field {
     pub(super) name: String,
     pub(super) aliases: Vec<String>,
     pub(super) default: Option<Json>,
     pub(super) of_type: TypeId,
+    /// Whether it holds its default, although a `#[serde(alias)]` may find its value in a field
+    /// that only the writer has. Such fields come last.
+    pub(super) is_fallback: bool,
 }
 
 impl Layout {
+    pub(super) fn new(types: Vec<Type>) -> Self {
+        Self(types)
+    }
+
     /// Flattens a schema. Returns `None` if it refers to an undefined type.
     pub(super) fn of(schema: &Schema) -> Option<Self> {
         let mut builder = Builder { types: Vec::new(), named: HashMap::new() };
@@ -143,7 +176,7 @@ impl Layout {
     /// The layout of a map key.
     pub(super) fn string() -> &'static Self {
         static STRING: LazyLock<Layout> =
-            LazyLock::new(|| Layout(vec![Type { shape: Shape::String, logical_type: None }]));
+            LazyLock::new(|| Layout(vec![Type::new(Shape::String, None)]));
         &STRING
     }
 
@@ -207,7 +240,7 @@ impl Builder {
         }
         // Reserve the slot first, because nested types may refer back to this one.
         let id = self.types.len();
-        self.types.push(Type { shape: Shape::Null, logical_type: logical_type(schema) });
+        self.types.push(Type::new(Shape::Null, logical_type(schema)));
         let shape = self.shape(id, schema, namespace)?;
         self.types[id].shape = shape;
         Some(id)
@@ -271,14 +304,14 @@ impl Builder {
                             .or_else(|| field.custom_attributes.get(lenient::DEFAULT))
                             .cloned(),
                         of_type: self.add(&field.schema, inner.namespace())?,
+                        is_fallback: false,
                     });
                 }
                 let has_flag = |what| record.attributes.get(what) == Some(&Json::Bool(true));
                 Shape::Record(Record {
-                    names,
-                    fields,
                     is_tuple: has_flag("org.apache.avro.rust.tuple"),
                     is_wrapper: has_flag("org.apache.avro.rust.union_of_records"),
+                    ..Record::new(names, fields)
                 })
             }
             // `add` resolves references.

@@ -6,9 +6,11 @@ mod comments;
 mod data;
 mod default;
 mod definition;
+mod extend;
 mod frame;
 mod layout;
 mod lenient;
+mod matching;
 mod mismatch;
 mod reader;
 mod resolve;
@@ -57,10 +59,12 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// # Schema resolution
 ///
-/// A [`registered`](Self::registered) codec takes the defaults and aliases of its own schema, so
-/// releases that differ in a field with a default read each other's messages. A body that this
-/// schema cannot hold in full is read as it was written if the Rust type allows it, and
-/// [`values`](Self::values) always are.
+/// A [`registered`](Self::registered) codec applies its own schema's aliases and defaults to each
+/// field, and the writer's aliases too. It refuses another time unit or decimal scale. Fields,
+/// symbols and branches that only the writer has reach a Rust type that accepts them.
+///
+/// A body is read as it was written if neither its record nor the Rust type has the schema's name.
+/// So are [`values`](Self::values), except that another decimal scale is refused.
 ///
 /// Set a [`reader`](Self::reader) schema to apply Avro's resolution rules to every body: names,
 /// aliases, defaults, promotions and unions. Namespaces may differ. If both sides have a logical
@@ -71,7 +75,7 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// | Avro | encoded from |
 /// |---|---|
-/// | record | a struct; fields match by name, in any order |
+/// | record | a struct; fields match by name or alias, in any order |
 /// | `int` | any integer type that fits an `i32` |
 /// | `long` | any integer type up to 64 bits; a `u64` above `i64::MAX` is an error |
 /// | `double` | any float, or any integer type up to 32 bits |
@@ -83,6 +87,9 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Encoding fails on an extra field, or on a missing field without a default. Numbers decode into
 /// any type that holds the value. For dynamic data, use [`values`](Self::values).
 ///
+/// serde hides the field names of a struct that uses `flatten` or is in an untagged or internally
+/// tagged enum. Such a struct must have the schema's names, because an alias alone finds no value.
+///
 /// # Unions
 ///
 /// Name each struct or enum variant after its Avro type, using `#[serde(rename = "…")]` if needed.
@@ -90,7 +97,7 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// 1. By name, ignoring namespace, case and underscores. An Avro enum matches by exact symbol.
 /// 2. When decoding, by the type that the variant holds.
-/// 3. By position. A name that contradicts the position is an error.
+/// 3. By position, unless a name contradicts it or the codec's own schema lacks the branch.
 ///
 /// A branch without a variant is an error, unless there is a `#[serde(other)]` variant.
 ///

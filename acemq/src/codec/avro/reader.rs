@@ -1,6 +1,6 @@
 //! Decoding with schemas from a registry.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use apache_avro::AvroSchema;
 use bytes::Bytes;
@@ -50,7 +50,7 @@ use crate::{
 pub struct AvroReader {
     registry: SharedSchemaRegistry,
     onto: Option<ReaderSchema>,
-    sources: Arc<Mutex<HashMap<SchemaId, Arc<WriterSource>>>>,
+    sources: Arc<Mutex<BTreeMap<SchemaId, Arc<WriterSource>>>>,
 }
 
 impl AvroReader {

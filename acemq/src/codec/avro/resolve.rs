@@ -3,20 +3,21 @@
 //! A body is transcoded from the writer schema to the reader schema. apache-avro resolves decoded
 //! values instead, which lack type names, so it confuses similar records and ignores aliases.
 
-use std::collections::HashMap;
+use std::{borrow::Cow, collections::HashMap};
 
 use super::{
     data::{Data, Fault, MAX_DEPTH, put_bytes, put_long},
     default,
-    layout::{Field, Layout, Names, ROOT, Record, Shape, TypeId},
+    layout::{Field, Layout, LogicalType, ROOT, Record, Shape, TypeId},
+    matching::{Aliases, is_same},
 };
 
 /// A precomputed plan that transcodes from a writer schema to a reader schema.
 #[derive(Debug)]
 pub(super) struct Resolution {
     steps: Vec<Step>,
-    /// Whether it drops a field, or replaces a symbol with the default.
-    pub(super) is_lossy: bool,
+    /// Whether both schemas encode every value alike, so that a datum needs no transcoding.
+    is_verbatim: bool,
 }
 
 type StepId = usize;
@@ -32,6 +33,7 @@ enum Step {
     /// Bytes or a string.
     Bytes,
     Fixed(usize),
+    IntToLong,
     /// An int or a long as a float.
     LongToFloat,
     /// An int or a long as a double.
@@ -73,24 +75,26 @@ enum FieldSource {
 impl Resolution {
     /// # Errors
     /// Fails if no value of the writer schema can be resolved.
-    pub(super) fn new(writer: &Layout, reader: &Layout) -> Result<Self, Fault> {
-        let mut plan = Plan {
-            writer,
-            reader,
-            steps: Vec::new(),
-            known: HashMap::new(),
-            depth: 0,
-            is_lossy: false,
-        };
+    pub(super) fn new(writer: &Layout, reader: &Layout, aliases: Aliases) -> Result<Self, Fault> {
+        let mut plan =
+            Plan { writer, reader, aliases, steps: Vec::new(), known: HashMap::new(), depth: 0 };
         plan.step(ROOT, ROOT)?;
-        Ok(Self { steps: plan.steps, is_lossy: plan.is_lossy })
+        Ok(Self { is_verbatim: is_verbatim(&plan.steps), steps: plan.steps })
     }
 
-    /// Transcodes a datum to the reader schema.
-    pub(super) fn run(&self, writer: &Layout, data: &mut Data<'_>) -> Result<Vec<u8>, Fault> {
+    /// Consumes a datum, and returns it in the reader schema. One that needs no transcoding is not
+    /// validated here.
+    pub(super) fn run<'a>(
+        &self,
+        writer: &Layout,
+        data: &mut Data<'a>,
+    ) -> Result<Cow<'a, [u8]>, Fault> {
+        if self.is_verbatim {
+            return Ok(Cow::Borrowed(data.take_rest()));
+        }
         let mut out = Vec::new();
         self.convert(0, writer, data, &mut out)?;
-        Ok(out)
+        Ok(Cow::Owned(out))
     }
 
     fn convert(
@@ -103,7 +107,7 @@ impl Resolution {
         match &self.steps[step] {
             Step::Null => {}
             Step::Boolean => out.push(data.boolean()?),
-            Step::Int => put_long(out, data.int()?.into()),
+            Step::Int | Step::IntToLong => put_long(out, data.int()?.into()),
             Step::Long => put_long(out, data.long()?),
             Step::Float => out.extend_from_slice(data.take(4)?),
             Step::Double => out.extend_from_slice(data.take(8)?),
@@ -179,6 +183,32 @@ impl Resolution {
     }
 }
 
+/// Whether the steps would write what they read.
+fn is_verbatim(steps: &[Step]) -> bool {
+    // A branch index is copied only if the writer has one in that place.
+    let adds_no_index = |step: &StepId| !matches!(steps[*step], Step::Into(..));
+    let keeps_index = |(index, branch): (usize, &Result<StepId, Fault>)| {
+        branch.as_ref().is_ok_and(|step| matches!(steps[*step], Step::Into(to, _) if to == index))
+    };
+    let keeps_place = |(index, read): (usize, &Read)| match read {
+        Read::Field { of_reader, step, .. } => *of_reader == index && adds_no_index(step),
+        Read::Skip(_) => false,
+    };
+    let copies = |step: &Step| match step {
+        Step::Null | Step::Boolean | Step::Int | Step::Long | Step::Float | Step::Double => true,
+        Step::Bytes | Step::Fixed(_) | Step::Into(..) => true,
+        Step::IntToLong | Step::LongToFloat | Step::LongToDouble | Step::FloatToDouble => false,
+        Step::Enum(symbols) => symbols.iter().enumerate().all(|(index, to)| *to == Ok(index)),
+        Step::Array(inner) | Step::Map(inner) => adds_no_index(inner),
+        Step::Branches(branches) => branches.iter().enumerate().all(keeps_index),
+        Step::Record(reads, fields) => {
+            reads.len() == fields.len() && reads.iter().enumerate().all(keeps_place)
+        }
+        Step::Unknown => false,
+    };
+    adds_no_index(&0) && steps.iter().all(copies)
+}
+
 /// Converts all blocks of an array or map.
 fn blocks(
     data: &mut Data<'_>,
@@ -200,12 +230,12 @@ fn blocks(
 struct Plan<'a> {
     writer: &'a Layout,
     reader: &'a Layout,
+    aliases: Aliases,
     steps: Vec<Step>,
     /// Includes pairs that are still being planned, so that recursive types terminate.
     known: HashMap<(TypeId, TypeId), StepId>,
     /// The current recursion depth.
     depth: usize,
-    is_lossy: bool,
 }
 
 impl Plan<'_> {
@@ -241,6 +271,10 @@ impl Plan<'_> {
         let mismatch = || {
             Err(format!("{} cannot be read as {}", of_writer.name(writer), of_reader.name(reader)))
         };
+        check_logical_types(
+            of_writer.get(writer).logical_type,
+            of_reader.get(reader).logical_type,
+        )?;
         match (of_writer.shape(writer), of_reader.shape(reader)) {
             (Shape::Union(branches), _) => {
                 let branches: Vec<_> =
@@ -250,27 +284,15 @@ impl Plan<'_> {
                     false => Ok(Step::Branches(branches)),
                 }
             }
-            (_, Shape::Union(branches)) => {
-                for loosely in [false, true] {
-                    for (number, branch) in branches.iter().enumerate() {
-                        if (loosely || self.is_same(writer, *branch))
-                            && let Ok(step) = self.step(writer, *branch)
-                        {
-                            return Ok(Step::Into(number, step));
-                        }
-                    }
-                }
-                mismatch()
-            }
-            _ if !self.logical_types_match(writer, reader) => Err(format!(
-                "{} with logical type {:?} cannot be read as {:?}",
-                of_writer.name(writer),
-                of_writer.get(writer).logical_type,
-                of_reader.get(reader).logical_type
-            )),
+            (_, Shape::Union(branches)) => match self.branch_for(writer, branches) {
+                Some(number) => Ok(Step::Into(number, self.step(writer, branches[number])?)),
+                None => mismatch(),
+            },
+            (written, wanted) if !self.aliases.fits(written, wanted) => mismatch(),
             (Shape::Null, Shape::Null) => Ok(Step::Null),
             (Shape::Boolean, Shape::Boolean) => Ok(Step::Boolean),
-            (Shape::Int, Shape::Int | Shape::Long) => Ok(Step::Int),
+            (Shape::Int, Shape::Int) => Ok(Step::Int),
+            (Shape::Int, Shape::Long) => Ok(Step::IntToLong),
             (Shape::Long, Shape::Long) => Ok(Step::Long),
             (Shape::Int | Shape::Long, Shape::Float) => Ok(Step::LongToFloat),
             (Shape::Int | Shape::Long, Shape::Double) => Ok(Step::LongToDouble),
@@ -278,20 +300,10 @@ impl Plan<'_> {
             (Shape::Float, Shape::Double) => Ok(Step::FloatToDouble),
             (Shape::Double, Shape::Double) => Ok(Step::Double),
             (Shape::Bytes | Shape::String, Shape::Bytes | Shape::String) => Ok(Step::Bytes),
-            (
-                Shape::Fixed { names, size },
-                Shape::Fixed { names: of_reader, size: of_readers_size },
-            ) if size == of_readers_size && of_reader.matches_writer(names) => {
-                Ok(Step::Fixed(*size))
-            }
-            (
-                Shape::Enum { names, symbols, .. },
-                Shape::Enum { names: of_reader, symbols: known, default },
-            ) if of_reader.matches_writer(names) => {
-                self.is_lossy |= symbols.iter().any(|symbol| !known.contains(symbol));
-                Ok(Step::Enum(
-                    symbols.iter().map(|symbol| find_symbol(symbol, known, *default)).collect(),
-                ))
+            (Shape::Fixed { size, .. }, Shape::Fixed { .. }) => Ok(Step::Fixed(*size)),
+            (Shape::Enum { symbols, .. }, Shape::Enum { symbols: known, default, .. }) => {
+                let symbols = symbols.iter().map(|symbol| find_symbol(symbol, known, *default));
+                Ok(Step::Enum(symbols.collect()))
             }
             (Shape::Array(items), Shape::Array(of_reader)) => {
                 Ok(Step::Array(self.step(*items, *of_reader)?))
@@ -299,22 +311,20 @@ impl Plan<'_> {
             (Shape::Map(values), Shape::Map(of_reader)) => {
                 Ok(Step::Map(self.step(*values, *of_reader)?))
             }
-            (
-                Shape::Record(Record { names, fields, .. }),
-                Shape::Record(Record { names: of_reader, fields: wanted, .. }),
-            ) if of_reader.matches_writer(names) => self.record(fields, wanted),
+            (Shape::Record(Record { fields, .. }), Shape::Record(wanted)) => {
+                self.record(fields, &wanted.fields)
+            }
             _ => mismatch(),
         }
     }
 
     fn record(&mut self, written: &[Field], wanted: &[Field]) -> Result<Step, Fault> {
         let mut reads: Vec<_> = written.iter().map(|field| Read::Skip(field.of_type)).collect();
+        let sources = self.aliases.sources(written, wanted);
         let mut filled = Vec::with_capacity(wanted.len());
         for (number, field) in wanted.iter().enumerate() {
             let in_field = |fault| format!("field {}: {fault}", field.name);
-            let named = |name: &String| written.iter().position(|field| field.name == *name);
-            let source = named(&field.name).or_else(|| field.aliases.iter().find_map(named));
-            filled.push(match (source, &field.default) {
+            filled.push(match (sources[number], &field.default) {
                 (Some(source), _) => {
                     let step = self.step(written[source].of_type, field.of_type);
                     let step = step.map_err(in_field)?;
@@ -333,33 +343,33 @@ impl Plan<'_> {
                 }
             });
         }
-        self.is_lossy |= reads.iter().any(|read| matches!(read, Read::Skip(_)));
         Ok(Step::Record(reads, filled))
     }
 
-    /// Whether a reader branch has exactly the writer's type. Such a branch is preferred to a
-    /// promotion.
-    fn is_same(&self, writer: TypeId, branch: TypeId) -> bool {
+    /// Returns the reader branch for a writer's type, and prefers that type to a promotion. If the
+    /// branch then cannot take the value, no other may: microseconds would become a plain double.
+    fn branch_for(&self, writer: TypeId, branches: &[TypeId]) -> Option<usize> {
         let written = self.writer.get(writer);
-        let wanted = self.reader.get(branch);
-        std::mem::discriminant(&written.shape) == std::mem::discriminant(&wanted.shape)
-            && written.logical_type == wanted.logical_type
-            && self.writer.name(writer) == self.reader.name(branch)
-    }
-
-    fn logical_types_match(&self, writer: TypeId, reader: TypeId) -> bool {
-        match (self.writer.get(writer).logical_type, self.reader.get(reader).logical_type) {
-            (Some(written), Some(wanted)) => written == wanted,
-            _ => true,
-        }
+        let branches = branches.iter().map(|branch| self.reader.get(*branch)).enumerate();
+        let fitting = branches.filter(|(_, it)| self.aliases.fits(&written.shape, &it.shape));
+        let closest = fitting.min_by_key(|(_, it)| match is_same(&written.shape, &it.shape) {
+            true if written.logical_type == it.logical_type => 0,
+            true => 1,
+            false => 2,
+        });
+        closest.map(|(number, _)| number)
     }
 }
 
-impl Names {
-    /// Whether this reader type matches the writer's, by unqualified name or by alias.
-    fn matches_writer(&self, writers: &Self) -> bool {
-        let simple = |name: &str| name.rsplit('.').next().map(str::to_owned);
-        simple(&self.name) == simple(&writers.name) || self.aliases.contains(&writers.name)
+fn check_logical_types(
+    written: Option<LogicalType>,
+    wanted: Option<LogicalType>,
+) -> Result<(), Fault> {
+    match written.zip(wanted) {
+        Some((written, wanted)) if written != wanted => {
+            Err(format!("logical type {written:?} cannot be read as {wanted:?}"))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Decodes bodies of one writer schema.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, marker::PhantomData, sync::Arc};
 
 use apache_avro::types::Value;
 use serde::de::DeserializeOwned;
@@ -9,12 +9,16 @@ use super::{
     any_value,
     data::{Data, Fault},
     definition::Definition,
-    layout::ROOT,
+    extend::{self, Extension},
+    layout::{Layout, ROOT, Shape, unqualified},
+    matching::Aliases,
     resolve::Resolution,
     typed,
+    union::similar,
+    variants::MatchCache,
 };
 use crate::{
-    codec::{framed, redact},
+    codec::{framed, probe::Target, redact},
     error::{Error, ErrorKind, Result},
     schema::SchemaId,
 };
@@ -24,7 +28,7 @@ use crate::{
 pub(super) struct ReaderSchema {
     pub(super) definition: Arc<Definition>,
     /// Whether it is the codec's own schema, which the application has not set as a reader schema.
-    /// That one supplies defaults and aliases to typed reads, but never refuses or drops anything.
+    /// That one gives typed reads its aliases, defaults and logical types, but drops nothing.
     pub(super) is_implied: bool,
 }
 
@@ -37,87 +41,151 @@ impl ReaderSchema {
 #[derive(Debug)]
 pub(super) struct WriterSource {
     writer: Arc<Definition>,
-    /// Set if the reader schema differs from the writer schema.
-    reader: Option<Reader>,
+    reading: Reading,
     /// The writer schema's registry ID, if any.
     id: Option<SchemaId>,
 }
 
 #[derive(Debug)]
-struct Reader {
-    schema: ReaderSchema,
-    resolution: Resolution,
+enum Reading {
+    /// There is no reader schema, or it is the writer's.
+    AsWritten,
+    Explicit(Conversion),
+    Implied(Box<Implied>),
+}
+
+/// How a codec without a reader schema reads another schema than its own.
+#[derive(Debug)]
+struct Implied {
+    /// To the own schema with all that the writer has beyond it.
+    extended: Conversion,
+    /// To the own schema alone.
+    own: Conversion,
+    /// Whether the writer's schema has another name.
+    is_other_record: bool,
+    has_other_scale: bool,
+}
+
+impl Implied {
+    fn new(writer: &Layout, own: &Definition) -> Self {
+        let Extension { layout, has_other_scale } = Extension::new(writer, &own.layout);
+        let root = writer.shape(ROOT);
+        let is_version =
+            matches!(root, Shape::Union(_)) || extend::ALIASES.fits(root, own.layout.shape(ROOT));
+        Self {
+            extended: Conversion::new(writer, own.name(), layout, extend::ALIASES),
+            own: Conversion::new(writer, own.name(), own.layout.clone(), extend::ALIASES),
+            is_other_record: !is_version,
+            has_other_scale,
+        }
+    }
+
+    /// Whether the own schema describes the body or `T`, by their names.
+    fn applies_to<T: DeserializeOwned>(&self) -> bool {
+        let is_own = |name| similar(unqualified(&self.own.onto), unqualified(name));
+        !self.is_other_record || Target::of(PhantomData::<T>).name.is_some_and(is_own)
+    }
+}
+
+/// Transcodes the writer's data to another layout.
+#[derive(Debug)]
+struct Conversion {
+    /// The reader schema's name.
+    onto: String,
+    layout: Layout,
+    matches: MatchCache,
+    resolution: Result<Resolution, Fault>,
+}
+
+impl Conversion {
+    fn new(writer: &Layout, onto: &str, layout: Layout, aliases: Aliases) -> Self {
+        let resolution = Resolution::new(writer, &layout, aliases);
+        Self { onto: onto.to_owned(), layout, matches: MatchCache::default(), resolution }
+    }
 }
 
 impl WriterSource {
     /// # Errors
-    /// [`ErrorKind::Decode`] if the schemas are incompatible.
+    /// [`ErrorKind::Decode`] if an explicit reader schema is incompatible.
     pub(super) fn new(
         writer: Arc<Definition>,
         reader: Option<ReaderSchema>,
         id: Option<SchemaId>,
     ) -> Result<Self> {
-        let reader = reader.filter(|reader| reader.definition.text != writer.text);
-        let mut source = Self { writer, reader: None, id };
-        let Some(schema) = reader else { return Ok(source) };
-        match Resolution::new(&source.writer.layout, &schema.definition.layout) {
-            Ok(resolution) => source.reader = Some(Reader { schema, resolution }),
-            Err(_) if schema.is_implied => {}
-            Err(fault) => {
-                let text = format!("{}: {fault}", source.action(Some(&schema)));
-                return Err(redact::quotes_no_data(Error::new(ErrorKind::Decode, text)).mismatch());
+        let reading = match reader.filter(|reader| reader.definition.text != writer.text) {
+            None => Reading::AsWritten,
+            Some(ReaderSchema { definition, is_implied: true }) => {
+                Reading::Implied(Box::new(Implied::new(&writer.layout, &definition)))
             }
+            Some(ReaderSchema { definition, .. }) => {
+                let (onto, layout) = (definition.name(), definition.layout.clone());
+                Reading::Explicit(Conversion::new(&writer.layout, onto, layout, Aliases::OfReader))
+            }
+        };
+        let source = Self { writer, reading, id };
+        if let Reading::Explicit(conversion) = &source.reading {
+            source.resolution(conversion)?;
         }
         Ok(source)
     }
 
     pub(super) fn read<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T> {
-        let read = |reader| {
-            let (definition, data) = self.resolved(body, reader)?;
-            typed::read(&data, definition)
-                .map_err(|(fault, field)| self.failed(body, None, fault, field))
+        let failed = |(fault, field)| self.failed(body, None, fault, field);
+        let read = |conversion: &Conversion| {
+            let data = self.convert(body, conversion)?;
+            typed::read(&data, &conversion.layout, &conversion.matches).map_err(failed)
         };
-        let (first, second) = match &self.reader {
-            Some(reader) if reader.schema.is_implied => match reader.resolution.is_lossy {
-                // `T` may have what the resolution would drop.
-                true => (None, Some(reader)),
-                false => (Some(reader), None),
-            },
-            reader => return read(reader.as_ref()),
-        };
-        read(first).or_else(|error| read(second).map_err(|_| error))
+        match &self.reading {
+            Reading::Explicit(conversion) => read(conversion),
+            // `T` may refuse what the writer adds, such as a symbol for which there is a default.
+            Reading::Implied(implied) if implied.applies_to::<T>() => {
+                read(&implied.extended).or_else(|error| read(&implied.own).map_err(|_| error))
+            }
+            _ => typed::read(body, &self.writer.layout, &self.writer.matches).map_err(failed),
+        }
     }
 
     pub(super) fn read_value(&self, body: &[u8]) -> Result<Value> {
-        let reader = self.reader.as_ref().filter(|reader| !reader.schema.is_implied);
-        let (definition, data) = self.resolved(body, reader)?;
-        let mut data = Data::new(&data);
-        let value = any_value::read(&mut data, &definition.layout, ROOT);
-        let value = value.and_then(|value| data.end().map(|()| value));
-        value.map_err(|fault| self.failed(body, None, fault, None))
+        let read = |data: &[u8], layout: &Layout| {
+            let mut data = Data::new(data);
+            let value = any_value::read(&mut data, layout, ROOT);
+            let value = value.and_then(|value| data.end().map(|()| value));
+            value.map_err(|fault| self.failed(body, None, fault, None))
+        };
+        match &self.reading {
+            Reading::Explicit(conversion) => {
+                read(&self.convert(body, conversion)?, &conversion.layout)
+            }
+            // A `Value` shows a time's unit, but not a decimal's scale.
+            Reading::Implied(implied) if implied.has_other_scale && !implied.is_other_record => {
+                self.convert(body, &implied.extended)?;
+                read(body, &self.writer.layout)
+            }
+            _ => read(body, &self.writer.layout),
+        }
     }
 
-    /// Transcodes a datum to the reader schema, if any. Returns it with the schema that it now has.
-    fn resolved<'a>(
-        &'a self,
-        body: &'a [u8],
-        reader: Option<&'a Reader>,
-    ) -> Result<(&'a Definition, Cow<'a, [u8]>)> {
-        let Some(Reader { schema, resolution }) = reader else {
-            return Ok((&self.writer, Cow::Borrowed(body)));
-        };
+    fn convert<'a>(&self, body: &'a [u8], conversion: &Conversion) -> Result<Cow<'a, [u8]>> {
         let mut data = Data::new(body);
-        let resolved = resolution.run(&self.writer.layout, &mut data);
-        let resolved = resolved
-            .map_err(|fault| self.failed(body, Some(schema), fault, data.failed_field.take()))?;
+        let converted = self.resolution(conversion)?.run(&self.writer.layout, &mut data);
+        let converted = converted.map_err(|fault| {
+            self.failed(body, Some(conversion), fault, data.failed_field.take())
+        })?;
         data.end().map_err(|fault| self.failed(body, None, fault, None))?;
-        Ok((&schema.definition, Cow::Owned(resolved)))
+        Ok(converted)
+    }
+
+    fn resolution<'a>(&self, conversion: &'a Conversion) -> Result<&'a Resolution> {
+        conversion.resolution.as_ref().map_err(|fault| {
+            let text = format!("{}: {fault}", self.action(Some(conversion)));
+            redact::quotes_no_data(Error::new(ErrorKind::Decode, text)).mismatch()
+        })
     }
 
     fn failed(
         &self,
         body: &[u8],
-        onto: Option<&ReaderSchema>,
+        onto: Option<&Conversion>,
         fault: Fault,
         field: Option<String>,
     ) -> Error {
@@ -144,9 +212,9 @@ impl WriterSource {
         }
     }
 
-    fn action(&self, onto: Option<&ReaderSchema>) -> String {
+    fn action(&self, onto: Option<&Conversion>) -> String {
         let id = self.id.map(|id| format!(" (id {id})")).unwrap_or_default();
-        let onto = onto.map(|onto| format!(" onto schema {}", onto.definition.name()));
+        let onto = onto.map(|Conversion { onto, .. }| format!(" onto schema {onto}"));
         let name = self.writer.name();
         format!("cannot read the body with schema {name}{id}{}", onto.unwrap_or_default())
     }

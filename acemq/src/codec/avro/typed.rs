@@ -3,65 +3,78 @@
 //! apache-avro's deserializer trusts lengths and would need a validation pass. This one validates
 //! as it decodes.
 
+mod access;
 mod enums;
+mod names;
 
 use std::fmt;
 
 use serde::{
     Deserializer,
-    de::{
-        self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor,
-        value::StrDeserializer,
-    },
+    de::{self, DeserializeOwned, Visitor},
     forward_to_deserialize_any,
 };
 
+use self::{
+    access::{Fields, Items, One, TupleFields},
+    names::{Fallbacks, Named},
+};
 use super::{
     data::{Data, Fault},
-    definition::Definition,
-    layout::{Field, Layout, ROOT, Record, Shape, TypeId},
+    layout::{Layout, ROOT, Record, Shape, TypeId},
     union::Union,
-    variants::Variants,
+    variants::{MatchCache, Variants},
 };
-use crate::codec::{redact::without_values, scalar::Scalar};
+use crate::codec::redact::without_values;
 
 /// Decodes a datum and rejects trailing bytes. A fault comes with its field, if it is in one.
 pub(super) fn read<T: DeserializeOwned>(
     body: &[u8],
-    definition: &Definition,
+    layout: &Layout,
+    matches: &MatchCache,
 ) -> Result<T, (Fault, Option<String>)> {
     let context =
-        Context { layout: &definition.layout, variants: Variants::new(&definition.matches) };
+        Context { layout, variants: Variants::new(matches), fallbacks: Fallbacks::default() };
     loop {
         let mut data = Data::new(body);
-        let result = T::deserialize(Typed::new(&mut data, &context, ROOT));
-        // Checked on success too: a `Deserialize` implementation may swallow the probe's error.
-        if !context.variants.must_restart() {
-            let value = result.map_err(|Failure(fault)| fault);
-            let value = value.and_then(|value| data.end().map(|()| value));
-            return value.map_err(|fault| (fault, data.failed_field));
-        }
+        let fault = match T::deserialize(Typed::new(&mut data, &context, ROOT)) {
+            // Checked on success too: a `Deserialize` implementation may swallow the probe's error.
+            _ if context.variants.must_restart() => continue,
+            Ok(value) => return data.end().map(|()| value).map_err(|fault| (fault, None)),
+            Err(Failure::Duplicate(name)) if context.fallbacks.withdraw(name, layout) => continue,
+            Err(failure) => failure.to_string(),
+        };
+        return Err((fault, data.failed_field));
     }
 }
 
 struct Context<'a> {
     layout: &'a Layout,
     variants: Variants<'a>,
+    fallbacks: Fallbacks,
 }
 
 /// The deserializer's error, with payload values redacted.
 #[derive(Debug)]
-struct Failure(Fault);
+enum Failure {
+    /// The Rust type got this field twice.
+    Duplicate(&'static str),
+    Other(Fault),
+}
 
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
-        Self(fault)
+        Self::Other(fault)
     }
 }
 
 impl de::Error for Failure {
     fn custom<T: fmt::Display>(message: T) -> Self {
-        Self(without_values(&message.to_string()))
+        Self::Other(without_values(&message.to_string()))
+    }
+
+    fn duplicate_field(field: &'static str) -> Self {
+        Self::Duplicate(field)
     }
 }
 
@@ -69,7 +82,10 @@ impl std::error::Error for Failure {}
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        match self {
+            Self::Duplicate(field) => write!(f, "duplicate field `{field}`"),
+            Self::Other(fault) => f.write_str(fault),
+        }
     }
 }
 
@@ -95,12 +111,12 @@ impl<'a, 'de> Typed<'a, 'de> {
         Self { data, context, id, branch: None }
     }
 
-    /// Rejects a struct that is named after another record of the same union.
+    /// Rejects a struct that stands for another record of the same union.
     fn check_name(&self, name: &str) -> Result<(), Failure> {
         match self.branch {
-            Some(Branch { union, index, .. }) if union.contradicts(index, name) => {
+            Some(Branch { union, index, .. }) if union.excludes(index, name) => {
                 let found = self.context.layout.name(self.id);
-                Err(Failure(format!(
+                Err(Failure::Other(format!(
                     "expected `{name}`, found union branch {found}; use an enum with a variant \
                      for each branch"
                 )))
@@ -125,12 +141,21 @@ impl<'a, 'de> Typed<'a, 'de> {
         self.data.nested(|data| read(Typed { data, context, id: union.branches[index], branch }))
     }
 
-    fn fields<V: Visitor<'de>>(self, fields: &[Field], visitor: V) -> Result<V::Value, Failure> {
+    /// Visits a record's fields by name. `known` are the names that the Rust type lists.
+    fn fields<V: Visitor<'de>>(
+        self,
+        record: &Record,
+        known: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Failure> {
         let context = self.context;
         self.data.nested(|data| {
-            let mut fields = Fields { data, context, rest: fields.iter() };
-            let value = visitor.visit_map(&mut fields)?;
-            let Fields { data, rest, .. } = fields;
+            let mut unread = Fields { data, context, rest: record.fields.iter() };
+            let value = match record.has_plain_names {
+                true => visitor.visit_map(&mut unread)?,
+                false => visitor.visit_map(Named { unread: &mut unread, record, known })?,
+            };
+            let Fields { data, rest, .. } = unread;
             for field in rest {
                 data.skip(context.layout, field.of_type)?;
             }
@@ -139,10 +164,15 @@ impl<'a, 'de> Typed<'a, 'de> {
     }
 
     /// Visits a record's fields as a tuple.
-    fn tuple<V: Visitor<'de>>(self, fields: &[Field], visitor: V) -> Result<V::Value, Failure> {
+    fn tuple<V: Visitor<'de>>(self, record: &Record, visitor: V) -> Result<V::Value, Failure> {
+        if record.is_shifted {
+            let fault =
+                "the writer has other fields than the tuple; use a struct with named fields";
+            return Err(Failure::Other(fault.to_owned()));
+        }
         let context = self.context;
         self.data.nested(|data| {
-            let mut tuple = Fields { data, context, rest: fields.iter() };
+            let mut tuple = Fields { data, context, rest: record.fields.iter() };
             let value = visitor.visit_seq(TupleFields(&mut tuple))?;
             all_read(tuple.rest.len())?;
             Ok(value)
@@ -184,7 +214,7 @@ impl<'a, 'de> Typed<'a, 'de> {
 fn all_read(left: usize) -> Result<(), Failure> {
     match left {
         0 => Ok(()),
-        _ => Err(Failure("too many items for the target type".to_owned())),
+        _ => Err(Failure::Other("too many items for the target type".to_owned())),
     }
 }
 
@@ -209,10 +239,10 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
             Shape::Union(_) => {
                 Typed { data, ..self }.chosen(|value| value.deserialize_any(visitor))
             }
-            Shape::Record(Record { fields, is_tuple: true, .. }) => {
-                Typed { data, ..self }.tuple(fields, visitor)
+            Shape::Record(record) if record.is_tuple => {
+                Typed { data, ..self }.tuple(record, visitor)
             }
-            Shape::Record(Record { fields, .. }) => Typed { data, ..self }.fields(fields, visitor),
+            Shape::Record(record) => Typed { data, ..self }.fields(record, &[], visitor),
         }
     }
 
@@ -248,7 +278,9 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         // apache-avro writes a newtype as a record with its name. Other records are the inner
         // value.
         self.chosen(|value| match value.shape() {
-            Shape::Record(record) if record.fields.len() == 1 && record.names.is(name) => {
+            Shape::Record(record)
+                if record.fields.len() == 1 && !record.is_shifted && record.names.is(name) =>
+            {
                 let id = record.fields[0].of_type;
                 let Typed { data, context, .. } = value;
                 data.nested(|data| visitor.visit_newtype_struct(Typed::new(data, context, id)))
@@ -267,7 +299,7 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
             return visitor.visit_seq(One(Some(self)));
         }
         self.chosen(|value| match value.shape() {
-            Shape::Record(Record { fields, .. }) => value.tuple(fields, visitor),
+            Shape::Record(record) => value.tuple(record, visitor),
             _ => value.deserialize_any(visitor),
         })
     }
@@ -279,9 +311,9 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value, Failure> {
         self.chosen(|value| match value.shape() {
-            Shape::Record(Record { fields, .. }) => {
+            Shape::Record(record) => {
                 value.check_name(name)?;
-                value.tuple(fields, visitor)
+                value.tuple(record, visitor)
             }
             _ => value.deserialize_any(visitor),
         })
@@ -289,7 +321,7 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
         self.chosen(|value| match value.shape() {
-            Shape::Record(Record { fields, .. }) => value.fields(fields, visitor),
+            Shape::Record(record) => value.fields(record, &[], visitor),
             _ => value.deserialize_any(visitor),
         })
     }
@@ -297,13 +329,13 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
-        _fields: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Failure> {
         self.chosen(|value| {
             value.check_name(name)?;
             match value.shape() {
-                Shape::Record(Record { fields, .. }) => value.fields(fields, visitor),
+                Shape::Record(record) => value.fields(record, fields, visitor),
                 _ => value.deserialize_any(visitor),
             }
         })
@@ -339,6 +371,21 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
         })
     }
 
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
+        match self.shape() {
+            Shape::Float => visitor.visit_f32(self.data.float()?),
+            Shape::Double => match self.data.double()? {
+                // serde would turn it into infinity.
+                double if double.is_finite() && (double as f32).is_infinite() => {
+                    Err(de::Error::invalid_value(de::Unexpected::Float(double), &"an f32"))
+                }
+                double => visitor.visit_f64(double),
+            },
+            Shape::Union(_) => self.chosen(|value| value.deserialize_f32(visitor)),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
         self.data.skip(self.context.layout, self.id)?;
         visitor.visit_unit()
@@ -352,146 +399,6 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
     }
 
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 u8 u16 u32 f32 f64 char str string bytes byte_buf unit seq identifier
-    }
-}
-
-/// A record's unread fields.
-struct Fields<'a, 'f, 'de> {
-    data: &'a mut Data<'de>,
-    context: &'a Context<'a>,
-    rest: std::slice::Iter<'f, Field>,
-}
-
-impl<'de> Fields<'_, '_, 'de> {
-    fn value<S: DeserializeSeed<'de>>(
-        &mut self,
-        field: &Field,
-        seed: S,
-    ) -> Result<S::Value, Failure> {
-        let id = self.context.layout.within_wrapper(field.of_type);
-        let value = seed.deserialize(Typed::new(self.data, self.context, id));
-        value.inspect_err(|_| self.data.failed_in(&field.name))
-    }
-}
-
-impl<'de> MapAccess<'de> for &mut Fields<'_, '_, 'de> {
-    type Error = Failure;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(
-        &mut self,
-        seed: K,
-    ) -> Result<Option<K::Value>, Failure> {
-        let Some(field) = self.rest.as_slice().first() else { return Ok(None) };
-        seed.deserialize(StrDeserializer::new(&field.name)).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Failure> {
-        match self.rest.next() {
-            Some(field) => self.value(field, seed),
-            None => Err(de::Error::custom("value requested after the last field")),
-        }
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        Some(self.rest.len())
-    }
-}
-
-struct TupleFields<'a, 'b, 'f, 'de>(&'a mut Fields<'b, 'f, 'de>);
-
-impl<'de> SeqAccess<'de> for TupleFields<'_, '_, '_, 'de> {
-    type Error = Failure;
-
-    fn next_element_seed<S: DeserializeSeed<'de>>(
-        &mut self,
-        seed: S,
-    ) -> Result<Option<S::Value>, Failure> {
-        let Some(field) = self.0.rest.next() else { return Ok(None) };
-        self.0.value(field, seed).map(Some)
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        Some(self.0.rest.len())
-    }
-}
-
-struct One<'a, 'de>(Option<Typed<'a, 'de>>);
-
-impl<'de> SeqAccess<'de> for One<'_, 'de> {
-    type Error = Failure;
-
-    fn next_element_seed<S: DeserializeSeed<'de>>(
-        &mut self,
-        seed: S,
-    ) -> Result<Option<S::Value>, Failure> {
-        self.0.take().map(|value| seed.deserialize(value)).transpose()
-    }
-}
-
-/// The items of an array, or the values of a map.
-struct Items<'a, 'de> {
-    data: &'a mut Data<'de>,
-    context: &'a Context<'a>,
-    of_type: TypeId,
-    /// The items left in the current block.
-    block: u64,
-    ended: bool,
-}
-
-impl<'de> Items<'_, 'de> {
-    /// Advances to the next item. Returns `false` at the end.
-    fn next(&mut self) -> Result<bool, Failure> {
-        if self.block == 0 && !self.ended {
-            self.block = self.data.block()?;
-            self.ended = self.block == 0;
-        }
-        self.block = self.block.saturating_sub(1);
-        Ok(!self.ended)
-    }
-
-    fn hint(&self) -> Option<usize> {
-        usize::try_from(self.block).ok()
-    }
-}
-
-impl<'de> SeqAccess<'de> for &mut Items<'_, 'de> {
-    type Error = Failure;
-
-    fn next_element_seed<S: DeserializeSeed<'de>>(
-        &mut self,
-        seed: S,
-    ) -> Result<Option<S::Value>, Failure> {
-        if !self.next()? {
-            return Ok(None);
-        }
-        let item = Typed::new(self.data, self.context, self.of_type);
-        seed.deserialize(item).map(Some)
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        self.hint()
-    }
-}
-
-impl<'de> MapAccess<'de> for &mut Items<'_, 'de> {
-    type Error = Failure;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(
-        &mut self,
-        seed: K,
-    ) -> Result<Option<K::Value>, Failure> {
-        if !self.next()? {
-            return Ok(None);
-        }
-        seed.deserialize(Scalar::new(self.data.text()?)).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Failure> {
-        seed.deserialize(Typed::new(self.data, self.context, self.of_type))
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        self.hint()
+        bool i8 i16 i32 i64 u8 u16 u32 f64 char str string bytes byte_buf unit seq identifier
     }
 }

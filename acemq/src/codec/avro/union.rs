@@ -84,6 +84,21 @@ impl<'a> Union<'a> {
             })
     }
 
+    /// Whether a struct called `name` must not read a record branch: it is named after another, or
+    /// the codec's own schema describes another in its place.
+    pub(super) fn excludes(self, branch: usize, name: &str) -> bool {
+        let is_known_record =
+            |other| !self.is_unknown(other) && matches!(self.shape(other), Shape::Record(_));
+        self.contradicts(branch, name)
+            || (self.is_unknown(branch)
+                && self.named(name) != Some(branch)
+                && (0..self.branches.len()).any(is_known_record))
+    }
+
+    fn is_unknown(self, branch: usize) -> bool {
+        self.layout.get(self.branches[branch]).is_unknown_branch
+    }
+
     /// Whether a variant is called `None` or `Null` and no enum branch has that symbol.
     pub(super) fn means_null(self, variant: &str) -> bool {
         let mut symbols = self.branches.iter().flat_map(|&id| self.layout.shape(id).symbols());
@@ -230,6 +245,7 @@ impl Matcher<'_> {
         for (variant, payload) in self.rust.payloads.iter().enumerate() {
             let Some(branch) = self.position(variant) else { continue };
             let fits = match (payload, self.union.shape(branch)) {
+                _ if self.union.is_unknown(branch) => false,
                 (_, Shape::Null) => !has_symbols,
                 (Payload::Unit, shape) => self.same_order && !has_symbols && shape.is_empty(),
                 _ => self.same_order,

@@ -2,4 +2,6 @@
 
 mod avro;
 mod events;
+mod evolution;
 mod keys;
+mod versions;

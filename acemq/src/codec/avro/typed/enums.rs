@@ -32,7 +32,7 @@ pub(super) fn read<'de, V: Visitor<'de>>(
         Some(matched) => visitor.visit_enum(Variant { value, name, matched }),
         None => {
             known.learn(key, union, rust, visitor);
-            Err(Failure("variant probe".to_owned()))
+            Err(Failure::Other("variant probe".to_owned()))
         }
     }
 }
@@ -56,7 +56,10 @@ impl Variant<'_, '_> {
             _ => "add a variant that has the branch's name and holds its value",
         };
         let branch = self.value.context.layout.name(self.value.id);
-        Failure(format!("no variant of `{}` matches union branch {branch}; {fix}", self.name))
+        Failure::Other(format!(
+            "no variant of `{}` matches union branch {branch}; {fix}",
+            self.name
+        ))
     }
 }
 
@@ -101,9 +104,12 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
 
     fn struct_variant<V: Visitor<'de>>(
         self,
-        _fields: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Failure> {
-        self.value.deserialize_map(visitor)
+        match self.value.shape() {
+            Shape::Record(record) => self.value.fields(record, fields, visitor),
+            _ => self.value.deserialize_map(visitor),
+        }
     }
 }

@@ -1,0 +1,99 @@
+//! Gives a record's fields to a Rust type that may know them by other names.
+
+use std::{
+    cell::{Cell, RefCell},
+    ptr,
+};
+
+use serde::de::{DeserializeSeed, MapAccess, value::StrDeserializer};
+
+use super::{
+    super::layout::{Field, Layout, Record},
+    Failure,
+    access::Fields,
+};
+
+/// The unread fields of a record that has aliases or fallbacks.
+pub(super) struct Named<'r, 'a, 'f, 'de> {
+    pub(super) unread: &'r mut Fields<'a, 'f, 'de>,
+    pub(super) record: &'r Record,
+    /// The Rust type's field names. serde lists none for a map or a struct with flattened fields.
+    pub(super) known: &'static [&'static str],
+}
+
+impl Named<'_, '_, '_, '_> {
+    /// Returns an alias if the Rust type knows the field by that alone.
+    fn key<'f>(&self, field: &'f Field) -> &'f str {
+        let is_known = |name: &str| self.known.contains(&name);
+        if field.aliases.is_empty() || is_known(&field.name) {
+            return &field.name;
+        }
+        let stands_for_field =
+            |alias: &&String| is_known(alias) && self.record.field(alias).is_none();
+        field.aliases.iter().find(stands_for_field).unwrap_or(&field.name)
+    }
+}
+
+impl<'de> MapAccess<'de> for Named<'_, '_, '_, 'de> {
+    type Error = Failure;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Failure> {
+        let context = self.unread.context;
+        while let Some(field) = self.unread.rest.as_slice().first() {
+            if !field.is_fallback || context.fallbacks.offer(field) {
+                return seed.deserialize(StrDeserializer::new(self.key(field))).map(Some);
+            }
+            self.unread.data.skip(context.layout, field.of_type)?;
+            self.unread.rest.next();
+        }
+        Ok(None)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Failure> {
+        self.unread.context.fallbacks.pending.set(None);
+        self.unread.next_value_seed(seed)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.unread.rest.len())
+    }
+}
+
+/// The [fallbacks](Field::is_fallback) of one decode, kept across its restarts.
+///
+/// serde reveals which names belong to one field only by reporting a duplicate. The decode then
+/// starts again without the default that caused it.
+#[derive(Default)]
+pub(super) struct Fallbacks {
+    offered: RefCell<Vec<*const Field>>,
+    /// The one whose name the Rust type has got, but not yet its value.
+    pending: Cell<Option<*const Field>>,
+    withdrawn: RefCell<Vec<*const Field>>,
+}
+
+impl Fallbacks {
+    /// Returns `false` if the field is to be left out.
+    fn offer(&self, field: *const Field) -> bool {
+        let is_offered = !self.withdrawn.borrow().contains(&field);
+        if is_offered {
+            self.offered.borrow_mut().push(field);
+            self.pending.set(Some(field));
+        }
+        is_offered
+    }
+
+    /// Withdraws the default that duplicated the Rust field `name`. Returns `false` if none did.
+    pub(super) fn withdraw(&self, name: &str, layout: &Layout) -> bool {
+        let has_name = |offered: &*const Field| {
+            layout.fields().any(|field| ptr::eq(field, *offered) && field.name == name)
+        };
+        // A struct fails at the name. A flattened or tagged one fails after it has buffered all.
+        let offered = self.offered.take();
+        let cause = self.pending.take().or_else(|| offered.into_iter().rfind(has_name));
+        self.withdrawn.borrow_mut().extend(cause);
+        cause.is_some()
+    }
+}
