@@ -48,6 +48,15 @@ impl<'a, E: Error> Scalar<'a, E> {
         let text = self.text.trim();
         text.parse().map_err(|_| E::invalid_value(Unexpected::Other("text"), &expected))
     }
+
+    /// Rejects a number beyond the type's range, which Rust parses as infinity.
+    fn float<N: FromStr + Copy + Into<f64>>(&self, expected: &'static str) -> Result<N, E> {
+        let number: N = self.parse("a number")?;
+        if number.into().is_infinite() && self.text.contains(|c: char| c.is_ascii_digit()) {
+            return Err(E::invalid_value(Unexpected::Other("number"), &expected));
+        }
+        Ok(number)
+    }
 }
 
 macro_rules! numbers {
@@ -72,8 +81,14 @@ impl<'de, E: Error> Deserializer<'de> for Scalar<'_, E> {
         deserialize_u32 visit_u32 "a u32"
         deserialize_u64 visit_u64 "a u64"
         deserialize_u128 visit_u128 "a u128"
-        deserialize_f32 visit_f32 "a number"
-        deserialize_f64 visit_f64 "a number"
+    }
+
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, E> {
+        visitor.visit_f32(self.float("an f32")?)
+    }
+
+    fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, E> {
+        visitor.visit_f64(self.float("an f64")?)
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, E> {

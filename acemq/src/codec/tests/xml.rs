@@ -131,6 +131,41 @@ fn absent_list_is_empty_and_absent_field_is_error() {
 }
 
 #[test]
+fn list_wrapped_in_struct_is_told_from_absent_field() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Channels {
+        channel: Vec<String>,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Notice {
+        #[serde(default = "email")]
+        channels: Channels,
+    }
+    #[derive(Debug, Deserialize)]
+    struct Renamed {
+        #[serde(rename = "routes")]
+        _routes: Channels,
+    }
+    fn email() -> Channels {
+        Channels { channel: vec!["email".to_owned()] }
+    }
+    let silent = Notice { channels: Channels { channel: Vec::new() } };
+    let body = write(&Xml::new(), &silent).unwrap();
+    assert_eq!(read::<Notice>(&body).unwrap(), silent);
+    assert_eq!(read::<Notice>("<Notice/>").unwrap().channels, email());
+    let error = read::<Renamed>(&body).unwrap_err();
+    assert!(error.to_string().ends_with("missing field `routes`"), "{error}");
+}
+
+#[test]
+fn number_beyond_range_of_float_is_error() {
+    assert!(read::<BTreeMap<String, f32>>("<o><a>1e300</a></o>").is_err());
+    assert!(read::<BTreeMap<String, f64>>("<o><a>-1e999</a></o>").is_err());
+    let numbers: BTreeMap<String, f32> = read("<o><a>-INF</a><b>1e30</b></o>").unwrap();
+    assert_eq!((numbers["a"], numbers["b"]), (f32::NEG_INFINITY, 1e30));
+}
+
+#[test]
 fn whitespace_is_kept_only_inside_values() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Texts {

@@ -44,9 +44,15 @@ fn xsi_nil_decodes_as_none() {
         reads(nil, None::<i32>);
         reads(nil, None::<String>);
         reads(nil, None::<Line>);
-        reads(nil, Vec::<Line>::new());
+        reads(nil, None::<Vec<Line>>);
+        reads(nil, vec![None::<Line>]);
         reads(nil, serde_json::Value::Null);
-        for error in [field::<String>(nil).unwrap_err(), field::<Line>(nil).unwrap_err()] {
+        for error in [
+            field::<String>(nil).unwrap_err(),
+            field::<Line>(nil).unwrap_err(),
+            field::<Vec<Line>>(nil).unwrap_err(),
+            field::<Vec<String>>(nil).unwrap_err(),
+        ] {
             assert!(error.to_string().contains("`f` is nil"), "{error}");
         }
     }

@@ -77,6 +77,9 @@ impl Limits for XmlLimits {
 /// struct fields, control characters, invalid element names, byte strings, `Some(None)` and nesting
 /// deeper than 127 levels.
 ///
+/// An empty list is not written, so it decodes as the field's serde default. To keep it, wrap the
+/// list in a struct.
+///
 /// By default, Jackson and .NET's `XmlSerializer` expect wrapped lists and do not read `<note/>` as
 /// null. Configure them for this form.
 ///
@@ -85,12 +88,12 @@ impl Limits for XmlLimits {
 /// - Attributes are fields, and text next to them is `$text`. Namespace prefixes and the root name
 ///   are ignored.
 /// - `<note/>` is `None` for an `Option` and empty for a `String`. `xsi:nil="true"` is `None`, and
-///   an error for a required scalar or struct.
+///   an error for a required field.
 /// - Lists may be repeated elements, adjacent or not, or be wrapped in one element. An element that
 ///   contains a field of the item type is an item, not a wrapper. Lists of maps or untagged values
 ///   are never unwrapped.
-/// - An absent list is empty. So is a lone `<lines/>`, except that it is `[None]` for optional
-///   items.
+/// - An absent list gets its serde default, or else is empty. A lone `<lines/>` is empty too, except
+///   that it is `[None]` for optional items.
 /// - A body may have any common charset, named by its byte order mark, its
 ///   content type or XML declaration. DTDs and nesting deeper than 128 levels are rejected.
 ///

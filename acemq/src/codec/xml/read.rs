@@ -72,7 +72,7 @@ impl<'d> Content<'d> {
         }
     }
 
-    /// Keeps an explicit null from being read as an empty string or a blank struct.
+    /// Keeps an explicit null from being read as an empty string, list or struct.
     fn reject_nil(&self) -> Result<(), Fault> {
         let (_, XmlNode { name, nil, .. }) = self.only()?;
         if *nil && self.is_nothing() {
@@ -132,6 +132,7 @@ impl<'d> Content<'d> {
         if !list::wraps(self.document, element, item) {
             return self.list(visitor);
         }
+        self.reject_nil()?;
         let items: Vec<_> = self.document.elements(element).collect();
         self.of(&items, false).list(visitor)
     }
