@@ -4,4 +4,5 @@ mod avro;
 mod events;
 mod evolution;
 mod keys;
+mod slow;
 mod versions;

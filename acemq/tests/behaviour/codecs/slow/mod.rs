@@ -1,0 +1,3 @@
+//! Tests that need a virtual host.
+
+mod deploy;
