@@ -7,6 +7,7 @@ mod old_snapshot;
 mod outbox;
 mod read_only;
 mod recovery;
+mod registry_recovery;
 mod saga;
 mod saga_cancel;
 mod saga_halt;

@@ -1,0 +1,125 @@
+//! Runs the recovery page's statements and commands for a restored schema registry.
+
+#![expect(clippy::unwrap_used, reason = "the steps of one test")]
+
+use std::{fs, time::Duration};
+
+use acemq::{
+    Avro, Client, Consumer, Encode as _, Message, Queue, SchemaRegistry as _, Topology,
+    schema::{SchemaFormat, SharedSchemaRegistry},
+};
+use acemq_sql::SqlSchemaRegistry;
+use serde::{Deserialize, Serialize};
+use sqlx::{MySqlPool, PgPool, SqlitePool};
+use testkit::{BrokerVersion, VirtualHost, eventually};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use crate::{
+    database::{Database, Kind},
+    support::{Run as _, acemq},
+};
+
+const RUNBOOK: &str = include_str!("../../../../docs/operations/recovery.md");
+const WAIT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, PartialEq, Deserialize, Serialize)]
+struct Order {
+    payer: String,
+    payee: String,
+}
+
+fn order(payer: &str) -> Order {
+    Order { payer: payer.to_owned(), payee: "shop".to_owned() }
+}
+
+/// The schema of a release. From the eighth on, the fields are in the other order.
+fn schema(release: u32) -> String {
+    let [first, second] = if release < 8 { ["payer", "payee"] } else { ["payee", "payer"] };
+    format!(
+        r#"{{"type": "record", "name": "shop.Order", "doc": "{release}", "fields": [
+            {{"name": "{first}", "type": "string"}}, {{"name": "{second}", "type": "string"}}]}}"#
+    )
+}
+
+/// The registry of a process that has just started.
+async fn registry(Database { url, kind }: &Database) -> SharedSchemaRegistry {
+    match kind {
+        Kind::Sqlite(_) => SharedSchemaRegistry::new(SqlSchemaRegistry::new(
+            SqlitePool::connect(url).await.unwrap(),
+        )),
+        Kind::Postgres(_) => {
+            SharedSchemaRegistry::new(SqlSchemaRegistry::new(PgPool::connect(url).await.unwrap()))
+        }
+        Kind::MariaDb(_) | Kind::MySql(_) => SharedSchemaRegistry::new(SqlSchemaRegistry::new(
+            MySqlPool::connect(url).await.unwrap(),
+        )),
+    }
+}
+
+async fn consume(mq: &Client, avro: Avro, orders: UnboundedSender<Order>) -> Consumer {
+    let handle = move |order: Message<Order>| {
+        orders.send(order.into_payload()).unwrap();
+        async { Ok::<_, acemq::HandlerError>(()) }
+    };
+    mq.consumer::<Order>("orders").codec(avro).start(handle).await.unwrap()
+}
+
+async fn wait_until_parked(mq: &Client, count: u64) {
+    let parked = async || mq.inspect_queue("orders.parked").await.unwrap().unwrap().messages;
+    eventually("the messages are parked", WAIT, async || parked().await == count).await;
+}
+
+async fn follow_runbook(database: &Database) {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("order.avsc"), schema(7)).unwrap();
+    let is_ours = |section: &&str| section.starts_with("The schema registry was restored");
+    for line in RUNBOOK.split("\n## ").find(is_ours).unwrap().lines().map(str::trim) {
+        if let Some(line) = line.strip_prefix("acemq ") {
+            database.command(line).current_dir(&folder).ended().done();
+        } else if line.starts_with("UPDATE ") {
+            database.run(line).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
+async fn runbook_restores_known_schema_id_and_never_reuses_lost_one() {
+    for database in Database::all().await {
+        let host = VirtualHost::create(BrokerVersion::V4).await;
+        let mq = acemq::connect(host.url()).await.unwrap();
+        mq.declare(&Topology::new().queue(Queue::new("orders"))).await.unwrap();
+        database.migrate("schemas").await;
+        let original = registry(&database).await;
+        for release in 1..=7 {
+            original.register("shop.Order", &SchemaFormat::Avro, &schema(release)).await.unwrap();
+        }
+        for (release, payer) in [(2, "lost"), (7, "restored")] {
+            let avro = Avro::registered(&schema(release), original.clone()).unwrap();
+            mq.publisher("", "orders").codec(avro).send(&order(payer)).await.unwrap();
+        }
+
+        // The backup has only the first schema. A consumer that runs too early parks both orders.
+        database.run("DELETE FROM acemq_schema_registry WHERE id > 1").await;
+        database.run("UPDATE acemq_schema_registry_seq SET last_id = 1").await;
+        let (sender, mut orders) = unbounded_channel();
+        let avro = Avro::registered(&schema(1), registry(&database).await).unwrap();
+        let consumer = consume(&mq, avro, sender.clone()).await;
+        wait_until_parked(&mq, 2).await;
+        consumer.close().await.unwrap();
+
+        follow_runbook(&database).await;
+
+        // Without the runbook, this schema would get the id 2, and swap payer and payee.
+        let avro = Avro::registered(&schema(8), registry(&database).await).unwrap();
+        avro.encode(&order("sample")).await.unwrap();
+        let mut replay = acemq(["dlq", "replay", "orders.parked", "--no-management"]);
+        replay.env("ACEMQ_URL", host.url()).ended().done();
+        let _consumer = consume(&mq, avro, sender).await;
+        let handled = tokio::time::timeout(WAIT, orders.recv()).await.unwrap();
+        assert_eq!(handled, Some(order("restored")));
+        wait_until_parked(&mq, 1).await;
+        mq.close().await.unwrap();
+        assert!(orders.is_empty());
+    }
+}
