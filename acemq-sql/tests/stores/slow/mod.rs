@@ -10,4 +10,6 @@ mod clients;
 #[cfg(all(feature = "conformance", feature = "deadpool-postgres-0_15"))]
 mod drivers;
 #[cfg(all(feature = "_mysql", feature = "_postgres"))]
+mod refusals;
+#[cfg(all(feature = "_mysql", feature = "_postgres"))]
 mod rotation;
