@@ -13,13 +13,19 @@ const POSTGRES: &str = "\
     FROM pg_settings WHERE name = 'default_transaction_read_only' \
     AND (pg_is_in_recovery() OR setting = 'on')";
 
-/// A row if the server is read-only. The variable is a number or a word.
-const MYSQL: &str =
-    "SELECT 1 FROM DUAL WHERE CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only";
+/// The variables that make the server read-only. MariaDB before 11.1 has only the older name of the last.
+const MYSQL: &str = "SHOW GLOBAL VARIABLES WHERE value <> 'OFF' AND variable_name IN \
+    ('read_only', 'innodb_read_only', 'tx_read_only', 'transaction_read_only')";
 
-pub(super) async fn check(database: &Database) -> Option<Finding> {
+/// Each read-only schema, and the session's schema. MariaDB has none, and skips the comment.
+const MYSQL_SCHEMAS: &str = "SELECT '', '' FROM DUAL WHERE FALSE /*!80022 UNION ALL \
+    SELECT schema_name, DATABASE() FROM information_schema.schemata_extensions \
+    WHERE options LIKE '%READ ONLY=1%' */";
+
+/// Each of the `tables` is `NAME` or `SCHEMA.NAME`.
+pub(super) async fn check(database: &Database, tables: &[&str]) -> Option<Finding> {
     let found = match database {
-        Database::MySql(pool) => on_mysql(pool).await,
+        Database::MySql(pool) => on_mysql(pool, tables).await,
         Database::Postgres(pool) => on_postgres(pool).await,
         Database::Sqlite(_) => return None,
     };
@@ -40,9 +46,21 @@ async fn on_postgres(pool: &PgPool) -> sqlx::Result<Option<Finding>> {
     Ok(Some(Status::Unknown.of(CHECK, text)))
 }
 
-async fn on_mysql(pool: &MySqlPool) -> sqlx::Result<Option<Finding>> {
-    let rows = sqlx::raw_sql(MYSQL).fetch_all(pool).await?;
-    Ok((!rows.is_empty()).then(|| problem("read_only")))
+async fn on_mysql(pool: &MySqlPool, tables: &[&str]) -> sqlx::Result<Option<Finding>> {
+    if let Some(variable) = sqlx::raw_sql(MYSQL).fetch_all(pool).await?.first() {
+        return Ok(Some(problem(variable.try_get_unchecked(0)?)));
+    }
+    for row in sqlx::raw_sql(MYSQL_SCHEMAS).fetch_all(pool).await? {
+        let read_only: &str = row.try_get_unchecked(0)?;
+        let current: Option<&str> = row.try_get_unchecked(1)?;
+        let is_inside = |table: &&str| {
+            table.split_once('.').map(|(schema, _)| schema).or(current) == Some(read_only)
+        };
+        if tables.iter().any(is_inside) {
+            return Ok(Some(problem(&format!("READ ONLY for schema {read_only}"))));
+        }
+    }
+    Ok(None)
 }
 
 fn problem(setting: &str) -> Finding {

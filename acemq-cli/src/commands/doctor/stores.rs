@@ -92,12 +92,12 @@ impl Stores {
         context: &Context,
     ) {
         findings.extend(clock::of_database(database).await);
-        findings.extend(read_only::check(database).await);
+        let tables = self.outbox_tables().into_iter().chain(self.saga_tables());
+        let names = Vec::from_iter(tables.map(|table| table.name));
+        findings.extend(read_only::check(database, &names).await);
         // Before the tables, whose checks an old snapshot can make time out.
         findings.extend(snapshot::check(database).await);
         if let Database::Postgres(pool) = database {
-            let tables = self.outbox_tables().into_iter().chain(self.saga_tables());
-            let names = Vec::from_iter(tables.map(|table| table.name));
             findings.extend(search_path::check(pool, &names).await);
             findings.extend(vacuum::check(pool, &names).await);
         }

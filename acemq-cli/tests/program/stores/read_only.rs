@@ -1,6 +1,6 @@
 //! `doctor` tells a server that takes no writes from a user who is only meant to read.
 
-use sqlx::{Connection as _, Executor as _, MySqlConnection};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection};
 use testkit::{OwnMySql, OwnPostgres};
 
 use super::findings_at;
@@ -48,7 +48,45 @@ mod slow {
     async fn read_only_mysql_is_a_problem() {
         let server = OwnMySql::start();
         let mut root = MySqlConnection::connect(&server.root_url()).await.unwrap();
-        root.execute("SET GLOBAL read_only = ON").await.unwrap();
+        for variable in ["read_only", "transaction_read_only"] {
+            assert_variable_is_a_problem(&server, &mut root, variable).await;
+        }
+
+        root.execute("CREATE SCHEMA acemq_test_old; ALTER SCHEMA acemq_test_old READ ONLY = 1")
+            .await
+            .unwrap();
+        assert!(statuses(&server.url()).is_empty());
+        let named = "--outbox-table acemq_test_old.acemq_outbox";
+        assert_problem(&server, named, "READ ONLY for schema acemq_test_old");
+        root.execute("ALTER SCHEMA acemq_test READ ONLY = 1").await.unwrap();
+        assert_problem(&server, "", "READ ONLY for schema acemq_test");
+    }
+
+    #[tokio::test]
+    #[ignore = "needs MariaDB"]
+    async fn read_only_mariadb_is_a_problem() {
+        let server = OwnMySql::start_mariadb();
+        let mut root = MySqlConnection::connect(&server.root_url()).await.unwrap();
+        assert_variable_is_a_problem(&server, &mut root, "read_only").await;
+        root.execute("SET GLOBAL tx_read_only = ON").await.unwrap();
         assert_eq!(statuses(&server.url()), ["problem"]);
+    }
+
+    async fn assert_variable_is_a_problem(
+        server: &OwnMySql,
+        root: &mut MySqlConnection,
+        name: &str,
+    ) {
+        root.execute(AssertSqlSafe(format!("SET GLOBAL {name} = ON"))).await.unwrap();
+        assert_problem(server, "", name);
+        root.execute(AssertSqlSafe(format!("SET GLOBAL {name} = OFF"))).await.unwrap();
+    }
+
+    #[track_caller]
+    fn assert_problem(server: &OwnMySql, flags: &str, setting: &str) {
+        let found = findings_at(&server.url(), "writes", flags);
+        let [finding] = &found[..] else { panic!("{setting}: {found:?}") };
+        assert_eq!(finding["status"], "problem");
+        assert!(finding.to_string().contains(&format!("turn off {setting}\"")), "{finding}");
     }
 }
