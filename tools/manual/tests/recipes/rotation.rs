@@ -16,9 +16,9 @@ async fn relay_follows_rotated_password_without_restart() -> anyhow::Result<()> 
     let folder = tempfile::tempdir()?;
     let secret = folder.path().join("url");
     std::fs::write(&secret, &url)?;
-    let pool = PgPool::connect(&url).await?;
+    let pool = PgPool::connect_with(connect_options(&url)?).await?;
     tokio::spawn(follow_secret(pool.clone(), url.clone(), secret.clone()));
-    let outbox = PostgresOutbox::new(pool);
+    let outbox = PostgresOutbox::new(pool.clone());
     outbox.create_table_if_absent().await?;
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await?;
@@ -50,5 +50,7 @@ async fn relay_follows_rotated_password_without_restart() -> anyhow::Result<()> 
         relay.published() >= 2 && mq.health().await.status == HealthStatus::Up
     })
     .await;
+    let name: String = sqlx::query_scalar("SHOW application_name").fetch_one(&pool).await?;
+    assert_eq!(name, "shop", "the options from the code are kept");
     Ok(mq.close().await?)
 }
