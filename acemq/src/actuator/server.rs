@@ -56,6 +56,20 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// | `/acemq-health/liveness` | [`Client::is_live`]: 200 or 503 |
 /// | `/acemq-info` | library, application, transport and capabilities as JSON |
 ///
+/// | field of `/acemq-health` | meaning |
+/// |---|---|
+/// | `status`, `checked` | `up`, `degraded` or `down`; an RFC 3339 time |
+/// | `detail` | each component that is not up, with its reason; otherwise the reason for a blocked connection |
+/// | `parts.consumers` | the number of consumers, groups and stream consumers |
+/// | `parts.blocked`, `parts.blockedReason` | broker backpressure; `blocked` is null while disconnected |
+/// | `parts.roundTripMillis` | the round trip of the slower connection |
+/// | `parts.components` | objects with `kind`, `name` and `status` |
+///
+/// `/acemq-info` has `library`, `libraryVersion`, `name`, `version`, `transport` and `capabilities`.
+/// Those are `publisher-confirms`, `dead-lettering`, `persistence` and `quorum-queues`, plus `streams`
+/// and `stream-filters` if the connected broker has them.
+///
+/// A request may have 32 KiB of headers, and concurrent requests share one health check.
 /// Each connection serves one request, with a 5-second read timeout and a 30-second total timeout.
 /// Beyond 64 connections, the oldest is evicted, idle ones first.
 ///

@@ -6,7 +6,7 @@ use testkit::{OwnPostgres, eventually};
 
 use crate::DEADLINE;
 
-manual::block!("operations_maintenance", 2);
+manual::recipe!("rotation");
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
