@@ -35,7 +35,8 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// # }
     /// ```
     ///
-    /// Messages without a key share the empty key, so they run one at a time too.
+    /// Messages without a key share the empty key, so they run one at a time too. A consumer with
+    /// several handlers logs a warning at the first one.
     ///
     /// Ordering holds within this process only. With replicas, declare the queue as
     /// [`ordered`](crate::Queue::ordered) or use

@@ -5,6 +5,7 @@ mod classic;
 mod declaring;
 mod failing;
 mod key_on_messages;
+mod keyless;
 mod ordering_key;
 mod partitions;
 mod partitions_by_key;
