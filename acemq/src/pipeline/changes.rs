@@ -30,6 +30,8 @@ const MAX_WATCHED: usize = 64;
 pub(super) struct Changes {
     /// When a run that skips this added step was last seen.
     skipped: Mutex<BTreeMap<String, Instant>>,
+    /// When a run was last seen that passes these two steps in this, their former, order.
+    swapped: Mutex<BTreeMap<(String, String), Instant>>,
     /// The steps that runs name and this release does not declare.
     watched: Mutex<BTreeMap<String, Watched>>,
     has_watched: Notify,
@@ -43,17 +45,50 @@ struct Watched {
     problem: Option<String>,
 }
 
+/// How a run differs from the declared steps, because another release started it.
+#[derive(Default)]
+pub(super) struct Deviations<'a> {
+    /// The added steps that it skips.
+    skipped: Vec<&'a str>,
+    /// Two steps that it passes in this order, which is no longer the declared one.
+    swapped: Option<(&'a str, &'a str)>,
+}
+
+impl Deviations<'_> {
+    pub(super) fn log_completion(&self, plan: &Plan, envelope: &Envelope) {
+        let (message_id, correlation_id) = (envelope.id(), envelope.correlation_id());
+        if !self.skipped.is_empty() {
+            tracing::warn!(
+                pipeline = plan.name,
+                message_id,
+                correlation_id,
+                skipped = ?self.skipped,
+                "a run has completed without steps that were added after it started"
+            );
+        }
+        if let Some(swapped) = self.swapped {
+            tracing::warn!(
+                pipeline = plan.name,
+                message_id,
+                correlation_id,
+                ?swapped,
+                "a run has completed in the step order of the release that started it"
+            );
+        }
+    }
+}
+
 impl Plan {
     /// Records the declared steps on the first message of a run.
     pub(super) fn stamp(&self, envelope: &mut Envelope) {
         envelope.unknown.insert(DECLARED_STEPS.to_owned(), self.declared.as_str().into());
     }
 
-    /// Compares a run with the declared steps, and returns the added steps that it skips.
-    pub(super) fn observe(&self, envelope: &Envelope, slip: &Slip) -> Vec<&str> {
+    /// Compares a run with the declared steps, and keeps its deviations for health.
+    pub(super) fn observe(&self, envelope: &Envelope, slip: &Slip) -> Deviations<'_> {
         let started_with = text(&envelope.unknown, DECLARED_STEPS);
         if self.steps.is_empty() || started_with.as_ref() == Some(&self.declared) {
-            return Vec::new();
+            return Deviations::default();
         }
         // An itinerary may have started in another pipeline.
         let started_with = match started_with.as_deref().and_then(|text| text.rsplit_once(':')) {
@@ -72,13 +107,26 @@ impl Plan {
             self.changes.watch(step, ahead.contains(step) && started_with.contains(step));
         }
         if started_with.is_empty() {
-            return Vec::new();
+            return Deviations::default();
         }
         let is_skipped = |step: &&str| !started_with.contains(step) && !route.contains(step);
         let skipped = Vec::from_iter(self.steps.iter().map(String::as_str).filter(is_skipped));
         let seen = skipped.iter().map(|step| ((*step).to_owned(), Instant::now()));
         self.changes.skipped.lock().extend(seen);
-        skipped
+        let swapped = self.swapped_in(&started_with, &route);
+        let seen = swapped.map(|(first, second)| ((first.into(), second.into()), Instant::now()));
+        self.changes.swapped.lock().extend(seen);
+        Deviations { skipped, swapped }
+    }
+
+    /// Finds two declared steps whose order is reversed in both lists. A route that reverses them by
+    /// itself was chosen by its sender.
+    fn swapped_in(&self, started_with: &[&str], route: &[&str]) -> Option<(&str, &str)> {
+        let steps = || self.steps.iter().map(String::as_str);
+        let mut reversed = steps()
+            .enumerate()
+            .flat_map(|(index, step)| steps().skip(index + 1).map(move |later| (later, step)));
+        reversed.find(|&pair| has_in_order(started_with, pair) && has_in_order(route, pair))
     }
 
     /// Starts inspecting the queues of undeclared steps, and adds the pipeline to health.
@@ -147,6 +195,10 @@ impl Changes {
     }
 }
 
+fn has_in_order(steps: &[&str], (first, second): (&str, &str)) -> bool {
+    steps.iter().skip_while(|step| **step != first).any(|step| *step == second)
+}
+
 fn is_recent(at: Instant) -> bool {
     at.elapsed() < REPORTED_FOR
 }
@@ -161,12 +213,20 @@ impl Component for Plan {
 
     /// A pipeline without problems is represented by its steps.
     fn report(&self) -> Option<Report> {
-        let Changes { skipped, watched, lifecycle, .. } = &self.changes;
+        let Changes { skipped, swapped, watched, lifecycle, .. } = &self.changes;
         let mut problems =
             Vec::from_iter(watched.lock().values().filter_map(|queue| queue.problem.clone()));
         problems.extend(skipped.lock().iter().filter(|(_, at)| is_recent(**at)).map(
             |(step, _)| {
                 format!("runs skip the step \"{step}\", because a release without it started them")
+            },
+        ));
+        problems.extend(swapped.lock().iter().filter(|(_, at)| is_recent(**at)).map(
+            |((first, second), _)| {
+                format!(
+                    "runs pass the step \"{first}\" before \"{second}\", because a release with \
+                     that order started them"
+                )
             },
         ));
         (!problems.is_empty() && !lifecycle.is_closing()).then(|| {

@@ -12,7 +12,7 @@ use crate::{
     codec::{has_encoding, remove_compression_header},
     consume::ConsumerBuilder,
     envelope::Envelope,
-    error::{Error, HandlerError},
+    error::{Error, ErrorKind, HandlerError},
     handler::{Ack, Forward, OutputDelayed, Received, copies::is_dropped},
     outbox::OutboxRecord,
     publish::Publisher,
@@ -76,7 +76,12 @@ impl Onward {
                 })
             }
         };
-        Ok(Forward { message: prepared?, target: stop })
+        // An interceptor may accept another attempt, but an event's codec would refuse it again.
+        let message = prepared.map_err(|error| match error.kind() {
+            ErrorKind::Encode => HandlerError::fatal(error),
+            _ => error.into(),
+        })?;
+        Ok(Forward { message, target: stop })
     }
 }
 
@@ -188,18 +193,10 @@ impl<R> Hop<R> {
             let end = RunEnd { step: Arc::clone(&self.core), outcome };
             received.set_on_accept(Some(Box::new(end)));
         };
-        let skipped = plan.observe(&received.envelope, &slip);
+        let deviations = plan.observe(&received.envelope, &slip);
         // Checked first: a last step without output has completed the run, not ended it early.
         let Some(next) = slip.next(plan) else {
-            if !skipped.is_empty() {
-                tracing::warn!(
-                    pipeline = plan.name,
-                    message_id = received.envelope.id(),
-                    correlation_id = received.envelope.correlation_id(),
-                    ?skipped,
-                    "a run has completed without steps that were added after it started"
-                );
-            }
+            deviations.log_completion(plan, &received.envelope);
             end_run(RunOutcome::Completed);
             return None;
         };

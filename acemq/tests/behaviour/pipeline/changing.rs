@@ -90,6 +90,60 @@ async fn route_that_omits_step_on_purpose_is_not_reported() {
     assert_eq!(fixture.mq.health().await.status, HealthStatus::Up);
 }
 
+/// Starts a release with the steps `first`, `second` and `z`.
+async fn in_order(
+    fixture: &Fixture,
+    seen: &Seen,
+    [first, second]: [&'static str; 2],
+) -> Pipeline<String> {
+    let steps = Pipeline::builder(&fixture.mq, &*fixture.name).step(first, seen.step(first));
+    steps.step(second, seen.step(second)).last("z", seen.last()).start().await.unwrap()
+}
+
+// promise: PL-16
+#[tokio::test(start_paused = true)]
+async fn run_in_former_step_order_is_reported() {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let (fixture, seen, old) = stopped_release(Some("b")).await;
+    old.send(&"1".to_owned()).id("m-1").await.unwrap();
+    let new = in_order(&fixture, &seen, ["b", "a"]).await;
+    seen.eventually(&["1a", "1ab", "1ab."]).await;
+    is_degraded(&fixture.mq, "runs pass the step \"a\" before \"b\"").await;
+    assert_eq!(log.lines_with(&["WARN", "order", "m-1"]).len(), 1);
+
+    tokio::time::advance(Duration::from_secs(300)).await;
+    new.send(&"2".to_owned()).await.unwrap();
+    eventually("both complete", SOON, async || new.counters().completed == 2).await;
+    assert_eq!(fixture.mq.health().await.status, HealthStatus::Up);
+}
+
+#[tokio::test(start_paused = true)]
+async fn route_that_reordering_does_not_affect_is_not_reported() {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let (fixture, seen, old) = stopped_release(Some("b")).await;
+    old.send(&"1".to_owned()).through(["a", "z"]).await.unwrap();
+    old.send(&"2".to_owned()).through(["b", "a"]).await.unwrap();
+    old.send(&"3".to_owned()).through(["z", "a"]).await.unwrap();
+    let new = in_order(&fixture, &seen, ["b", "a"]).await;
+    new.send(&"4".to_owned()).through(["a", "b"]).await.unwrap();
+    eventually("all complete", SOON, async || new.counters().completed == 4).await;
+    assert_eq!(fixture.mq.health().await.status, HealthStatus::Up);
+    assert_eq!(log.lines_with(&["WARN", "a run"]), [""; 0]);
+}
+
+// A publisher may enter at a later step on purpose, and its message looks the same.
+#[tokio::test(start_paused = true)]
+async fn run_published_to_former_first_step_skips_new_one_until_its_key_changes() {
+    let (fixture, seen, _) = stopped_release(None).await;
+    let _new = in_order(&fixture, &seen, ["new", "a"]).await;
+    fixture.mq.publisher(&*fixture.name, "a").send(&"1").await.unwrap();
+    seen.eventually(&["1a", "1a."]).await;
+    assert_eq!(fixture.mq.health().await.status, HealthStatus::Up);
+
+    fixture.mq.publisher(&*fixture.name, "new").send(&"2").await.unwrap();
+    seen.eventually(&["1a", "1a.", "2new", "2newa", "2newa."]).await;
+}
+
 // promise: PL-16
 #[tokio::test(start_paused = true)]
 async fn runs_at_removed_step_degrade_health_until_moved_and_finish_once() {
