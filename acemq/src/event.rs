@@ -1,8 +1,12 @@
 //! Types that know their exchange and message type.
 
 mod codecs;
+mod writing;
 
-pub(crate) use self::codecs::EventCodecs;
+pub(crate) use self::{
+    codecs::EventCodecs,
+    writing::{CodecKind, Writing},
+};
 
 /// A payload type that names its exchange and message type, so that no other code repeats them.
 ///
@@ -74,12 +78,17 @@ pub trait Event: Send + Sync + 'static {
     /// Whether the event has a codec other than JSON, such as an encrypting one. Name it with
     /// [`Connect::event_codec`](crate::Connect::event_codec).
     ///
-    /// A client without that codec cannot send, record or subscribe to the event, so it never falls
-    /// back to plaintext.
+    /// A client without that codec cannot send, record or subscribe to the event. Calls that take
+    /// any payload, such as [`Client::publisher`](crate::Client::publisher) and pipelines, do not
+    /// see this constant, and would write JSON on such a client.
     const CUSTOM_CODEC: bool = false;
 
     /// The [ordering key](crate::SendMessage::ordering_key) of this event, such as its order's id.
     /// Default: none. Calling `ordering_key` on a send or record replaces it.
+    ///
+    /// Only [`send`](crate::Client::send), [`record`](crate::Client::record),
+    /// [`event_publisher`](crate::Client::event_publisher) and recurring messages read it. Set the
+    /// key yourself on any other call, such as a pipeline's `send`.
     ///
     /// A key that is empty, exceeds 255 bytes or contains U+0000 fails the send or record.
     fn ordering_key(&self) -> Option<String> {

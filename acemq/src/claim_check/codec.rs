@@ -217,6 +217,10 @@ impl<T: ?Sized, C: Encode<T>, S: ClaimCheckStore> Encode<T> for ClaimCheck<C, S>
         self.codec.encrypts_with()
     }
 
+    fn writes_claim_checks(&self) -> bool {
+        true
+    }
+
     fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {
         let encoded = self.codec.encode(payload);
         async move {

@@ -50,6 +50,10 @@ impl<T: ?Sized, C: Encode<T>> Encode<T> for Decompress<C> {
         self.codec.encrypts_with()
     }
 
+    fn writes_claim_checks(&self) -> bool {
+        self.codec.writes_claim_checks()
+    }
+
     fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {
         self.codec.encode(payload)
     }

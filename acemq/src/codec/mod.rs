@@ -49,6 +49,7 @@ mod cipher;
 mod compression;
 mod content_encoding;
 mod decompress;
+mod event;
 mod format;
 pub(crate) mod framed;
 mod guard;
@@ -98,6 +99,7 @@ pub use self::{
 pub(crate) use self::{
     cipher::Cipher,
     content_encoding::{decode_encoded, has_encoding, remove_compression_header},
+    event::{check_reader, kind_of},
     json::{from_json, to_json},
     shared::SharedCodec,
     unaccepted::no_codec_reads,
@@ -154,6 +156,12 @@ pub trait Encode<T: ?Sized>: Send + Sync + 'static {
     #[doc(hidden)]
     fn encrypts_with(&self) -> Option<Arc<dyn Cipher>> {
         None
+    }
+
+    /// Whether a `ClaimCheck` codec is within. The built-in wrappers forward it.
+    #[doc(hidden)]
+    fn writes_claim_checks(&self) -> bool {
+        false
     }
 }
 

@@ -25,6 +25,10 @@ macro_rules! tuple {
                 self.0.encrypts_with()
             }
 
+            fn writes_claim_checks(&self) -> bool {
+                self.0.writes_claim_checks()
+            }
+
             fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {
                 self.0.encode(payload)
             }

@@ -6,7 +6,7 @@ use super::{breaker::Breaker, rate::RateLimit, settings::Settings, start::StartC
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
-    codec::{AnyFormat, Decode},
+    codec::{AnyFormat, Decode, check_reader},
     connection::Client,
     error::HandlerError,
     handler::{
@@ -358,8 +358,12 @@ impl<T, C> ConsumerBuilder<T, C> {
         StartConsumer::new(settings, processor)
     }
 
-    pub(super) fn into_plain<H>(self, handler: H) -> Parts<T, C, PlainStages<T, H>> {
+    pub(super) fn into_plain<H>(self, handler: H) -> Parts<T, C, PlainStages<T, H>>
+    where
+        C: Decode<T>,
+    {
         let Self { mut settings, store, key, order_key, codec } = self;
+        check_reader(&settings.client.options().event_codecs, &settings.queue, &codec);
         if key.make.is_some() && store.is_none() {
             settings.fault = Some(
                 "`idempotency_key` is set but there is no idempotency store; add `idempotent`",
@@ -415,8 +419,12 @@ impl<T, C> ConsumerBuilder<T, C> {
         self,
         mut store: S,
         handler: TransactionalHandler<T, S::Transaction>,
-    ) -> Parts<T, C, TransactionalStages<T, S>> {
+    ) -> Parts<T, C, TransactionalStages<T, S>>
+    where
+        C: Decode<T>,
+    {
         let Self { mut settings, store: leases, key, order_key, codec } = self;
+        check_reader(&settings.client.options().event_codecs, &settings.queue, &codec);
         if leases.is_some() {
             settings.fault = Some(
                 "it is both idempotent and transactional; remove `idempotent`, because the \

@@ -114,6 +114,10 @@ impl<T: Sync + ?Sized, C: Encode<T>> Encode<T> for Encrypted<C> {
         Some(Arc::new(self.keys.clone()))
     }
 
+    fn writes_claim_checks(&self) -> bool {
+        self.inner.writes_claim_checks()
+    }
+
     async fn encode(&self, payload: &T) -> Result<Bytes> {
         let key = self.keys.encryption_key();
         let (frame, nonce) = key.begin()?;

@@ -3,11 +3,13 @@
 use std::{
     any::{Any, TypeId, type_name},
     fmt,
-    sync::Arc,
+    sync::{Arc, Once},
 };
 
-use super::{Event, names};
+use super::{CodecKind, Event, Writing, names};
 use crate::error::{Error, ErrorKind, Result};
+
+const USE_CODEC: &str = "use `send`, `record` or `event_publisher`, or set the same codec here";
 
 /// The codecs are opaque here, because a client is in no higher layer than they are.
 #[derive(Clone, Default)]
@@ -21,18 +23,40 @@ struct EventCodec {
     exchange: &'static str,
     message_type: &'static str,
     content_type: String,
+    kind: CodecKind,
+    encrypts: bool,
     codec: Arc<dyn Any + Send + Sync>,
+    /// For publishers, which have no start at which to warn.
+    warning: Arc<Once>,
 }
 
 impl EventCodecs {
     /// Replaces the codec of `E`.
-    pub(crate) fn set<E: Event>(&mut self, content_type: String, codec: impl Any + Send + Sync) {
+    pub(crate) fn set<E: Event>(
+        &mut self,
+        (content_type, kind): (String, CodecKind),
+        encrypts: bool,
+        codec: impl Any + Send + Sync,
+    ) {
         let (exchange, message_type) = names::<E>();
         let event = TypeId::of::<E>();
         self.0.retain(|entry| entry.event != event);
-        let type_name = type_name::<E>();
-        let codec = Arc::new(codec);
-        self.0.push(EventCodec { event, type_name, exchange, message_type, content_type, codec });
+        self.0.push(EventCodec {
+            event,
+            type_name: type_name::<E>(),
+            exchange,
+            message_type,
+            content_type,
+            kind,
+            encrypts,
+            codec: Arc::new(codec),
+            warning: Arc::new(Once::new()),
+        });
+    }
+
+    /// The kind of the codec of `E`, if it has one.
+    pub(crate) fn kind_of<E: Event>(&self) -> Option<CodecKind> {
+        self.0.iter().find(|entry| entry.event == TypeId::of::<E>()).map(|entry| entry.kind)
     }
 
     /// Returns the codec of the payload type `T`, which was set as a `C`.
@@ -52,6 +76,59 @@ impl EventCodecs {
         Error::new(ErrorKind::Config, text)
     }
 
+    /// Checks at its start how `writer` would encode each `T`. `option` sets its codec.
+    ///
+    /// Plain JSON for an encrypted event is refused. Any other difference is logged, because a
+    /// change of format has to pass through it.
+    pub(crate) fn admit<T>(&self, writer: &str, writing: Writing<'_>, option: &str) -> Result<()> {
+        let Some(entry) = self.ignored_by(type_name::<T>(), writing) else { return Ok(()) };
+        let text = format!(
+            "{writer} would publish {}; deploy `(Json, codec)` in {option} everywhere, and then \
+             `(codec, Json)`",
+            entry.difference(writing)
+        );
+        if entry.is_exposed_by(writing) {
+            return Err(Error::new(ErrorKind::Config, text));
+        }
+        tracing::warn!("{text}");
+        Ok(())
+    }
+
+    /// Warns if `T` is an event that the default codec of the reader of `queue` cannot decode.
+    pub(crate) fn warn_if_unreadable<T>(&self, queue: &str, accepts: impl Fn(&str) -> bool) {
+        let is_unreadable = |entry: &&EventCodec| {
+            entry.type_name == type_name::<T>()
+                && (entry.kind == CodecKind::ClaimCheck || !accepts(&entry.content_type))
+        };
+        if let Some(entry) = self.0.iter().find(is_unreadable) {
+            tracing::warn!(
+                %queue,
+                "the default codec cannot read event {:?}: its codec writes {}; set that codec \
+                 with `.codec(…)`, or `Json` if this queue holds only JSON",
+                entry.message_type,
+                entry.writing()
+            );
+        }
+    }
+
+    /// Checks one message, whose payload has the Rust type `payload_type`.
+    pub(crate) fn check_payload(
+        &self,
+        payload_type: &str,
+        address: (&str, &str),
+        writing: Writing<'_>,
+    ) -> Result<()> {
+        self.check(Some(payload_type), address, writing.content_type)?;
+        let Some(entry) = self.ignored_by(payload_type, writing) else { return Ok(()) };
+        if entry.is_exposed_by(writing) {
+            return Err(entry.refusal(writing.content_type));
+        }
+        entry.warning.call_once(|| {
+            tracing::warn!("publishing {}; {USE_CODEC}", entry.difference(writing));
+        });
+        Ok(())
+    }
+
     /// Refuses an event that was encoded without its codec. It is recognized by the Rust type of
     /// its payload, if that is known, or by its message type and exchange.
     pub(crate) fn check(
@@ -69,16 +146,58 @@ impl EventCodecs {
         let entries = || self.0.iter().filter(is_event);
         match entries().next() {
             Some(entry) if entries().all(|entry| entry.content_type != content_type) => {
-                let text = format!(
-                    "cannot publish event {:?} as {content_type:?}: its codec writes {:?}; use \
-                     `send`, `record` or `event_publisher`, or set the same codec here",
-                    entry.message_type, entry.content_type
-                );
-                Err(Error::new(ErrorKind::Encode, text))
+                Err(entry.refusal(content_type))
             }
             Some(_) | None => Ok(()),
         }
     }
+
+    /// The codec of the event in `payload_type`, if `writing` differs from it.
+    fn ignored_by(&self, payload_type: &str, writing: Writing<'_>) -> Option<&EventCodec> {
+        let entry = self.0.iter().find(|entry| entry.covers(payload_type))?;
+        (!writing.honours(entry.writing())).then_some(entry)
+    }
+}
+
+impl EventCodec {
+    fn writing(&self) -> Writing<'_> {
+        Writing { content_type: &self.content_type, kind: self.kind }
+    }
+
+    /// Whether a payload of this Rust type is the event, or a container of the encrypted event.
+    fn covers(&self, payload_type: &str) -> bool {
+        let name = payload_type.trim_start_matches('&');
+        name == self.type_name || self.encrypts && item_of(name).is_some_and(|it| self.covers(it))
+    }
+
+    fn is_exposed_by(&self, writing: Writing<'_>) -> bool {
+        self.encrypts && writing.kind == CodecKind::PlainJson
+    }
+
+    fn difference(&self, writing: Writing<'_>) -> String {
+        format!(
+            "event {:?} as {writing}, but its codec writes {}",
+            self.message_type,
+            self.writing()
+        )
+    }
+
+    fn refusal(&self, content_type: &str) -> Error {
+        let text = format!(
+            "cannot publish event {:?} as {content_type:?}: its codec writes {:?}; {USE_CODEC}",
+            self.message_type, self.content_type
+        );
+        Error::new(ErrorKind::Encode, text)
+    }
+}
+
+/// The item type of a standard container. Other generic types may not hold their parameter.
+fn item_of(type_name: &str) -> Option<&str> {
+    const SLICE: &str = "";
+    const CONTAINERS: [&str; 5] =
+        ["core::option::Option", "alloc::boxed::Box", "alloc::sync::Arc", "alloc::vec::Vec", SLICE];
+    let (container, item) = type_name.strip_suffix(['>', ']'])?.split_once(['<', '['])?;
+    CONTAINERS.contains(&container).then_some(item)
 }
 
 impl fmt::Debug for EventCodecs {

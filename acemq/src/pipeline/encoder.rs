@@ -5,9 +5,10 @@ use std::{borrow::Cow, sync::Arc};
 use bytes::Bytes;
 
 use crate::{
-    codec::{Decode, Encode},
+    codec::{Decode, Encode, kind_of},
     envelope::Envelope,
     error::Result,
+    event::CodecKind,
     util::BoxFuture,
 };
 
@@ -15,12 +16,18 @@ use crate::{
 pub(super) trait Encoder<T>: Send + Sync {
     fn content_type(&self) -> &str;
 
+    fn kind(&self) -> CodecKind;
+
     fn encode<'a>(&'a self, payload: &'a T) -> BoxFuture<'a, Result<Bytes>>;
 }
 
 impl<T: Sync, C: Encode<T>> Encoder<T> for C {
     fn content_type(&self) -> &str {
         <Self as Encode<T>>::content_type(self)
+    }
+
+    fn kind(&self) -> CodecKind {
+        kind_of::<T, C>(self)
     }
 
     fn encode<'a>(&'a self, payload: &'a T) -> BoxFuture<'a, Result<Bytes>> {
@@ -34,6 +41,10 @@ pub(super) struct Erased<T>(pub(super) Arc<dyn Encoder<T>>);
 impl<T: Sync + 'static> Encode<T> for Erased<T> {
     fn content_type(&self) -> &str {
         self.0.content_type()
+    }
+
+    fn writes_claim_checks(&self) -> bool {
+        self.0.kind() == CodecKind::ClaimCheck
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {

@@ -9,7 +9,7 @@ use super::{
     step::StepCore,
 };
 use crate::{
-    codec::Decode,
+    codec::{Decode, check_reader},
     consume::{ConsumerBuilder, StartConsumer, router::Borrows},
     error::HandlerError,
     handler::{Message, TransactionalStore},
@@ -30,6 +30,10 @@ pub(super) fn consumer<S: Send + 'static, D: Send + 'static, T: 'static, R: 'sta
     output: Output<R>,
 ) -> MakeConsumer {
     Box::new(move |core, consumer| {
+        // A declared step reads what its own pipeline writes.
+        if core.position.is_none() {
+            check_reader(&core.plan.client.options().event_codecs, &core.queue, &*codec);
+        }
         let consumer = consumer.without_payload().codec(Shared(codec));
         handler.attach(state, inbox, consumer, Hop { core, output })
     })

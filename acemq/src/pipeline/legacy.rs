@@ -345,8 +345,9 @@ impl<In, N, C> PipelineBuilder<In, N, AfterJoin<N>, C> {
         N: Sync + 'static,
         C: Encode<N>,
     {
-        let Steps { declaration, stage, codec, .. } = self.steps;
-        StartStep::new(declaration, stage.options, (stage.make)(codec))
+        let Steps { mut declaration, stage, codec, .. } = self.steps;
+        let make = declaration.complete::<N>(&stage.options, stage.make, codec);
+        StartStep::new(declaration, stage.options, make)
     }
 }
 

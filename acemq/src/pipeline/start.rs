@@ -33,8 +33,10 @@ impl<In> StartPipeline<In> {
         Self(steps)
     }
 
-    async fn run(self) -> Result<Pipeline<In>> {
-        let Declaration { client, name, like_family, derives_hop_ids, entry, declared } = self.0;
+    async fn run(mut self) -> Result<Pipeline<In>> {
+        self.0.check_codecs()?;
+        let Declaration { client, name, like_family, derives_hop_ids, entry, declared, .. } =
+            self.0;
         let names = check(&name, &declared)?;
         let entry = entry.ok_or_else(|| invalid_pipeline(&name, "it has no step"))?;
         let plan = Arc::new(Plan::new(client, name, names, derives_hop_ids));
@@ -73,6 +75,7 @@ pub struct StartStep {
     options: StepOptions,
     make: MakeConsumer,
     is_alone: bool,
+    refusal: Option<Error>,
 }
 
 impl StartStep {
@@ -81,13 +84,14 @@ impl StartStep {
         options: StepOptions,
         make: MakeConsumer,
     ) -> Self {
-        let Declaration { client, name, derives_hop_ids, declared, .. } = steps;
+        let Declaration { client, name, derives_hop_ids, declared, refusal, .. } = steps;
         let plan = Plan::new(client, name, Vec::new(), derives_hop_ids);
-        Self { plan, options, make, is_alone: declared.is_empty() }
+        Self { plan, options, make, is_alone: declared.is_empty(), refusal }
     }
 
     async fn run(self) -> Result<PipelineStep> {
-        let Self { plan, options, make, is_alone } = self;
+        let Self { plan, options, make, is_alone, refusal } = self;
+        refusal.map_or(Ok(()), Err)?;
         check_names(&plan.name, [&*options.name])?;
         if !is_alone {
             return Err(invalid_pipeline(&plan.name, "`join` runs one step; join each separately"));

@@ -104,7 +104,8 @@ impl<In, N: Sync + 'static> TakesStep<In, N> for AfterStep<N> {}
 
 impl<In, N: Sync + 'static> sealed::Settle<In, N> for AfterStep<N> {
     fn settle<C: Encode<N>>(self, codec: &Arc<C>, steps: &mut Declaration<In>) {
-        steps.declared.push((self.options, (self.make)(Arc::<C>::clone(codec))));
+        let make = steps.complete::<N>(&self.options, self.make, Arc::<C>::clone(codec));
+        steps.declared.push((self.options, make));
     }
 }
 

@@ -229,6 +229,9 @@ impl<In, Cur, Stage: HasFormat, C, S, D> Steps<In, Cur, Stage, C, S, D> {
     /// Sets the codec of the messages from this point on: the previous step, or the sender, encodes
     /// with it and the next step decodes. The default encodes JSON and decodes any enabled format.
     ///
+    /// A pipeline does not use an [event's codec](crate::Connect::event_codec) by itself, so set it
+    /// here too.
+    ///
     /// Pair a codec that only decodes with one that encodes, as in `(Json, AvroReader::new(registry))`.
     pub fn codec<E>(self, codec: E) -> Steps<In, Cur, Stage, E, S, D> {
         let Self { declaration, stage, state, inbox, next_input, .. } = self;
@@ -256,7 +259,8 @@ impl<In, Cur, Stage: HasStep, C, S, D> Steps<In, Cur, Stage, C, S, D> {
 
     /// Handles runs with the same ordering key in queue order, like an
     /// [ordered subscription](crate::Subscribe::ordered). Every earlier step must be ordered too,
-    /// or the start logs a warning.
+    /// or the start logs a warning. Set each run's key on its send or record, because a pipeline does
+    /// not read [`Event::ordering_key`](crate::Event::ordering_key).
     pub fn ordered(self) -> Self {
         self.change(|options| options.changes.is_ordered = true)
     }
@@ -282,8 +286,8 @@ impl<In, C, S, D> Steps<In, (), AfterLast, C, S, D> {
     /// one fails to start, the others are closed.
     ///
     /// # Errors
-    /// * [`ErrorKind::Config`] for an empty pipeline name, a duplicate or invalid step name, or
-    ///   invalid settings. Nothing is declared.
+    /// * [`ErrorKind::Config`] for an empty pipeline name, a duplicate or invalid step name,
+    ///   invalid settings, or an encrypted event without a [`codec`](Self::codec). Nothing is declared.
     /// * [`ErrorKind::Conflict`] if an exchange or queue exists with different settings.
     /// * The errors of [`ConsumerBuilder::start`].
     ///
@@ -313,13 +317,16 @@ impl<In, N: Sync + 'static, C: Encode<N>, S, D> Steps<In, N, AfterStep<N>, C, S,
     ///
     /// # Errors
     /// * [`ErrorKind::NotFound`] if the step's queue does not exist.
-    /// * [`ErrorKind::Config`] for more than one step, an invalid name or invalid settings.
+    /// * [`ErrorKind::Config`] for more than one step, an invalid name, invalid settings, or an
+    ///   encrypted event as output without a [`codec`](Self::codec).
     /// * The errors of [`ConsumerBuilder::start`].
     ///
     /// # Cancellation
     /// Dropping the future cancels the start.
     pub fn join(self) -> StartStep {
-        StartStep::new(self.declaration, self.stage.options, (self.stage.make)(self.codec))
+        let Self { mut declaration, stage, codec, .. } = self;
+        let make = declaration.complete::<N>(&stage.options, stage.make, codec);
+        StartStep::new(declaration, stage.options, make)
     }
 }
 

@@ -10,9 +10,9 @@ use super::{
     target::Target,
 };
 use crate::{
-    codec::{Decode, Encode, Json, SharedCodec},
+    codec::{Decode, Encode, Json, SharedCodec, framed::ENCRYPTED_TYPE, is_type, kind_of},
     connection::{Client, Connect},
-    event::{self, Event, EventCodecs},
+    event::{self, CodecKind, Event, EventCodecs},
 };
 
 impl Connect {
@@ -21,9 +21,14 @@ impl Connect {
     ///
     /// [`send`](Client::send), [`record`](Client::record),
     /// [`event_publisher`](Client::event_publisher), [recurring messages](crate::recurring) and
-    /// [routers](crate::consume::Router) use it. Any other call that would publish the event with
-    /// another content type fails with [`Encode`](crate::ErrorKind::Encode). The event must
-    /// implement serde's traits, even if its codec does not use them.
+    /// [routers](crate::consume::Router) use it. The event must implement serde's traits, even if
+    /// its codec does not use them.
+    ///
+    /// Other publishers, pipelines, responders and consumers need the codec too. Without it:
+    /// - A send with another content type fails with [`Encode`](crate::ErrorKind::Encode).
+    /// - A pipeline or responder that would write an encrypted event as plain [`Json`] fails to
+    ///   start with [`Config`](crate::ErrorKind::Config).
+    /// - Any other difference logs a warning.
     ///
     /// ```
     /// use acemq::{Event, Json, claim_check::{ClaimCheck, MemoryClaimCheckStore}};
@@ -70,8 +75,9 @@ impl Connect {
                 "cannot set the codec of this event: add `const CUSTOM_CODEC: bool = true;` to its `impl Event`"
             );
         }
-        let codec = SharedCodec::new(codec);
-        self.options.event_codecs.set::<E>(codec.content_type().to_owned(), codec);
+        let writing = (codec.content_type().to_owned(), kind_of(&codec));
+        let encrypts = is_type(codec.content_type(), ENCRYPTED_TYPE);
+        self.options.event_codecs.set::<E>(writing, encrypts, SharedCodec::new(codec));
         self
     }
 }
@@ -141,9 +147,11 @@ where
 }
 
 fn custom_content<'a, E: Event>(client: &Client, event: &'a E) -> Content<'a> {
-    let codec = client.options().event_codecs.get::<E, SharedCodec<E>>();
+    let codecs = &client.options().event_codecs;
+    let codec = codecs.get::<E, SharedCodec<E>>();
+    let kind = codecs.kind_of::<E>().unwrap_or(CodecKind::Other);
     let content_type = codec.as_ref().map_or("", SharedCodec::content_type).into();
-    Content::of::<E>(content_type, async move {
+    Content::of::<E>(content_type, kind, async move {
         codec.ok_or_else(|| EventCodecs::missing::<E>("publish"))?.encode(event).await
     })
 }

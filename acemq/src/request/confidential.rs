@@ -18,12 +18,30 @@ fn is_encrypted(content_type: Option<&str>) -> bool {
 pub(super) struct ReplyEncryption {
     /// `None` if the application has chosen the reply codec, or the request codec has no keys.
     cipher: Option<Arc<dyn Cipher>>,
+    /// Why a reply must not be plaintext.
+    refusal: Option<String>,
     warning: Once,
 }
 
 impl ReplyEncryption {
     pub(super) fn new(cipher: Option<Arc<dyn Cipher>>) -> Self {
-        Self { cipher, warning: Once::new() }
+        Self { cipher, refusal: None, warning: Once::new() }
+    }
+
+    /// Takes the verdict on the reply codec, and returns whether the responder may start. One that
+    /// has keys starts despite a refusal, and answers only encrypted requests.
+    pub(super) fn admit(&mut self, verdict: Result<()>) -> Result<()> {
+        if self.cipher.is_none() {
+            return verdict;
+        }
+        self.refusal =
+            verdict.err().map(|error| format!("the request is not encrypted, so {error}"));
+        Ok(())
+    }
+
+    /// Why this request must not be answered.
+    pub(super) fn refusal(&self, request: &Received) -> Option<&str> {
+        self.refusal.as_deref().filter(|_| !is_encrypted(request.properties.content_type()))
     }
 
     /// Encrypts an encoded reply if its request was encrypted. Returns its content type and body.

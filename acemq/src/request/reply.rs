@@ -187,6 +187,9 @@ where
         if is_abandoned(&received) {
             return self.expire(job, &received);
         }
+        if let Some(refusal) = self.encryption.refusal(&received) {
+            return Verdict::Rejected(refusal.to_owned());
+        }
         let handler = Arc::clone(&self.handler);
         let payload = match invoke(job, &received, async move { handler(message).await }).await {
             Ok(Ok(payload)) => payload,

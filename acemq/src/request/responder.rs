@@ -9,9 +9,10 @@ use super::{
 #[cfg(doc)]
 use crate::{ErrorKind, RetryPolicy};
 use crate::{
-    codec::{Decode, Encode, Json},
+    codec::{Decode, Encode, Json, kind_of},
     consume::{Consumer, ConsumerBuilder, StartConsumer},
     error::{HandlerError, Result},
+    event::Writing,
     handler::{Invoke, Message},
     runtime::Phase,
     util::BoxFuture,
@@ -43,6 +44,8 @@ pub struct Responder {
 #[must_use = "nothing starts until this is awaited"]
 pub struct StartResponder {
     consumer: StartConsumer,
+    /// The verdict on the reply codec.
+    admitted: Result<()>,
     counters: Arc<Counters>,
 }
 
@@ -56,7 +59,9 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// not, because it travels in a header.
     ///
     /// # Errors
-    /// See [`start`](Self::start).
+    /// See [`start`](Self::start). Also [`ErrorKind::Config`] if the reply is an
+    /// [encrypted event](crate::Connect::event_codec) and the request codec has no keys. If it has,
+    /// only encrypted requests get such a reply, and others are dead-lettered unhandled.
     ///
     /// # Cancellation
     /// Dropping the future cancels the start.
@@ -70,7 +75,7 @@ impl<T, C> ConsumerBuilder<T, C> {
         Json: Encode<R>,
     {
         let encryption = ReplyEncryption::new(self.codec.decrypts_with());
-        self.start_responder(Json, encryption, handler)
+        self.start_responder::<_, _, R>(Json, encryption, handler)
     }
 
     /// Like [`respond`](Self::respond), with a custom codec for replies. They are encrypted only if
@@ -90,13 +95,13 @@ impl<T, C> ConsumerBuilder<T, C> {
         Fut: Future<Output = Result<R, HandlerError>> + Send + 'static,
         R: Send + Sync + 'static,
     {
-        self.start_responder(codec, ReplyEncryption::new(None), handler)
+        self.start_responder::<_, _, R>(codec, ReplyEncryption::new(None), handler)
     }
 
-    fn start_responder<D, F>(
+    fn start_responder<D: Encode<R>, F, R>(
         mut self,
         codec: D,
-        encryption: ReplyEncryption,
+        mut encryption: ReplyEncryption,
         handler: F,
     ) -> StartResponder
     where
@@ -116,6 +121,11 @@ impl<T, C> ConsumerBuilder<T, C> {
                  retrying; remove the option",
             );
         }
+        let admitted = encryption.admit(self.settings.client.options().event_codecs.admit::<R>(
+            &format!("the responder of {:?}", self.settings.queue),
+            Writing { content_type: codec.content_type(), kind: kind_of::<R, D>(&codec) },
+            "`respond_in` and the callers' `reply_codec`",
+        ));
         let policy = self.settings.policy.clone();
         let counters = Arc::<Counters>::default();
         let replying = Replying {
@@ -125,7 +135,7 @@ impl<T, C> ConsumerBuilder<T, C> {
             policy,
             counters: Arc::clone(&counters),
         };
-        StartResponder { consumer: self.start_invoking(replying), counters }
+        StartResponder { consumer: self.start_invoking(replying), admitted, counters }
     }
 }
 
@@ -168,9 +178,12 @@ impl IntoFuture for StartResponder {
     type IntoFuture = BoxFuture<'static, Result<Responder>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { mut consumer, counters } = self;
+        let Self { mut consumer, admitted, counters } = self;
         consumer.settings.phase = Phase::Responders;
-        Box::pin(async { Ok(Responder { consumer: consumer.await?, counters }) })
+        Box::pin(async {
+            admitted?;
+            Ok(Responder { consumer: consumer.await?, counters })
+        })
     }
 }
 

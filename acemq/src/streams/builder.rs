@@ -22,7 +22,7 @@ use super::{
     supervisor::Supervisor,
 };
 use crate::{
-    codec::{AnyFormat, Decode},
+    codec::{AnyFormat, Decode, check_reader},
     connection::Client,
     error::{Error, ErrorKind, HandlerError, Result},
     handler::{
@@ -260,6 +260,7 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
         let Self { settings, codec, .. } = self;
+        check_reader(&settings.client.options().event_codecs, &settings.stream, &codec);
         let fault = settings.fault();
         let stages =
             PlainStages::new(UserHandler::new(handler), MessageKey::new(KeyScope::Offset), None);
@@ -308,6 +309,7 @@ impl<T, C> StreamConsumerBuilder<T, C> {
         self.settings.store = Some(Arc::clone(&store) as Arc<dyn ErasedCheckpoints>);
         self.settings.in_transactions = true;
         let Self { settings, codec, .. } = self;
+        check_reader(&settings.client.options().event_codecs, &settings.stream, &codec);
         let fault = twice.or_else(|| settings.fault());
         let stream = Arc::clone(&settings.stream);
         let reader = settings.reader.clone().unwrap_or_default();

@@ -2,11 +2,11 @@
 
 mod changing;
 mod failing;
-mod fixture;
+pub(crate) mod fixture;
 mod hop_ids;
 mod idempotency;
 mod presets;
 mod routes;
 mod running;
 mod setup;
-mod transactions;
+pub(crate) mod transactions;

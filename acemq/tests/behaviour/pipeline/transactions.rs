@@ -28,15 +28,15 @@ use crate::{
 
 /// An inbox, an outbox and a table that commit together.
 #[derive(Clone, Default)]
-struct Database {
+pub(crate) struct Database {
     keys: Arc<Mutex<HashSet<String>>>,
     rows: Seen,
-    outbox: MemoryOutboxStore,
+    pub(crate) outbox: MemoryOutboxStore,
     loses_next_answer: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
-struct Tx {
+pub(crate) struct Tx {
     rows: Vec<String>,
     records: Vec<OutboxRecord>,
 }

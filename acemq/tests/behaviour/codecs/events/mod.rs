@@ -1,5 +1,10 @@
 //! An event's codec. Event names are constants, so each test has an in-memory broker of its own.
 
+mod columns;
+mod paths;
+mod starts;
+mod table;
+
 use std::time::Duration;
 
 use acemq::{

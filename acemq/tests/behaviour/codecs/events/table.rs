@@ -1,0 +1,134 @@
+//! Every path of an event, against everything that an event can declare, with default settings.
+//!
+//! A new way to publish or read a payload adds a [`Path`] to a row of [`TABLE`]. If it behaves like
+//! none of them, it gets a row of its own, with the reason.
+
+use super::{
+    columns::Column,
+    paths::{Path, Reader, Writer},
+};
+use crate::support::Broker;
+
+struct Row {
+    name: &'static str,
+    paths: &'static [Path],
+    /// In the order of [`Column::ALL`].
+    cells: &'static str,
+}
+
+const TABLE: [Row; 8] = [
+    Row {
+        name: "`send`, `event_publisher`",
+        paths: &[Path::Writer(Writer::Send), Path::Writer(Writer::EventPublisher)],
+        cells: "used | used | used | `Config` | used | used | run",
+    },
+    // The relay may be another process, which has no interceptors.
+    Row {
+        name: "`record`, timer, recurring message",
+        paths: &[
+            Path::Writer(Writer::Record),
+            Path::Writer(Writer::Timer),
+            Path::Writer(Writer::Recurring),
+        ],
+        cells: "used | used | used | `Config` | used | used | bypassed",
+    },
+    // From here on, a path takes any payload. It recognizes an event only by its client's codecs.
+    Row {
+        name: "`publisher`, `send_to_queue`, scheduler, request",
+        paths: &[
+            Path::Writer(Writer::Publisher),
+            Path::Writer(Writer::Queue),
+            Path::Writer(Writer::Scheduler),
+            Path::Writer(Writer::Request),
+        ],
+        cells: "`Encode` | `Encode` | warning | ignored | ignored | ignored | run",
+    },
+    // Switching to the event's codec would make an older replica park the messages.
+    Row {
+        name: "Pipeline input, step output",
+        paths: &[
+            Path::Writer(Writer::Run),
+            Path::Writer(Writer::Through),
+            Path::Writer(Writer::Along),
+            Path::Writer(Writer::Step),
+            Path::Writer(Writer::JoinedStep),
+            Path::Writer(Writer::LegacyJoinedStep),
+        ],
+        cells: "`Config` | warning | warning | ignored | ignored | ignored | run",
+    },
+    // Its output is an outbox record.
+    Row {
+        name: "Output of a step in a transaction",
+        paths: &[Path::Writer(Writer::StepInTransaction)],
+        cells: "`Config` | warning | warning | ignored | ignored | ignored | bypassed",
+    },
+    // An interceptor that rewrites or checks routing keys would break the replies.
+    Row {
+        name: "Reply",
+        paths: &[Path::Writer(Writer::Reply)],
+        cells: "`Config` | warning | warning | ignored | ignored | ignored | bypassed",
+    },
+    Row {
+        name: "Reading with `subscribe`",
+        paths: &[Path::Reader(Reader::Subscription)],
+        cells: "used | used | used | `Config` | – | – | –",
+    },
+    // Its queue may hold JSON, so it starts.
+    Row {
+        name: "Reading with `consumer`, a batch, responder, stream or joined step",
+        paths: &[
+            Path::Reader(Reader::Consumer),
+            Path::Reader(Reader::InTransaction),
+            Path::Reader(Reader::Batch),
+            Path::Reader(Reader::Responder),
+            Path::Reader(Reader::JoinedStep),
+            STREAM,
+        ],
+        cells: "warning | warning | warning | ignored | – | – | –",
+    },
+];
+
+/// The memory broker has no streams, so this path needs RabbitMQ and the real clock.
+const STREAM: Path = Path::Reader(Reader::Stream);
+
+async fn check(is_selected: impl Fn(Path) -> bool, broker: impl Fn() -> Broker) {
+    let mut wrong = Vec::new();
+    for row in &TABLE {
+        for (column, expected) in Column::ALL.into_iter().zip(row.cells.split(" | ")) {
+            for &path in row.paths.iter().filter(|path| is_selected(**path)) {
+                let found = column.observe(path, &broker()).await;
+                if found != expected {
+                    wrong.push(format!("{path:?}, {column:?}: {found}, expected {expected}"));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishing_paths_match_table() {
+    check(|path| matches!(path, Path::Writer(_)), Broker::memory).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn reading_paths_match_table() {
+    check(|path| matches!(path, Path::Reader(_)) && path != STREAM, Broker::memory).await;
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn stream_matches_table() {
+    let check = async |broker: Broker| check(|path| path == STREAM, || broker.clone()).await;
+    Broker::rabbitmq(testkit::amqp4_url()).run(check).await;
+}
+
+#[test]
+fn reference_shows_same_table() {
+    let mut table = format!("| Path | {} |\n", Column::ALL.map(Column::heading).join(" | "));
+    table += &format!("|---|{}\n", "---|".repeat(Column::ALL.len()));
+    table.extend(TABLE.map(|row| format!("| {} | {} |\n", row.name, row.cells)));
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/failures.md");
+    let text = std::fs::read_to_string(page).unwrap();
+    assert!(text.contains(&format!("\n{table}\n")), "{page} should contain:\n{table}");
+}
