@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::{
     ClaimCheckStore, DEFAULT_LARGEST_OBJECT, blocking, buffer, checksum,
     key::{self, PARTIAL},
+    refused_size,
     root::{Root, sync},
     too_large,
 };
@@ -88,9 +89,10 @@ impl ClaimCheckStore for FileClaimCheckStore {
         let root = Arc::clone(&self.root);
         blocking(action, move |action| {
             let key = checksum::new_key(&payload);
-            let failed = |cause| failed(action, cause);
-            root.create_once().map_err(failed)?;
-            root.while_mounted(action, || write(&root.path, &key, &payload).map_err(failed))?;
+            root.create_once().map_err(|cause| failed(action, cause))?;
+            root.while_mounted(action, || {
+                write(&root.path, &key, &payload).map_err(|cause| write_error(action, cause))
+            })?;
             Ok(key)
         })
         .await
@@ -145,6 +147,14 @@ fn write(directory: &Path, key: &str, payload: &[u8]) -> io::Result<()> {
         let _ = fs::remove_file(&partial);
     }
     written
+}
+
+/// A limit on the size of a file refuses only this payload. A full disk or quota is an outage.
+pub(super) fn write_error(action: &str, cause: io::Error) -> Error {
+    if cause.kind() != io::ErrorKind::FileTooLarge {
+        return failed(action, cause);
+    }
+    refused_size(action).with_source(cause)
 }
 
 fn read(action: &str, path: &Path, largest: u64) -> Result<Bytes> {

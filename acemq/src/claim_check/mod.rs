@@ -113,7 +113,8 @@ pub trait ClaimCheckStore: Send + Sync + 'static {
     /// Stores a payload and returns a new key for [`get`](Self::get).
     ///
     /// # Errors
-    /// Transient errors are retried, which can leave an orphaned object.
+    /// [`ErrorKind::TooLarge`] if the store refuses this payload's size, which fails only its
+    /// message. Transient errors are retried, which can leave an orphaned object.
     ///
     /// # Cancellation
     /// Dropping the future can leave an orphaned or partial object.
@@ -144,6 +145,12 @@ fn too_large(action: &str, bytes: u64, limit: u64) -> Error {
             counted(bytes, "byte")
         ),
     )
+}
+
+/// The error for a payload that the volume or server refuses for its size.
+fn refused_size(action: &str) -> Error {
+    let text = format!("cannot {action}: it is too large for the storage; raise that size limit");
+    Error::new(ErrorKind::TooLarge, text)
 }
 
 /// Allocates an empty buffer with this capacity. Returns an error instead of aborting.

@@ -1,6 +1,6 @@
 //! The store for S3, Azure, Google Cloud and compatible object storage.
 
-use std::{fmt, sync::Arc};
+use std::{error::Error as StdError, fmt, io, iter::successors, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -8,7 +8,10 @@ use object_store::{
     GetOptions, ObjectStore, ObjectStoreExt as _, PutMultipartOptions, PutOptions, path::Path,
 };
 
-use super::{ClaimCheckStore, DEFAULT_LARGEST_OBJECT, blocking, buffer, checksum, key, too_large};
+use super::{
+    ClaimCheckStore, DEFAULT_LARGEST_OBJECT, blocking, buffer, checksum, key, refused_size,
+    too_large,
+};
 use crate::{
     error::{Error, ErrorKind, Result},
     util::counted,
@@ -170,7 +173,7 @@ impl ClaimCheckStore for ObjectClaimCheckStore {
         let hashed = payload.clone();
         let key = blocking(action.clone(), move |_| Ok(checksum::new_key(&hashed))).await?;
         let path = self.path(&key)?;
-        self.upload(&path, &payload).await.map_err(|cause| failed(&action, cause))?;
+        self.upload(&path, &payload).await.map_err(|cause| upload_error(&action, cause))?;
         Ok(key)
     }
 
@@ -206,6 +209,24 @@ fn size_mismatch(action: &str, what: &str, size: u64) -> Error {
             counted(size, "byte")
         ),
     )
+}
+
+fn upload_error(action: &str, cause: object_store::Error) -> Error {
+    if successors(cause.source(), |cause| (*cause).source()).any(refuses_size) {
+        return refused_size(action).with_source(cause);
+    }
+    failed(action, cause)
+}
+
+/// Azure and proxies answer 413, and S3 and Google Cloud have an error code. `object_store` keeps the
+/// type of an HTTP error private, so only its text has the response.
+fn refuses_size(cause: &(dyn StdError + 'static)) -> bool {
+    if let Some(cause) = cause.downcast_ref::<io::Error>() {
+        return cause.kind() == io::ErrorKind::FileTooLarge;
+    }
+    let text = cause.to_string();
+    text.starts_with("Server returned non-2xx status code: 413")
+        || text.contains("<Code>EntityTooLarge</Code>")
 }
 
 fn failed(action: &str, cause: object_store::Error) -> Error {

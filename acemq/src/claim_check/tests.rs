@@ -378,3 +378,10 @@ proptest! {
         prop_assert_eq!(run(codec.decode(body, None)).unwrap(), payload);
     }
 }
+
+#[test]
+fn full_disk_or_quota_is_an_outage() {
+    for kind in [std::io::ErrorKind::StorageFull, std::io::ErrorKind::QuotaExceeded] {
+        assert!(super::file::write_error("put it", kind.into()).is_codec_outage(), "{kind}");
+    }
+}

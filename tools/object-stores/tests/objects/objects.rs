@@ -12,6 +12,10 @@ use acemq::{
 };
 use bytes::Bytes;
 use testkit::{Proxy, eventually};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpListener,
+};
 
 use crate::{
     s3::S3Server,
@@ -19,6 +23,7 @@ use crate::{
 };
 
 const SOON: Duration = Duration::from_secs(30);
+const UPLOAD: &[u8] = b"a scan";
 
 pub(super) fn in_object_memory() -> Kept {
     let store = ObjectClaimCheckStore::new(Arc::new(InMemory::new()));
@@ -167,4 +172,37 @@ async fn object_store_detects_damage_and_stays_under_its_root() {
 
     fs::write(outer.path().join("outside"), "not a payload").unwrap();
     assert_eq!(store.prefix("..").get("outside").await.unwrap_err().kind(), ErrorKind::NotFound);
+}
+
+/// A server that reads each upload to its end, and refuses it with this status and S3 error code.
+async fn refusing(status: &'static str, code: &'static str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        let mut request = Vec::new();
+        while !request.ends_with(UPLOAD) {
+            assert_ne!(socket.read_buf(&mut request).await.unwrap(), 0);
+        }
+        let body = format!("<Error><Code>{code}</Code></Error>");
+        let response = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        socket.write_all(response.as_bytes()).await.unwrap();
+    });
+    url
+}
+
+#[tokio::test]
+async fn refusal_of_a_size_is_permanent_and_a_full_store_is_not() {
+    for (status, code, kind) in [
+        ("400 Bad Request", "EntityTooLarge", ErrorKind::TooLarge),
+        ("413 Payload Too Large", "RequestBodyTooLarge", ErrorKind::TooLarge),
+        ("400 Bad Request", "RequestTimeout", ErrorKind::Store),
+        ("507 Insufficient Storage", "XMinioStorageFull", ErrorKind::Store),
+    ] {
+        let url = refusing(status, code).await;
+        let store = ObjectClaimCheckStore::new(bucket(&url, S3Server::SECRET_KEY));
+        let error = store.put(Bytes::from_static(UPLOAD)).await.unwrap_err();
+        assert_eq!(error.kind(), kind, "{error:?}");
+        assert!(format!("{error:?}").contains(code), "{error:?}");
+    }
 }
