@@ -117,7 +117,7 @@ impl<'t> AckToken<'t> {
                 self.fail(received, why, *delay, Settlement::DeadLettered)
             }
             Verdict::Mismatch(why) => self.fail(received, why, None, Settlement::Parked),
-            Verdict::Rejected(why) => {
+            Verdict::Rejected(why) | Verdict::Unanswered(why) => {
                 move_to(dlq(), copies::with_reason, why, Settlement::Rejected)
             }
             Verdict::Invalid(why) => {

@@ -62,7 +62,9 @@ pub(crate) use ordering_key::ordering_key_for;
 pub(crate) use read::{ReadContext, integer, read, text};
 pub(crate) use replay::{ReplayStamp, stamp};
 pub(crate) use table::{HeaderTable, KnownHeader, Scalar};
-pub(crate) use write::{check_application_header, into_headers, strip_reserved, write};
+pub(crate) use write::{
+    check_application_header, into_headers, rfc3339_millis, strip_reserved, write,
+};
 
 /// The metadata of one message.
 ///

@@ -82,7 +82,7 @@ pub(super) fn integer(value: impl TryInto<i64>) -> Scalar {
 }
 
 /// Formats RFC 3339 in UTC with milliseconds. Returns `None` if the time is out of range.
-pub(super) fn rfc3339_millis(at: SystemTime) -> Option<String> {
+pub(crate) fn rfc3339_millis(at: SystemTime) -> Option<String> {
     let format =
         format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
     let nanos = i128::from(epoch_millis(at)) * 1_000_000;

@@ -41,7 +41,11 @@ impl fmt::Debug for Forward {
 type Encoding = BoxFuture<'static, Result<Result<Forward, HandlerError>, Error>>;
 
 /// A handler's output that has yet to be encoded.
-pub(super) struct HeldOutput(pub(super) Box<dyn Fn() -> Encoding + Send + Sync>);
+pub(super) struct HeldOutput {
+    /// Why the first attempt to encode it failed.
+    pub(super) error: Error,
+    pub(super) encode: Box<dyn Fn() -> Encoding + Send + Sync>,
+}
 
 impl fmt::Debug for HeldOutput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -79,8 +83,11 @@ impl Ack {
     }
 
     /// Like [`after`](Self::after), but first waits for the codec's store, outside the handler's timeout.
-    pub(crate) fn after_outage(encode: impl Fn() -> Encoding + Send + Sync + 'static) -> Self {
-        Self(AckKind::ForwardAfterOutage(HeldOutput(Box::new(encode))))
+    pub(crate) fn after_outage(
+        error: Error,
+        encode: impl Fn() -> Encoding + Send + Sync + 'static,
+    ) -> Self {
+        Self(AckKind::ForwardAfterOutage(HeldOutput { error, encode: Box::new(encode) }))
     }
 }
 

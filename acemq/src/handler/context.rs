@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
 use super::{
@@ -50,6 +50,8 @@ pub(crate) struct HandlerContext {
     pub(crate) unsubscribing: watch::Sender<bool>,
     /// The number of deliveries that wait for the store.
     pub(super) store_waiters: AtomicU64,
+    /// Has one permit, for the held output that may call the store.
+    pub(super) output_turn: Semaphore,
     /// The number of stalled handlers.
     pub(super) stalled: AtomicU64,
     pub(super) deferrals: Deferrals,
@@ -81,6 +83,7 @@ impl HandlerContext {
             slow_types: SlowTypes::default(),
             unsubscribing: watch::Sender::new(false),
             store_waiters: AtomicU64::new(0),
+            output_turn: Semaphore::new(1),
             stalled: AtomicU64::new(0),
             deferrals: Deferrals::default(),
             broker_timeouts: watch::Sender::default(),

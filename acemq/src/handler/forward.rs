@@ -2,8 +2,8 @@
 
 use super::{
     ack::{Forward, HeldOutput},
+    held_output::hold_output,
     job::Job,
-    store_outage::wait_for_store,
     verdict::Verdict,
 };
 use crate::{
@@ -11,10 +11,8 @@ use crate::{
     error::{ErrorKind, chain},
 };
 
-pub(super) async fn forward_after_outage(job: &Job<'_>, HeldOutput(encode): HeldOutput) -> Verdict {
-    // Other outputs may not need the store, or it may fail only for this one.
-    job.source.release_slot();
-    match wait_for_store(job, encode).await {
+pub(super) async fn forward_after_outage(job: &Job<'_>, held: HeldOutput) -> Verdict {
+    match hold_output(job, &held.error, held.encode).await {
         Ok(Ok(output)) => forward(job, output).await,
         Ok(Err(error)) => error.into(),
         Err(verdict) => verdict,

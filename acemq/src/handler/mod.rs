@@ -16,6 +16,7 @@ mod destination;
 mod erased;
 mod follow_up;
 mod forward;
+mod held_output;
 mod idempotency;
 mod identity;
 mod in_place;
@@ -62,6 +63,7 @@ pub(crate) use self::{
     decode::payload_of,
     destination::Destination,
     erased::{TransactionalHandler, UserHandler},
+    held_output::hold_output,
     identity::IdentityChecks,
     in_place::Retry,
     invoke::{guard, invoke},
@@ -73,7 +75,7 @@ pub(crate) use self::{
     plain::{Invoke, PlainStages},
     sharing::InTurn,
     stages::{KeyError, MakeOrderKey, Processor, TypedProcessor, handle},
-    store_outage::{HAND_OVER_AFTER, Outage, wait_for_store},
+    store_outage::{HAND_OVER_AFTER, Outage},
     transactional::TransactionalStages,
     verdict::{OutputDelayed, REJECTED, Verdict},
 };

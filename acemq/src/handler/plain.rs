@@ -126,8 +126,11 @@ impl<T: Send, H: Invoke<T>> Stages<T> for PlainStages<T, H> {
         let (Some(idempotency), Some(lease)) = (&self.idempotency, lease) else {
             return Ok(verdict);
         };
-        if matches!(verdict, Verdict::Accepted) {
-            return Ok(idempotency.confirm(job.cx, &lease).await);
+        if matches!(verdict, Verdict::Accepted | Verdict::Unanswered(_)) {
+            return Ok(match idempotency.confirm(job.cx, &lease).await {
+                Verdict::Accepted => verdict,
+                unconfirmed => unconfirmed,
+            });
         }
         // Before the retry is published, which would otherwise find this claim.
         idempotency.release(&lease).await;

@@ -54,7 +54,7 @@ pub(crate) trait Stages<T>: Send + Sync {
         message: Message<T>,
     ) -> impl Future<Output = Verdict> + Send;
 
-    /// Confirms or commits an accepted message, and otherwise releases or rolls back its claim.
+    /// Confirms or commits a handled message, and otherwise releases or rolls back its claim.
     fn confirm(
         &self,
         job: &Job<'_>,

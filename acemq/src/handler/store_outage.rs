@@ -19,8 +19,17 @@ const MAX_BACKOFF: Duration = Duration::from_secs(5);
 pub(crate) const HAND_OVER_AFTER: Duration = Duration::from_secs(10);
 
 /// Calls the store until it succeeds, the consumer closes or the broker takes the delivery back.
-pub(crate) async fn wait_for_store<T, F: Future<Output = Result<T>>>(
+pub(super) fn wait_for_store<T, F: Future<Output = Result<T>>>(
     job: &Job<'_>,
+    call: impl Fn() -> F,
+) -> impl Future<Output = Result<T, Verdict>> {
+    wait_out(job, Outage::new(job.cx), call)
+}
+
+/// Like [`wait_for_store`], for an outage that the caller may have reported already.
+pub(super) async fn wait_out<T, F: Future<Output = Result<T>>>(
+    job: &Job<'_>,
+    outage: Outage<'_>,
     call: impl Fn() -> F,
 ) -> Result<T, Verdict> {
     // It runs beside the calls, because one call to an unreachable store can take 30 seconds.
@@ -34,16 +43,16 @@ pub(crate) async fn wait_for_store<T, F: Future<Output = Result<T>>>(
     };
     tokio::select! {
         biased;
-        result = retry(job, call) => result,
+        result = retry(job, outage, call) => result,
         () = handed_over => Err(Verdict::Returned),
     }
 }
 
 async fn retry<T, F: Future<Output = Result<T>>>(
     job: &Job<'_>,
+    mut outage: Outage<'_>,
     call: impl Fn() -> F,
 ) -> Result<T, Verdict> {
-    let mut outage = Outage::new(job.cx);
     loop {
         let error = match call().await {
             Ok(result) => return Ok(result),
@@ -85,6 +94,11 @@ impl<'a> Outage<'a> {
 
     /// Reports a failure and backs off.
     pub(crate) async fn pause(&mut self, error: &Error) {
+        self.report(error);
+        self.backoff.pause().await;
+    }
+
+    pub(super) fn report(&mut self, error: &Error) {
         let cx = self.cx;
         let is_first = !std::mem::replace(&mut self.is_waiting, true);
         if is_first {
@@ -107,7 +121,6 @@ impl<'a> Outage<'a> {
         } else {
             tracing::debug!(queue = %cx.queue, %error, "the store is still failing");
         }
-        self.backoff.pause().await;
     }
 }
 

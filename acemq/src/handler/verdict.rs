@@ -27,6 +27,8 @@ pub(crate) enum Verdict {
     Mismatch(String),
     /// Dead-letter it without retrying.
     Rejected(String),
+    /// Dead-letter it, but record it as handled: it is a request whose reply reached no queue.
+    Unanswered(String),
     /// Dead-letter it with its headers unchanged.
     Invalid(String),
     Parked(String),
@@ -66,6 +68,7 @@ impl Verdict {
             Self::Failed(reason, _)
             | Self::Mismatch(reason)
             | Self::Rejected(reason)
+            | Self::Unanswered(reason)
             | Self::Invalid(reason)
             | Self::Parked(reason)
             | Self::Undecodable(reason)

@@ -135,7 +135,7 @@ impl<R> Hop<R> {
         match source().await {
             Err(error) if error.is_codec_outage() => {
                 let received = Arc::clone(received);
-                Ok(Ack::after_outage(move || {
+                Ok(Ack::after_outage(error, move || {
                     Box::pin(onward.clone().try_again(Arc::clone(&received), source()))
                 }))
             }

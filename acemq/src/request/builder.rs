@@ -7,7 +7,7 @@ use super::{Requester, replies::Replies, requester::Inner};
 use crate::error::ErrorKind;
 use crate::{connection::Client, error::Result, runtime::Phase, util::BoxFuture};
 
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A builder returned by [`Client::requester`]. Await it to start the requester.
 #[must_use = "a requester starts by awaiting it"]
@@ -52,8 +52,8 @@ impl RequesterBuilder {
     ///
     /// Each request carries its deadline. A responder acknowledges it unhandled from 5 seconds
     /// later, which allows for clock skew, and counts it as
-    /// [`expired`](super::ResponderCounters::expired). A replayed request is always handled.
-    /// Responders in other languages ignore the deadline.
+    /// [`expired`](super::ResponderCounters::expired). It warns at most once a minute. A replayed
+    /// request is always handled. Responders in other languages ignore the deadline.
     pub fn skip_abandoned(mut self) -> Self {
         self.skips_abandoned = true;
         self

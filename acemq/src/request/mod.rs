@@ -30,6 +30,7 @@
 
 mod builder;
 mod confidential;
+mod deadline;
 mod pending;
 mod replies;
 mod reply;

@@ -10,33 +10,35 @@ use std::{
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
+use tokio::time::timeout;
 
-use super::confidential::ReplyEncryption;
+use super::{
+    builder::DEFAULT_TIMEOUT,
+    confidential::ReplyEncryption,
+    deadline::{SkipLog, is_abandoned, time_left},
+};
 use crate::{
     codec::Encode,
     connection::Client,
-    envelope::{self, DEADLINE, Envelope, REPLY_ERROR},
+    envelope::{self, Envelope, REPLY_ERROR},
     error::{ErrorKind, HandlerError, Result, chain},
     handler::{
         Invoke, Job, Message, REJECTED, Received, Verdict,
         copies::{MAX_REASON, put_reason},
-        invoke, wait_for_store,
+        hold_output, invoke,
     },
     retry::RetryPolicy,
     runtime::Backoff,
     telemetry::{MessageSpan, Operation},
     transport::{DIRECT_REPLY_TO, Outgoing},
-    util::{BoxFuture, clock::from_epoch_millis},
+    util::BoxFuture,
 };
 
 /// The message type of a reply. The default, its routing key, would be the reply queue's name.
 const REPLY: &str = "reply";
 
-/// The prefix of the reason when a reply is unroutable.
+/// The prefix of the reason when a reply is unroutable. The CLI recognizes dead letters by it.
 const UNDELIVERED: &str = "its reply reached no queue: ";
-
-/// How far a responder's clock may be ahead of the requester's without skipping a live request.
-const CLOCK_SKEW: Duration = Duration::from_secs(5);
 
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
@@ -87,21 +89,23 @@ pub(super) struct Replying<F, D> {
     pub(super) codec: D,
     pub(super) encryption: ReplyEncryption,
     pub(super) policy: RetryPolicy,
+    pub(super) skipped: SkipLog,
     pub(super) counters: Arc<Counters>,
 }
 
 impl<F, D> Replying<F, D> {
-    fn expire(&self, job: &Job<'_>, request: &Received) -> Verdict {
+    /// Drops a reply that its caller no longer waits for. The request's work is done.
+    fn drop_reply(&self, job: &Job<'_>, request: &Received) -> Verdict {
         self.counters.expired.fetch_add(1, Ordering::Relaxed);
         tracing::debug!(
             queue = %job.cx.queue, message_id = request.envelope.id(),
-            "skipping a request whose caller has timed out"
+            "dropping a reply whose caller has timed out"
         );
-        Verdict::Expired
+        Verdict::Accepted
     }
 
-    /// Encodes the reply. It waits out an outage of a claim-check store or schema registry, until
-    /// the request expires. Only some replies wait, because others may not need the store.
+    /// Encodes the reply. It waits out an outage of a claim-check store or schema registry, for as
+    /// long as the caller may be waiting. Only some replies wait, because others may not need the store.
     async fn encode<R: Sync>(
         &self,
         job: &Job<'_>,
@@ -113,7 +117,7 @@ impl<F, D> Replying<F, D> {
     {
         let call = || async {
             match self.codec.encode(payload).await {
-                Err(error) if error.is_codec_outage() && !is_abandoned(request) => Err(error),
+                Err(error) if error.is_codec_outage() => Err(error),
                 encoded => Ok(encoded),
             }
         };
@@ -122,10 +126,19 @@ impl<F, D> Replying<F, D> {
             Ok(encoded) => return Ok(encoded),
             Err(outage) => outage,
         };
+        if is_abandoned(request) {
+            return Err(self.drop_reply(job, request));
+        }
         let Some(_waiting) = job.source.try_reserve_wait() else { return Ok(Err(outage)) };
-        job.source.release_slot();
+        let time_left = time_left(request);
         // Boxed, so that healthy requests do not carry room for it.
-        Box::pin(wait_for_store(job, call)).await
+        let held = Box::pin(hold_output(job, &outage, call));
+        match timeout(time_left.unwrap_or(DEFAULT_TIMEOUT), held).await {
+            Ok(encoded) => encoded,
+            Err(_) if time_left.is_some() => Err(self.drop_reply(job, request)),
+            // Its caller may still be waiting, and is told.
+            Err(_) => Ok(Err(outage)),
+        }
     }
 
     /// Sends the reply, and retries until it is confirmed and routed.
@@ -145,7 +158,7 @@ impl<F, D> Replying<F, D> {
             if error.kind() == ErrorKind::Unroutable {
                 self.counters.undelivered.fetch_add(1, Ordering::Relaxed);
                 let text = format!("{UNDELIVERED}{error}; {}", why_unroutable(&reply.routing_key));
-                return Verdict::Rejected(text);
+                return Verdict::Unanswered(text);
             }
             if !error.is_transient() {
                 let text = format!("its reply could not be sent: {}", chain(&error));
@@ -185,7 +198,9 @@ where
             return Verdict::Rejected(text);
         }
         if is_abandoned(&received) {
-            return self.expire(job, &received);
+            self.counters.expired.fetch_add(1, Ordering::Relaxed);
+            self.skipped.record(&received);
+            return Verdict::Expired;
         }
         if let Some(refusal) = self.encryption.refusal(&received) {
             return Verdict::Rejected(refusal.to_owned());
@@ -197,9 +212,6 @@ where
             Err(verdict) => return verdict,
         };
         let body = match self.encode(job, &received, &payload).await {
-            Ok(Err(error)) if error.is_codec_outage() && is_abandoned(&received) => {
-                return self.expire(job, &received);
-            }
             Ok(body) => body,
             Err(verdict) => return verdict,
         };
@@ -209,7 +221,7 @@ where
             Ok(content) => content,
             Err(error) => {
                 let reason = format!("its reply could not be written: {}", chain(&error));
-                return if error.is_transient() {
+                return if error.is_codec_outage() {
                     Verdict::failed(reason)
                 } else {
                     Verdict::Rejected(reason)
@@ -244,15 +256,6 @@ fn why_unroutable(address: &str) -> &'static str {
     }
 }
 
-/// Whether the request's deadline has passed. An operator who replays it wants it handled anyway.
-fn is_abandoned(request: &Received) -> bool {
-    let deadline = envelope::integer(request.properties.headers.others(), DEADLINE);
-    deadline.and_then(from_epoch_millis).is_some_and(|deadline| {
-        let late = request.clock.time_of_day().duration_since(deadline);
-        late.is_ok_and(|late| late > CLOCK_SKEW) && request.envelope.replayed().count == 0
-    })
-}
-
 /// Why a request will get no reply; `None` while it may still get one.
 fn failure<'a>(policy: &RetryPolicy, received: &Received, verdict: &'a Verdict) -> Option<&'a str> {
     match verdict {
@@ -260,7 +263,6 @@ fn failure<'a>(policy: &RetryPolicy, received: &Received, verdict: &'a Verdict) 
             let age = received.envelope.age(received.clock.now());
             (!policy.retries(received.envelope.attempt(), age)).then_some(reason)
         }
-        Verdict::Rejected(reason) if reason.starts_with(UNDELIVERED) => None,
         Verdict::Rejected(reason) => Some(reason.strip_prefix(REJECTED).unwrap_or(reason)),
         Verdict::Parked(reason) | Verdict::Undecodable(reason) => Some(reason),
         _ => None,

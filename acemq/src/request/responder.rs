@@ -4,6 +4,7 @@ use std::{fmt, future::IntoFuture, sync::Arc};
 
 use super::{
     confidential::ReplyEncryption,
+    deadline::SkipLog,
     reply::{Counters, Replying, ResponderCounters},
 };
 #[cfg(doc)]
@@ -22,8 +23,8 @@ use crate::{
 ///
 /// A request is acknowledged after its reply is confirmed and routed. While the broker is
 /// unavailable, the reply is retried without rerunning the handler; closing meanwhile requeues the
-/// request. If the reply queue does not exist, the request is dead-lettered without a retry and can
-/// be replayed.
+/// request. If the reply queue does not exist, the request is dead-lettered without a retry. Its work
+/// is done, so an [`idempotent`](ConsumerBuilder::idempotent) responder skips its replay.
 ///
 /// A request fails permanently on [`fatal`](crate::fatal), or on any error or panic once the
 /// [`retry`](ConsumerBuilder::retry) policy is exhausted (one attempt by default). Only then does
@@ -81,6 +82,10 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// Like [`respond`](Self::respond), with a custom codec for replies. They are encrypted only if
     /// that codec encrypts, and the first plaintext reply to an encrypted request logs a warning.
     ///
+    /// A reply waits for the codec's claim-check store or schema registry until its request's
+    /// [deadline](crate::request::RequesterBuilder::skip_abandoned). Without a deadline, the attempt
+    /// fails after 30 seconds. It fails at once if a quarter of the prefetch is waiting already.
+    ///
     /// # Errors
     /// See [`start`](Self::start).
     ///
@@ -133,6 +138,7 @@ impl<T, C> ConsumerBuilder<T, C> {
             codec,
             encryption,
             policy,
+            skipped: SkipLog::default(),
             counters: Arc::clone(&counters),
         };
         StartResponder { consumer: self.start_invoking(replying), admitted, counters }

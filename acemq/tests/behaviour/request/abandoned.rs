@@ -66,3 +66,24 @@ async fn replayed_request_is_handled_after_its_deadline() {
     eventually("it is answered", SOON, async || responder.counters().answered == 1).await;
     fixture.mq.close().await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn skipped_requests_warn_once_a_minute_with_both_clocks() {
+    let fixture = Fixture::new(&Broker::memory()).await;
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let warnings = || log.lines_with(&["WARN", "requester_deadline=", "responder_time="]);
+    let requester = fixture.mq.requester().timeout(TIMEOUT).skip_abandoned().await.unwrap();
+    let (requests, payload) = (fixture.requests(&requester), "r".to_owned());
+    let responder = fixture.shouter().await;
+    // Each round takes 25 seconds.
+    for (round, expected) in (1..).zip([1, 1, 1, 2]) {
+        responder.consumer().pause().await.unwrap();
+        join_all([(); 5].map(|()| requests.request(&payload).into_future())).await;
+        sleep(Duration::from_secs(23)).await;
+        responder.consumer().resume().await.unwrap();
+        eventually("they are skipped", SOON, async || responder.counters().expired == 5 * round)
+            .await;
+        assert_eq!(warnings().len(), expected, "{:?}", warnings());
+    }
+    fixture.mq.close().await.unwrap();
+}

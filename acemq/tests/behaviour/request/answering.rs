@@ -103,6 +103,25 @@ on_every_broker! {
         fixture.mq.close().await.unwrap();
     }
 
+    async fn idempotent_responder_skips_replay_of_unanswered_request(broker: Broker) {
+        let fixture = Fixture::new(&broker).await;
+        let runs = Arc::default();
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
+        let builder = builder.idempotent(MemoryIdempotencyStore::new());
+        let responder = builder.respond(counting(&runs)).await.unwrap();
+        let request = fixture.mq.send_to_queue(&fixture.queue, "r-1");
+        request.reply_to("nobody-waits-here").await.unwrap();
+        let dead_letters = async || fixture.ready(&fixture.dead_letters()).await;
+        eventually("it is dead-lettered", SOON, async || dead_letters().await == 1).await;
+
+        assert_eq!(fixture.mq.replay(&*fixture.queue).await.unwrap().moved, 1);
+        let duplicates = || responder.consumer().counters().duplicates;
+        let runs = || runs.load(Ordering::SeqCst);
+        eventually("it is received again", SOON, async || duplicates() + runs() == 2).await;
+        assert_eq!((runs(), dead_letters().await, responder.counters().failed), (1, 0, 0));
+        fixture.mq.close().await.unwrap();
+    }
+
     async fn invalid_reply_to_dead_letters_request(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let responder = fixture.shouter().await;

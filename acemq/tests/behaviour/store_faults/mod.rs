@@ -1,6 +1,7 @@
 //! A store that fails some of its calls, with any kind of error, only delays the user's work.
 
 mod flaky;
+mod held_outputs;
 mod large_outputs;
 mod services;
 
