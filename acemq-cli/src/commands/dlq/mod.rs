@@ -13,6 +13,7 @@ mod show;
 mod summary;
 mod tally;
 mod transfer;
+pub(super) mod unanswered;
 
 use clap::{Args, Subcommand};
 

@@ -19,7 +19,6 @@ use super::{
     edit::{Edit, EditArguments},
     filter::{Filter, Named, report_undated},
     queues::{QueueArguments, Queues, home_of},
-    retention,
     tally::Tally,
 };
 use crate::{
@@ -223,9 +222,7 @@ impl Pass {
             ignore_broken_pipe(plan.print(&outcome, ready, &tally.borrow(), &context.output))?;
             report_undated(tally.borrow().undated, plan.from, &context.output);
             self.filter.report_unreadable(tally.borrow().unreadable, plan.from, &context.output);
-            if let Some(warning) = retention::warning(tally.borrow().forgotten) {
-                context.output.warn(warning);
-            }
+            tally.borrow().warn_about_repeats(&context.output);
             self.verdict(plan, &outcome, &missing.borrow()).map(|()| outcome.moved)
         };
         self.queues.with(context, work).await
@@ -407,8 +404,9 @@ impl Plan<'_> {
                 if let Some(home) = &home {
                     tally.add_target(message.replay_target(home));
                 }
-                tally.forgotten +=
-                    u64::from(sends && retention::may_be_forgotten(message.timestamp()));
+                if sends {
+                    tally.add_replayed(message);
+                }
                 if dry_run {
                     tally.add_sample(message);
                 }

@@ -13,11 +13,12 @@ use super::{
     filter::{Filter, age},
     queues::{Queues, home_of},
     reason::masked_reason,
+    unanswered::{self, is_unanswered},
 };
 use crate::{
     exit::Exit,
     failure::{Failure, Result, ignore_broken_pipe},
-    output::{Output, Table, elapsed},
+    output::{Output, Table, elapsed, escape::quoted},
 };
 
 /// The most reasons per queue in the table.
@@ -196,6 +197,12 @@ fn print_all(summaries: &[Summary], output: &Output) -> Result {
         false => "no dead letters in the queues that were read",
     };
     output.table(&table, if_empty)?;
+    let groups = summaries.iter().flat_map(|summary| &summary.reasons);
+    if groups.filter_map(|group| group.reason.as_deref()).any(is_unanswered) {
+        let selector = quoted(unanswered::REASON.trim_end());
+        output
+            .note(format!("{}: `acemq dlq discard QUEUE --reason {selector}`", unanswered::ADVICE));
+    }
     for why in summaries.iter().filter_map(|summary| summary.not_read.as_ref()) {
         output.warn(why);
     }

@@ -7,6 +7,7 @@ use acemq::QueuedMessage;
 use super::{
     breakdown::{Breakdown, Row},
     reason::masked_reason,
+    retention, unanswered,
 };
 use crate::output::Output;
 
@@ -18,13 +19,28 @@ pub(super) struct Tally {
     /// Messages that a filter skipped because it could not read their body.
     pub(super) unreadable: u64,
     /// Replayed messages that their receivers may have forgotten.
-    pub(super) forgotten: u64,
+    forgotten: u64,
+    /// Replayed requests whose work was done.
+    unanswered: u64,
     pub(super) reasons: Breakdown,
 }
 
 impl Tally {
     pub(super) fn add_target(&mut self, target: &str) {
         *self.targets.entry(target.to_owned()).or_default() += 1;
+    }
+
+    pub(super) fn add_replayed(&mut self, message: &QueuedMessage) {
+        self.forgotten += u64::from(retention::may_be_forgotten(message.timestamp()));
+        self.unanswered += u64::from(message.reason().is_some_and(unanswered::is_unanswered));
+    }
+
+    /// Warns about replayed messages whose work may be done twice.
+    pub(super) fn warn_about_repeats(&self, output: &Output) {
+        let warnings = [retention::warning(self.forgotten), unanswered::warning(self.unanswered)];
+        for warning in warnings.into_iter().flatten() {
+            output.warn(warning);
+        }
     }
 
     pub(super) fn add_sample(&mut self, message: &QueuedMessage) {

@@ -14,7 +14,7 @@ use super::{
     settings::{delay_target, value},
 };
 use crate::{
-    commands::dlq::{DEAD_LETTERS, PARKED, home_of},
+    commands::dlq::{DEAD_LETTERS, PARKED, home_of, unanswered},
     exit::Exit,
     failure::{Failure, Result},
     output::counted,
@@ -254,8 +254,12 @@ fn holding(Queue { name, ready, unacknowledged, .. }: &Queue, flags: &[&str]) ->
         _ => String::new(),
     };
     let advice = match name.ends_with(PARKED) {
-        true => "check why decoding failed, fix the consumer, then replay the messages",
-        false => "check why the messages failed, fix the cause, then replay them",
+        true => "check why decoding failed, fix the consumer, then replay the messages".to_owned(),
+        // Only reading the messages would tell whether there are such requests.
+        false => format!(
+            "check why the messages failed, fix the cause, then replay them; {}",
+            unanswered::ADVICE
+        ),
     };
     let mut arguments = flags.to_vec();
     arguments.extend(name.starts_with('-').then_some("--"));

@@ -16,6 +16,7 @@ use super::{
     story::{Gap, Link, Place, Step, Tone},
 };
 use crate::{
+    commands::dlq::unanswered::{self, is_unanswered},
     output::counted,
     search::{Fields, Match, Term},
 };
@@ -162,16 +163,17 @@ impl Letter {
             None => vec!["--position".to_owned(), position.to_string()],
         };
         let selector = Vec::from_iter(selector.iter().map(String::as_str));
+        let (advice, command) = match self.reason.as_deref().is_some_and(is_unanswered) {
+            true => (unanswered::ADVICE.to_owned(), "dlq discard"),
+            false => (format!("fix the cause, then replay it to {}", self.home), "dlq replay"),
+        };
         let mut step = Step::new(state, Tone::Bad, Place::queue(&self.home))
             .at(self.failed_at)
             .details([
                 self.reason.clone().unwrap_or_else(|| "no reason was recorded".to_owned()),
                 format!("in {queue} after {}", counted(self.attempt.into(), "attempt")),
             ])
-            .fix(
-                format!("fix the cause, then replay it to {}", self.home),
-                sources.on_broker("dlq replay", &selector, queue),
-            );
+            .fix(advice, sources.on_broker(command, &selector, queue));
         step.link = Some(Link::Letter {
             queue: queue.clone(),
             fingerprint: self.fingerprint.clone(),

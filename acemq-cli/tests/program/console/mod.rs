@@ -18,6 +18,7 @@ mod saga_history;
 mod scene;
 mod stranded;
 mod trace;
+mod unanswered;
 mod webdriver;
 
 use std::time::Duration;

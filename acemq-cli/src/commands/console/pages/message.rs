@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::{
     moves,
     parameters::Parameters,
-    parts::{act, ago, amount, body, failure, field, moment, post, trace_link},
+    parts::{act, ago, amount, body, failure, field, moment, post, sentence, trace_link},
     request::{Page, State, form, home, link, query, queue_path},
     view::View,
 };
@@ -26,7 +26,10 @@ use crate::{
             decode::{decode, header_texts},
             snapshot::{Stored, id_of},
         },
-        dlq::edit::check_edit,
+        dlq::{
+            edit::check_edit,
+            unanswered::{self, is_unanswered},
+        },
     },
     exit::Exit,
     failure::Failure,
@@ -100,13 +103,15 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
     let Found { message, list, selected, .. } = &found;
     let decoded = decode(message).with_avro(found.avro.clone());
     let headers = message.envelope().headers();
+    let is_done = message.reason().is_some_and(is_unanswered);
+    let replay_style = if is_done { "" } else { "primary" };
     let content = html! {
         p.crumb { a href=(list) { (path.0) } }
         div.title {
             h1 { (id_of(message)) }
             div.buttons {
                 @if message.has_id() { (trace_link(message.id())) }
-                (act(&app, &link(&format!("{list}/replay"), selected), "primary", "Replay…"))
+                (act(&app, &link(&format!("{list}/replay"), selected), replay_style, "Replay…"))
                 @if app.may_act() && found.editable().is_ok() {
                     a.button href=(found.link("/edit")) { "Edit and replay…" }
                 }
@@ -114,6 +119,7 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
             }
         }
         div.notice.bad #reason { (message.reason().unwrap_or("No reason was recorded.")) }
+        @if is_done { div.notice.warning { (sentence(unanswered::ADVICE)) } }
         div.columns {
             div {
                 section.card #body {

@@ -17,7 +17,7 @@ use crate::{
             shared::random_id,
             snapshot::Selection,
         },
-        dlq::retention,
+        dlq::{retention, unanswered},
     },
     failure::Failure,
     guard::QUORUM_ORDER,
@@ -104,6 +104,7 @@ pub(super) async fn preview(
     let mut warnings = Vec::new();
     if matches!(target, Target::Origin(_)) {
         warnings.extend(retention::warning(snapshot.forgotten(&selection).await?));
+        warnings.extend(unanswered::warning(snapshot.unanswered(&selection).await?));
     }
     if snapshot.is_quorum {
         warnings.push(format!("this is a quorum queue: {QUORUM_ORDER}"));

@@ -24,7 +24,10 @@ use crate::{
             readings::Series,
             snapshot::{Cause, Causes, Summary},
         },
-        dlq::{DEAD_LETTERS, home_of},
+        dlq::{
+            DEAD_LETTERS, home_of,
+            unanswered::{self, is_unanswered},
+        },
     },
     failure::{Failure, Result},
 };
@@ -183,6 +186,7 @@ pub(super) fn causes(
             }
         } } }
     };
+    let has_unanswered = causes.listed.iter().any(|cause| is_unanswered(&cause.name));
     let unlisted = causes.total - sum(&causes.listed);
     html! {
         div {
@@ -194,6 +198,7 @@ pub(super) fn causes(
                     @if unlisted > 0 { p.muted { "Rarer reasons are not listed. Search for them." } }
                 }
             }
+            @if has_unanswered { p.muted { (sentence(unanswered::ADVICE)) } }
         }
     }
 }

@@ -23,6 +23,7 @@ use crate::{
         dlq::{
             breakdown::{Breakdown, Row},
             retention::RETENTION,
+            unanswered,
         },
     },
     exit::Exit,
@@ -156,6 +157,13 @@ impl Snapshot {
     pub(crate) async fn forgotten(&self, of: &Selection) -> Result<u64> {
         let mut query = self.query("SELECT count(*)", of).await?;
         query.push(" AND published < ").push_bind(letter::millis(SystemTime::now() - RETENTION));
+        query.build_query_scalar().fetch_one(&self.pool).await.map_err(failed)
+    }
+
+    /// How many selected messages are requests whose reply reached no queue.
+    pub(crate) async fn unanswered(&self, of: &Selection) -> Result<u64> {
+        let mut query = self.query("SELECT count(*)", of).await?;
+        query.push(" AND instr(reason, ").push_bind(unanswered::REASON).push(") = 1");
         query.build_query_scalar().fetch_one(&self.pool).await.map_err(failed)
     }
 
