@@ -1,16 +1,16 @@
-//! The backoff between a consumer's attempts to resubscribe.
+//! The backoff between the attempts to resubscribe.
 
 use std::{future::pending, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 
-use super::Client;
+use super::{Client, supervisor::ConnectionSupervisor};
 use crate::{runtime::Backoff, transport::Link};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// An exponential backoff that ends and resets when the consuming connection reconnects.
+/// An exponential backoff that ends and resets when its connection reconnects.
 pub(crate) struct ResubscribeBackoff {
     backoff: Backoff,
     links: watch::Receiver<Option<Arc<dyn Link>>>,
@@ -18,7 +18,16 @@ pub(crate) struct ResubscribeBackoff {
 
 impl ResubscribeBackoff {
     pub(crate) fn new(client: &Client) -> Self {
-        Self { backoff: Backoff::new(MIN_BACKOFF, MAX_BACKOFF), links: client.0.consuming.links() }
+        Self::on(&client.0.consuming)
+    }
+
+    /// For direct replies, which arrive on the publishing connection.
+    pub(crate) fn for_direct_replies(client: &Client) -> Self {
+        Self::on(&client.0.publishing)
+    }
+
+    fn on(connection: &ConnectionSupervisor) -> Self {
+        Self { backoff: Backoff::new(MIN_BACKOFF, MAX_BACKOFF), links: connection.links() }
     }
 
     pub(crate) async fn pause(&mut self) {

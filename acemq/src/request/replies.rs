@@ -22,19 +22,16 @@ use tracing::Instrument as _;
 
 use super::{RequesterCounters, pending::PendingRequests};
 use crate::{
-    connection::Client,
+    connection::{Client, ResubscribeBackoff},
     envelope::{Headers, KnownHeader},
     error::{Error, ErrorKind, Result},
-    runtime::{Backoff, Component, ComponentKind, Condition, Lifecycle, Report},
+    runtime::{Component, ComponentKind, Condition, Lifecycle, Report},
     transport::{
         ConsumeChannel, ConsumeEvent, DIRECT_REPLY_TO, Delivery, Link, QueueSpec, ReplyStream,
         Settler, Subscription,
     },
     util::{BoxFuture, counted, sync::Mutex},
 };
-
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Replies are acknowledged on arrival.
 const PREFETCH: u16 = 100;
@@ -276,7 +273,10 @@ impl Replies {
 
     async fn resubscribe(self: &Arc<Self>) -> ReplySource {
         let _recovering = self.client.recovering();
-        let mut backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
+        let mut backoff = match self.direct {
+            true => ResubscribeBackoff::for_direct_replies(&self.client),
+            false => ResubscribeBackoff::new(&self.client),
+        };
         loop {
             match self.subscribe().await {
                 Ok(source) => {

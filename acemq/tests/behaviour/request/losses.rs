@@ -147,6 +147,22 @@ async fn client_close_ignores_requester_dropped_early() {
     assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
 }
 
+#[tokio::test(start_paused = true)]
+async fn requester_resumes_as_soon_as_its_connection_does() {
+    const MOMENT: Duration = Duration::from_millis(10);
+    let broker = acemq::testing::MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).connect_timeout(MOMENT).await.unwrap();
+    let requester = mq.requester().await.unwrap();
+    // Each short-lived connection lengthens the next outage, and so the requester's backoff.
+    for outage in 0..10 {
+        let mut states = mq.consuming();
+        broker.drop_connections();
+        while states.changed().await != acemq::ConnectionState::Connected {}
+        tokio::time::sleep(MOMENT).await;
+        assert!(broker.queue(&requester.reply_queue()).is_some(), "after outage {outage}");
+    }
+}
+
 mod slow {
     use std::{future::poll_fn, task::Poll};
 
