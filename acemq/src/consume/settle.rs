@@ -19,7 +19,9 @@ use super::{retry_wait::HOLD, settings::Settings, shared::Shared, subscription::
 use crate::{
     connection::ConnectionState,
     error::{ErrorKind, Result},
-    handler::{Destination, HandlerContext, Received, Settle, Verdict, copies, count, priority},
+    handler::{
+        Destination, HandlerContext, Received, Settle, Target, Verdict, copies, count, priority,
+    },
     interceptor::Settlement,
     retry::Wait,
     runtime::GRACE,
@@ -96,7 +98,7 @@ impl<'t> AckToken<'t> {
             Verdict::ForwardFailed { target, reason } => {
                 let wait = cx.publish_failed(target, reason);
                 tracing::warn!(
-                    queue = %cx.queue, message_id = received.envelope.id(), stop = target, reason,
+                    queue = %cx.queue, message_id = received.envelope.id(), stop = %target, reason,
                     "failed to publish a handler's output; requeueing the message within {wait:?}"
                 );
                 Box::pin(self.requeue_after(received, wait))
@@ -348,13 +350,14 @@ impl<'t> AckToken<'t> {
             };
             let error = match published {
                 Ok(true) => {
-                    cx.pacing.succeeded(target);
+                    cx.pacing.succeeded(&Target::queue(target));
                     return self.ack(settlement);
                 }
                 Ok(false) => return Settlement::Returned,
                 Err(error) => error,
             };
-            let wait = cx.publish_failed(target, format!("cannot copy one to {target:?}: {error}"));
+            let failure = format!("cannot copy one to {target:?}: {error}");
+            let wait = cx.publish_failed(&Target::queue(target), failure);
             tracing::warn!(
                 queue = %cx.queue, target, %error,
                 "failed to publish a message's copy; trying again within {wait:?}"
@@ -440,7 +443,7 @@ impl<'t> AckToken<'t> {
         while self.keep_after(received, wait).await && self.settler.is_open() {
             let reason = "cannot move one to the tail of its queue; check for a broker alarm, and \
                           for the permission to write to amq.default";
-            self.cx.pacing.failed(&self.cx.queue, reason);
+            self.cx.pacing.failed(&Target::queue(&self.cx.queue), reason);
         }
         Settlement::Returned
     }

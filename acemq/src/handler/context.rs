@@ -13,7 +13,7 @@ use super::{
     deferrals::Deferrals,
     identity::IdentityChecks,
     middleware::Middleware,
-    pacing::Pacing,
+    pacing::{Pacing, Target},
     slow_types::SlowTypes,
     state::ConsumerState,
 };
@@ -111,7 +111,7 @@ impl HandlerContext {
     }
 
     /// Counts a failed publish and returns the backoff for its target.
-    pub(crate) fn publish_failed(&self, target: &str, reason: impl Into<String>) -> Duration {
+    pub(crate) fn publish_failed(&self, target: &Target, reason: impl Into<String>) -> Duration {
         count(&self.counters.copies_failed);
         self.pacing.failed(target, reason)
     }

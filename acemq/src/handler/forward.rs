@@ -4,6 +4,7 @@ use super::{
     ack::{Forward, HeldOutput},
     held_output::hold_output,
     job::Job,
+    pacing::Target,
     verdict::Verdict,
 };
 use crate::{
@@ -36,6 +37,7 @@ pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward)
         () = job.cx.lifecycle.abort.cancelled() => return Verdict::Returned,
         published = publish => published.err(),
     };
+    let target = Target::Named(target);
     let Some(error) = error else {
         job.cx.pacing.succeeded(&target);
         return Verdict::Accepted;

@@ -25,7 +25,7 @@ pub(super) fn retry(job: &Job<'_>, received: &Received, verdict: &Verdict) -> Op
         Verdict::ForwardFailed { target, reason } => {
             let delay = cx.publish_failed(target, reason);
             tracing::warn!(
-                queue = %cx.queue, message_id, stop = target, reason,
+                queue = %cx.queue, message_id, stop = %target, reason,
                 "failed to publish a handler's output; retrying in {delay:?}"
             );
             (Settlement::Returned, delay, None)

@@ -72,6 +72,7 @@ pub(crate) use self::{
     message::{OnAccept, Received, stream_offset},
     middleware::Middleware,
     on_failure::AfterFailure,
+    pacing::Target,
     plain::{Invoke, PlainStages},
     sharing::InTurn,
     stages::{KeyError, MakeOrderKey, Processor, TypedProcessor, handle},

@@ -2,7 +2,7 @@
 //!
 //! Such failures use no attempt, so health reports them while they repeat.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, fmt, time::Duration};
 
 use tokio::time::Instant;
 
@@ -13,12 +13,36 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Longer than any backoff. The consumer may never see a success, if another gets the message.
 const REPORTED_FOR: Duration = Duration::from_secs(90);
 
-/// The target under which failures are paced that a commit ends. No queue has this name.
-pub(super) const COMMIT: &str = "";
+/// Where a delivery is held up. Failures count per target, until the next success there.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Target {
+    /// A queue, or the next stop of a pipeline.
+    Named(String),
+    /// The handler's transaction, including the output that it records.
+    Commit,
+    /// Any requester.
+    Reply,
+}
 
-/// One consumer's consecutive failures, by target queue.
+impl Target {
+    pub(crate) fn queue(name: &str) -> Self {
+        Self::Named(name.to_owned())
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Named(name) => name,
+            Self::Commit => "the database",
+            Self::Reply => "the requester",
+        })
+    }
+}
+
+/// One consumer's consecutive failures.
 #[derive(Debug, Default)]
-pub(crate) struct Pacing(Mutex<HashMap<String, Failures>>);
+pub(crate) struct Pacing(Mutex<HashMap<Target, Failures>>);
 
 #[derive(Debug)]
 struct Failures {
@@ -36,24 +60,24 @@ impl Failures {
 }
 
 impl Pacing {
-    pub(crate) fn succeeded(&self, target: &str) {
+    pub(crate) fn succeeded(&self, target: &Target) {
         self.0.lock().remove(target);
     }
 
     /// Counts a failure and returns how long to hold the original.
-    pub(crate) fn failed(&self, target: &str, reason: impl Into<String>) -> Duration {
+    pub(crate) fn failed(&self, target: &Target, reason: impl Into<String>) -> Duration {
         let last = Instant::now();
         let mut failures = self.0.lock();
         let (before, first) =
             failures.get(target).map_or((0, last), |earlier| (earlier.count, earlier.first));
         let count = before.saturating_add(1);
-        failures.insert(target.to_owned(), Failures { count, first, last, reason: reason.into() });
+        failures.insert(target.clone(), Failures { count, first, last, reason: reason.into() });
         MIN_BACKOFF.saturating_mul(1 << before.min(16)).min(MAX_BACKOFF)
     }
 
     /// Counts a commit of unknown outcome and returns how long to hold its message.
     pub(crate) fn commit_unknown(&self) -> Duration {
-        self.failed(COMMIT, "the outcome of a handler's commit is unknown")
+        self.failed(&Target::Commit, "the outcome of a handler's commit is unknown")
     }
 
     /// Names the failure that began first, which may be the cause of the others.
@@ -72,14 +96,15 @@ mod tests {
     #[test]
     fn pacing_backoff_doubles_to_a_minute_per_queue() {
         let pacing = Pacing::default();
-        let waits: Vec<u64> = (0..8).map(|_| pacing.failed("q.dlq", "full").as_secs()).collect();
+        let [queue, dlq, parked] = ["q", "q.dlq", "q.parked"].map(Target::queue);
+        let waits: Vec<u64> = (0..8).map(|_| pacing.failed(&dlq, "full").as_secs()).collect();
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
 
-        pacing.succeeded("q");
-        assert_eq!(pacing.failed("q.dlq", "full").as_secs(), 60);
-        assert_eq!(pacing.failed("q.parked", "full").as_secs(), 1);
+        pacing.succeeded(&queue);
+        assert_eq!(pacing.failed(&dlq, "full").as_secs(), 60);
+        assert_eq!(pacing.failed(&parked, "full").as_secs(), 1);
 
-        pacing.succeeded("q.dlq");
-        assert_eq!(pacing.failed("q.dlq", "full").as_secs(), 1);
+        pacing.succeeded(&dlq);
+        assert_eq!(pacing.failed(&dlq, "full").as_secs(), 1);
     }
 }

@@ -12,7 +12,7 @@ use super::{
     job::Job,
     key::MessageKey,
     message::{Message, Received},
-    pacing::COMMIT,
+    pacing::Target,
     stages::{AbortedTransaction, Stages},
     store_outage::wait_for_store,
     transaction::{
@@ -275,7 +275,7 @@ async fn commit<S: TransactionalStore>(
 ) -> Result<Verdict, AbortedTransaction> {
     let error = match timeout(store_call::TIMEOUT, store.commit(hold, transaction)).await {
         Ok(Ok(())) => {
-            job.cx.pacing.succeeded(COMMIT);
+            job.cx.pacing.succeeded(&Target::Commit);
             return Ok(Verdict::Accepted);
         }
         Ok(Err(CommitError::RolledBack(error))) => {

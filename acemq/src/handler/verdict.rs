@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, fmt, time::Duration};
 
-use super::pacing::COMMIT;
+use super::pacing::Target;
 use crate::{
     error::{Error, HandlerError},
     idempotency::Collision,
@@ -38,7 +38,7 @@ pub(crate) enum Verdict {
     Returned,
     /// Requeue it with backoff: the handler's output did not reach `target`.
     ForwardFailed {
-        target: String,
+        target: Target,
         reason: String,
     },
     /// Requeue it with backoff. The next attempt finds out whether the transaction committed.
@@ -111,7 +111,7 @@ impl From<HandlerError> for Verdict {
         if error.is_fatal() {
             Self::Rejected(format!("{REJECTED}{error}"))
         } else if error.cause().is::<OutputDelayed>() {
-            Self::ForwardFailed { target: COMMIT.to_owned(), reason: error.to_string() }
+            Self::ForwardFailed { target: Target::Commit, reason: error.to_string() }
         } else {
             Self::Failed(error.to_string(), error.retry_after)
         }

@@ -23,7 +23,7 @@ use crate::{
     envelope::{self, Envelope, REPLY_ERROR},
     error::{ErrorKind, HandlerError, Result, chain},
     handler::{
-        Invoke, Job, Message, REJECTED, Received, Verdict,
+        Invoke, Job, Message, REJECTED, Received, Target, Verdict,
         copies::{MAX_REASON, put_reason},
         hold_output, invoke,
     },
@@ -150,7 +150,7 @@ impl<F, D> Replying<F, D> {
             let error = match publish(&job.cx.client, &mut reply).await {
                 Ok(()) => {
                     counted.keep();
-                    job.cx.pacing.succeeded(REPLY);
+                    job.cx.pacing.succeeded(&Target::Reply);
                     return Verdict::Accepted;
                 }
                 Err(error) => error,
@@ -165,7 +165,7 @@ impl<F, D> Replying<F, D> {
                 return Verdict::Rejected(text);
             }
             tracing::warn!(queue = %job.cx.queue, %error, "failed to send a reply; retrying");
-            job.cx.pacing.failed(REPLY, format!("cannot send a reply: {error}"));
+            job.cx.pacing.failed(&Target::Reply, format!("cannot send a reply: {error}"));
             tokio::select! {
                 () = job.cx.lifecycle.closing.cancelled() => return Verdict::Returned,
                 () = backoff.pause() => {}

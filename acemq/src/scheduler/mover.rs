@@ -16,7 +16,7 @@ use super::{
 use crate::{
     connection::{Client, WaitBudget},
     error::{Error, ErrorKind, Result},
-    handler::{Attempt, Job, Processor, Received, Retry, Verdict, guard},
+    handler::{Attempt, Job, Processor, Received, Retry, Target, Verdict, guard},
     runtime::{Backoff, Condition, RecentFault},
     topology::declare_untyped_dead_letters,
     transport::Outgoing,
@@ -140,14 +140,14 @@ impl DueMover {
         loop {
             let now = epoch_millis(self.client.clock().time_of_day());
             let next = self.delay_queues.next(scheduled.due, now);
-            let target = next.map_or(DUE, |delay_queue| delay_queue.name);
+            let target = Target::queue(next.map_or(DUE, |delay_queue| delay_queue.name));
             let moved = match next {
                 Some(delay_queue) => self.postpone(received, delay_queue, job).await,
                 None => self.deliver(&scheduled, received, job).await,
             };
             match moved {
                 Ok(moved) => {
-                    job.cx.pacing.succeeded(target);
+                    job.cx.pacing.succeeded(&target);
                     return moved;
                 }
                 Err(error) => {
@@ -155,7 +155,7 @@ impl DueMover {
                         message_id = received.envelope.id(), %error,
                         "failed to forward a scheduled message; retrying"
                     );
-                    job.cx.pacing.failed(target, format!("cannot forward one: {error}"));
+                    job.cx.pacing.failed(&target, format!("cannot forward one: {error}"));
                 }
             }
             // The failure affects all messages, so requeueing this one would not help.

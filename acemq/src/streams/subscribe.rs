@@ -69,13 +69,12 @@ impl Subscribed {
                 Err(error) => error,
             };
             tracing::warn!(stream = %cx.queue, attempt, %error, "failed to resubscribe");
-            let reason = error.to_string();
-            // Deleted, and not just unavailable.
-            if error.kind() == ErrorKind::NotFound && reason.contains("no queue") {
+            // Deleted. A stream that is only unavailable is reported as `Lost`.
+            if error.kind() == ErrorKind::NotFound {
                 reader.restart();
             }
             attempt = attempt.saturating_add(1);
-            cx.state.send_replace(ConsumerState::Recovering { attempt, reason });
+            cx.state.send_replace(ConsumerState::Recovering { attempt, reason: error.to_string() });
             backoff.pause().await;
         }
     }
