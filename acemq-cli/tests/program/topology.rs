@@ -120,15 +120,15 @@ async fn plan_reads_bindings_from_management_api() {
     let text = format!("[[exchanges]]{example}");
     let text = text + MORE_BINDINGS;
     let (_folder, file) = self::file("topology.toml", &text);
+    let at = |vhost: &str, url: &str| {
+        let mut url = url::Url::parse(url).unwrap();
+        url.set_path(vhost);
+        String::from(url)
+    };
     let run = |vhost: &str, arguments: &[&str]| {
-        let at = |url: &str| {
-            let mut url = url::Url::parse(url).unwrap();
-            url.set_path(vhost);
-            String::from(url)
-        };
         let mut command = acemq(["topology"]);
-        command.env("ACEMQ_URL", at(&host.url()));
-        command.env("ACEMQ_MANAGEMENT_URL", at(&host.management_url()));
+        command.env("ACEMQ_URL", at(vhost, &host.url()));
+        command.env("ACEMQ_MANAGEMENT_URL", at(vhost, &host.management_url()));
         command.args(arguments).ended().done()
     };
     let has_nothing_to_do = |vhost: &str, file: &str| {
@@ -151,9 +151,13 @@ async fn plan_reads_bindings_from_management_api() {
     has_nothing_to_do("second", &exported);
     has_nothing_to_do("second", &file);
 
-    // RabbitMQ's own export has every virtual host.
+    // RabbitMQ's own export has every virtual host, and the bindings of exclusive queues.
+    let mq = acemq::connect(at("second", &host.url())).await.unwrap();
+    let cache = Topology::new().queue(Queue::new("cache").exclusive());
+    mq.declare(&cache.bind("cache", "amq.topic", "#")).await.unwrap();
     let all = node.folder().join("definitions.json");
     node.ctl(&["export_definitions", all.to_str().unwrap()]).await;
+    mq.close().await.unwrap();
     has_nothing_to_do("second", all.to_str().unwrap());
 }
 
@@ -196,13 +200,12 @@ async fn binding_without_its_queue_is_skipped_only_in_an_export() {
         assert_ne!(handwritten.code, Some(0), "{handwritten:?}");
         assert!(handwritten.stderr.contains(exclusive), "{handwritten:?}");
 
-        definitions["rabbit_version"] = "4.2.5".into();
-        assert_eq!(apply(&definitions).code, handwritten.code);
-
-        definitions["rabbit_version"] = "4.3.6".into();
-        let exported = apply(&definitions).done();
-        assert_eq!(exported.stderr.matches(exclusive).count(), 1, "{exported:?}");
-        assert!(exported.text().contains("amq.topic"), "{exported:?}");
+        for version in ["3.13.7", "4.2.5", "4.3.6"] {
+            definitions["rabbit_version"] = version.into();
+            let exported = apply(&definitions).done();
+            assert_eq!(exported.stderr.matches(exclusive).count(), 1, "{exported:?}");
+            assert!(exported.text().contains("amq.topic"), "{exported:?}");
+        }
     }
     let trimmed =
         serde_json::json!({ "rabbit_version": "4.3.6", "bindings": [binding("billing")] });

@@ -25,7 +25,7 @@ pub(crate) fn version(mq: &Client) -> Finding {
     Status::Ok.of("broker", text)
 }
 
-pub(crate) fn is_older(version: &str, than: [u32; 2]) -> bool {
+pub(super) fn is_older(version: &str, than: [u32; 2]) -> bool {
     version.split('.').map_while(|number| number.parse::<u32>().ok()).lt(than)
 }
 

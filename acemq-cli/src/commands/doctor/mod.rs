@@ -26,7 +26,7 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 use tokio::time::timeout;
 
 pub(super) use self::{
-    broker::{is_older, version},
+    broker::version,
     finding::{Finding, Status},
     settings::delay_target,
     stores::Stores,

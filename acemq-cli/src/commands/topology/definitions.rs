@@ -12,7 +12,7 @@ use serde::{
 };
 use serde_json::Value;
 
-use crate::{commands::doctor::is_older, failure::Result, outgoing, output::header_value};
+use crate::{failure::Result, outgoing, output::header_value};
 
 const QUEUE_TYPE: &str = "x-queue-type";
 
@@ -249,21 +249,19 @@ impl Definitions {
         Ok(topology)
     }
 
-    /// The version of the RabbitMQ that wrote the file, if one did.
-    fn exported_by(&self) -> Option<&str> {
-        ["rabbit_version", "rabbitmq_version"]
-            .iter()
-            .find_map(|key| self.others.get(*key)?.as_str())
+    /// Whether RabbitMQ wrote the file.
+    fn is_export(&self) -> bool {
+        ["rabbit_version", "rabbitmq_version"].iter().any(|key| self.others.contains_key(*key))
     }
 
-    /// RabbitMQ 4.3 exports the bindings of exclusive queues, but not those queues. A queue that was
+    /// RabbitMQ exports the bindings of exclusive queues, but not those queues. A queue that was
     /// only deleted from the file keeps its bindings, because the broker has it.
     pub(super) async fn skip_exclusive_bindings(
         &mut self,
         mq: &Client,
         warn: impl Fn(String),
     ) -> Result {
-        if self.exported_by().is_none_or(|version| is_older(version, [4, 3])) {
+        if !self.is_export() {
             return Ok(());
         }
         let bound = self.bindings.iter().filter_map(BindingEntry::queue);
