@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{Error as _, IgnoredAny},
+};
 
 use super::{QueuedMessage, keep::republished};
 use crate::{
@@ -184,13 +187,19 @@ enum Field {
     I64(i64),
     F32(String),
     F64(String),
-    Decimal { unscaled: i32, scale: u8 },
+    Decimal {
+        unscaled: i32,
+        scale: u8,
+    },
     Text(String),
     OpaqueText(Base64),
     Bytes(Base64),
     Timestamp(u64),
     List(Vec<Self>),
     Table(BTreeMap<String, Self>),
+    /// Any other input. It is refused afterwards, where the error can name the header.
+    #[serde(untagged, skip_serializing)]
+    Malformed(IgnoredAny),
 }
 
 fn table(headers: &Headers) -> BTreeMap<String, Field> {
@@ -252,6 +261,10 @@ fn value(field: Field) -> Result<HeaderValue, String> {
             HeaderValue::List(fields.into_iter().map(value).collect::<Result<_, _>>()?)
         }
         Field::Table(table) => headers(table)?.into(),
+        Field::Malformed(_) => {
+            let form = r#"expected {"TYPE": VALUE}, with one type and a value of that type"#;
+            return Err(format!(r#"{form}, such as {{"text": "a"}} or {{"i32": 5}}"#));
+        }
     })
 }
 
