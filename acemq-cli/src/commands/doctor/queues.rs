@@ -113,6 +113,13 @@ async fn list(
         queue.messages_ready =
             total.and_then(|total| total.messages_ready).or(queue.messages_ready);
         queue.messages_unacknowledged = total.and_then(|total| total.messages_unacknowledged);
+        // Either response can call a stopped member online, because its node runs.
+        if let Some(running) = total.and_then(|total| total.online.as_ref()) {
+            queue
+                .online
+                .get_or_insert_with(|| running.clone())
+                .retain(|node| running.contains(node));
+        }
     }
     Ok(queues)
 }

@@ -65,6 +65,37 @@ async fn doctor_without_statistics_counts_dead_letters() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
+async fn doctor_without_statistics_reports_stopped_member() {
+    let options = BrokerOptions {
+        version: BrokerVersion::V4,
+        plugins: vec!["rabbitmq_management"],
+        config: "management_agent.disable_metrics_collector = true".to_owned(),
+        ..BrokerOptions::default()
+    };
+    let mut nodes = OwnBroker::start_cluster(options, 2).await;
+    // RabbitMQ has one list of running members and one of running nodes, and reports whichever
+    // sorts first. A node is named after its folder.
+    nodes.sort_by(|one, other| one.folder().cmp(other.folder()));
+    let mut site = Site::new(nodes[0].url(), "orders".to_owned()).await;
+    site.management = nodes[0].management_url();
+    eventually("every node can take a member", PATIENCE, async || {
+        nodes[0].ctl(&["eval", "length(rabbit_nodes:list_serving())."]).await.trim() == "2"
+    })
+    .await;
+    site.mq.declare_queue(&Queue::new("audit")).await.unwrap();
+    eventually("every member runs", PATIENCE, async || findings_of(&site, "members").is_empty())
+        .await;
+
+    nodes[1].ctl(&["eval", "ra:stop_server(quorum_queues, {'%2F_audit', node()})."]).await;
+    eventually("the member is reported", PATIENCE, async || {
+        let findings = findings_of(&site, "members");
+        findings.iter().any(|finding| finding["message"].as_str().unwrap().ends_with(": audit"))
+    })
+    .await;
+}
+
 async fn declare_under_policies(broker: &OwnBroker, site: &Site) {
     for (command, pattern, definition) in [
         ("set_policy", "^head|schedule.quorum.1h", json!({ "overflow": "drop-head" })),
