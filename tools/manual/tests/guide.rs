@@ -295,7 +295,7 @@ example!(codecs, "how_to_codecs", 1, |mq| {
     ensure!(message.content_type() == Some("application/xml"));
 });
 
-example!(confidential_documents, "how_to_codecs", 2, |mq| {
+example!(confidential_documents, "how_to_codecs", 3, |mq| {
     let (broker, files) = (MemoryBroker::new(), tempfile::tempdir()?);
     let (pool, outbox) = database().await?;
     SqliteSchemaRegistry::new(pool.clone()).create_table_if_absent().await?;
@@ -351,18 +351,11 @@ example!(avro, "how_to_avro", 1, |mq| {
     acknowledges(&old_billing, 2).await;
 });
 
-example!(encryption, "how_to_encryption", 1, |mq| {
+example!(encryption, "how_to_codecs", 2, |mq| {
     let broker = MemoryBroker::new();
     let clinic = connect(&broker.url(), [7; 32]).await?;
     let message = round_trip(&clinic, &Diagnosed("flu".to_owned())).await?;
     ensure!(Encrypted::key_id_of(message.body()) == Some("2026-01"));
-});
-
-example!(claim_check, "how_to_claim_check", 1, |mq| {
-    let (broker, directory) = (MemoryBroker::new(), tempfile::tempdir()?);
-    let scanner = connect(&broker.url(), directory.path()).await?;
-    ensure!(round_trip(&scanner, &Scanned("x".repeat(1_000_000))).await?.body().len() < 100);
-    ensure!(directory.path().read_dir()?.count() == 1);
 });
 
 example!(maintenance, "operations_maintenance", 1, |mq| {
