@@ -20,7 +20,7 @@ use crate::{
     error::{ErrorKind, Result},
     idempotency::{Claim, IdempotencyStore, Lease, SharedIdempotencyStore, TypedClaim, TypedKey},
     runtime::{
-        Backoff, renew_periodically,
+        renew_periodically,
         store_call::{self, bounded},
     },
     util::sync::Mutex,
@@ -129,19 +129,13 @@ impl Deduplicator {
     pub(super) async fn keep_renewing(&self, lease: &Lease) {
         let Some(length) = self.store.lease().filter(|length| !length.is_zero()) else { return };
         let renew = || async {
-            let mut backoff = Backoff::for_renewal(length);
-            loop {
-                match bounded(|| self.store.renew(lease)).await {
-                    Ok(true) => return ControlFlow::Continue(()),
-                    Ok(false) => return ControlFlow::Break(()),
-                    Err(error) => {
-                        tracing::warn!(key = lease.key(), %error, "failed to renew the idempotency claim");
-                    }
-                }
-                backoff.pause().await;
-            }
+            let is_held = bounded(|| self.store.renew(lease)).await?;
+            Ok(if is_held { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         };
-        renew_periodically(length, renew).await;
+        renew_periodically(length, renew, |error| {
+            tracing::warn!(key = lease.key(), %error, "failed to renew the idempotency claim");
+        })
+        .await;
         tracing::warn!(
             key = lease.key(),
             "the idempotency claim was lost during handling; another consumer may also handle the \

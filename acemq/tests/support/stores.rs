@@ -70,7 +70,7 @@ pub(crate) struct Faults {
     pub(crate) marks_that_hang: AtomicU32,
     pub(crate) failures_that_fail: AtomicU32,
     pub(crate) returns_that_fail: AtomicU32,
-    pub(crate) no_renewals: AtomicU32,
+    pub(crate) renewals_that_fail: AtomicU32,
     /// How long each claim takes.
     pub(crate) claim_millis: AtomicU32,
     /// The number of claims.
@@ -158,7 +158,7 @@ impl OutboxStore for Faulty {
     }
 
     async fn renew(&self, claims: &[RecordClaim], lease: Duration) -> Result<()> {
-        if self.faults.no_renewals.load(Ordering::SeqCst) > 0 {
+        if due(&self.faults.renewals_that_fail) {
             return Err(broken("renew"));
         }
         self.inner.renew(claims, lease).await

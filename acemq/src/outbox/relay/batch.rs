@@ -138,17 +138,14 @@ impl BatchLease {
     ) -> Infallible {
         let renew = || async {
             let started = Instant::now();
-            match call_store(self.length, || store.renew(claims, self.length)).await {
-                Ok(()) => {
-                    self.expires_at.send_replace(started + self.length);
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "failed to renew the lease on outbox records");
-                }
-            }
-            ControlFlow::Continue(())
+            call_store(self.length, || store.renew(claims, self.length)).await?;
+            self.expires_at.send_replace(started + self.length);
+            Ok(ControlFlow::Continue(()))
         };
-        renew_periodically(self.length, renew).await
+        renew_periodically(self.length, renew, |error| {
+            tracing::warn!(%error, "failed to renew the lease on outbox records");
+        })
+        .await
     }
 }
 

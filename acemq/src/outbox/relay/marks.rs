@@ -107,16 +107,19 @@ impl PendingMarks {
     pub(super) async fn keep_renewing(&self, store: &dyn ErasedOutboxStore) -> Infallible {
         let renew = || async {
             let entries = self.entries.lock().clone();
+            let mut renewed = Ok(());
             for entry in entries {
                 let Mark::Published(claims) = &entry.mark else { continue };
-                let renewed = call_store(self.lease, || store.renew(claims, self.lease)).await;
-                if let Err(error) = renewed {
-                    tracing::warn!(%error, "failed to renew the lease on published records");
-                }
+                // One failure must not cost the other batches their leases.
+                let result = call_store(self.lease, || store.renew(claims, self.lease)).await;
+                renewed = renewed.and(result);
             }
-            ControlFlow::Continue(())
+            renewed.map(ControlFlow::Continue)
         };
-        renew_periodically(self.lease, renew).await
+        renew_periodically(self.lease, renew, |error| {
+            tracing::warn!(%error, "failed to renew the lease on published records");
+        })
+        .await
     }
 }
 

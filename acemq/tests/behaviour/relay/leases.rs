@@ -33,6 +33,28 @@ async fn lease_is_renewed_during_slow_batch() {
 
 // promise: OB-24
 #[tokio::test(start_paused = true)]
+async fn failed_renewal_is_retried_before_the_lease_expires() {
+    for is_published in [false, true] {
+        let broker = MemoryBroker::new();
+        let mq = connected(&broker).await;
+        let outbox = Faulty::new();
+        outbox.inner.add(&record("orders"));
+        outbox.faults.renewals_that_fail.store(10, Ordering::SeqCst);
+        if is_published {
+            outbox.faults.marks_that_hang.store(1, Ordering::SeqCst);
+        } else {
+            broker.block("low on memory");
+        }
+        let lease = Duration::from_secs(3);
+        let relay = OutboxRelay::builder(&mq, outbox.clone()).lease(lease).start();
+        sleep(2 * lease).await;
+        assert_eq!((relay.published(), pending(&outbox).await), (is_published.into(), 1));
+        assert!(outbox.inner.claim_batch(10, lease).await.unwrap().is_empty(), "{is_published}");
+    }
+}
+
+// promise: OB-24
+#[tokio::test(start_paused = true)]
 async fn unmarked_batch_keeps_lease_during_next_slow_batch() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
@@ -59,7 +81,7 @@ async fn relay_with_lost_claim_does_not_undo_successor() {
     let slow_broker = MemoryBroker::new();
     let slow_mq = connected(&slow_broker).await;
     let slow_store = Faulty::new();
-    slow_store.faults.no_renewals.store(1, Ordering::SeqCst);
+    slow_store.faults.renewals_that_fail.store(u32::MAX, Ordering::SeqCst);
     let outbox = slow_store.inner.clone();
     for _ in 0..5 {
         outbox.add(&record("orders"));

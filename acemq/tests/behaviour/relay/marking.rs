@@ -42,7 +42,7 @@ async fn store_outage_beyond_lease_causes_no_duplicate() {
     let store = Faulty::new();
     store.inner.add(&record("orders"));
     store.faults.marks_that_fail.store(u32::MAX, Ordering::SeqCst);
-    store.faults.no_renewals.store(1, Ordering::SeqCst);
+    store.faults.renewals_that_fail.store(u32::MAX, Ordering::SeqCst);
     let lease = Duration::from_secs(60);
     let relay = OutboxRelay::builder(&mq, store.clone()).lease(lease).start();
     sleep(lease * 5).await;

@@ -335,7 +335,7 @@ async fn ordered_relay_stops_before_unrenewed_lease_expires() {
         acemq::connect(broker.url()).blocked_timeout(Duration::from_secs(3_600)).await.unwrap();
     mq.declare_queue(&Queue::new("orders")).await.unwrap();
     let store = Losing::new();
-    store.inner.faults.no_renewals.store(1, Ordering::SeqCst);
+    store.inner.faults.renewals_that_fail.store(u32::MAX, Ordering::SeqCst);
     for number in 0..5 {
         store.inner.inner.add(&numbered(&mq, "orders", number).await);
     }
