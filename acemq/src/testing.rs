@@ -173,7 +173,8 @@ impl OutboxRecord {
     where
         AnyFormat: Decode<T>,
     {
-        let Outgoing { exchange, routing_key, properties, body, .. } = self.clone().into_outgoing();
+        let Outgoing { exchange, routing_key, properties, body, .. } =
+            self.clone().into_outgoing()?;
         let delivery = Delivery {
             tag: 1,
             redelivered: false,

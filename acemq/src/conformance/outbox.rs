@@ -16,6 +16,7 @@ use crate::{
         Discard, OutboxRecord, OutboxStore,
         store::{ClaimedRecord, FailedRecord, RecordClaim},
     },
+    transport::Properties,
     util::sync::Mutex,
 };
 
@@ -173,6 +174,8 @@ impl<S: OutboxStore, F: AsyncFn(&OutboxRecord) -> Checked> Suite<'_, S, F> {
             b"{}".to_vec(),
             &Envelope::new("placed"),
         );
+        let urgent = Properties { priority: Some(7), ..Properties::default() };
+        let to_queue = to_queue?.with_properties(&urgent);
         let records = [to_queue].into_iter().chain(records).collect::<Result<Vec<_>>>()?;
         self.round_trip(&records).await
     }

@@ -2,6 +2,8 @@
 
 /// The prefix of headers that are reserved for the library.
 pub(crate) const RESERVED_PREFIX: &str = "x-acemq-";
+/// The prefix of the headers in which an outbox record stores AMQP properties.
+pub(crate) const PROPERTY_PREFIX: &str = "x-acemq-property-";
 
 pub(crate) const ID: &str = "x-acemq-id";
 pub(crate) const TYPE: &str = "x-acemq-type";

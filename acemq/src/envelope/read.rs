@@ -6,9 +6,9 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
     CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, ImpliedTypes, KnownHeader,
-    ORDERING_KEY, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, REPLAY_COUNT, REPLAYED_AT,
-    REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION, Replayed, Route,
-    Scalar, escaped,
+    ORDERING_KEY, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, PROPERTY_PREFIX, REPLAY_COUNT,
+    REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION,
+    Replayed, Route, Scalar, escaped,
 };
 use crate::util::{SmallString, clock::from_epoch_millis};
 
@@ -70,6 +70,8 @@ pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
             .filter(|(name, _)| match name.as_str() {
                 // Copies keep a malformed route for diagnosis.
                 ROUTE | ROUTE_POSITION | ROUTE_ID => route.is_none(),
+                // An older relay publishes these. In a new record, they would take effect.
+                name if name.starts_with(PROPERTY_PREFIX) => false,
                 name => name.starts_with(RESERVED_PREFIX) && !is_known(name),
             })
             .map(|(name, value)| (name.clone(), value.clone()))

@@ -48,6 +48,7 @@ mod json;
 mod lock;
 mod memory;
 mod order;
+mod properties;
 pub(crate) mod record;
 pub(crate) mod recurring;
 mod relay;

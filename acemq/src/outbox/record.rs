@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{due::Due, json};
+use super::{due::Due, json, properties};
 use crate::{
     envelope::{self, Envelope, HeaderValue, Headers},
     error::{Error, ErrorKind, Result},
@@ -20,7 +20,7 @@ use crate::{
 /// The width of the id column, in bytes.
 pub(crate) const MAX_ID: usize = 64;
 /// The limit of an AMQP short string and of its column, in bytes.
-const MAX_SHORT: usize = 255;
+pub(super) const MAX_SHORT: usize = 255;
 /// Stores `allow_unroutable` among the headers, because the table has no column for it. A relay
 /// that does not know it publishes it, and consumers ignore it as a reserved header.
 const ALLOW_UNROUTABLE: &str = "x-acemq-allow-unroutable";
@@ -30,8 +30,8 @@ const TIMER: &str = "x-acemq-timer";
 /// An encoded message with its destination and headers, ready to add to an outbox.
 ///
 /// Create one with [`Publisher::record`](crate::Publisher::record), or without a connection with
-/// [`OutboxRecord::new`]. The table has no columns for priority, expiration or reply-to. Headers
-/// are stored as JSON, so your integer and floating-point headers are published as 64-bit values.
+/// [`OutboxRecord::new`]. It cannot have a reply address. Headers are stored as JSON, so
+/// your integer and floating-point headers are published as 64-bit values.
 ///
 /// Equality ignores [`created_at`](Self::created_at) and [`due`](Self::due), so a record equals its
 /// stored copy.
@@ -330,7 +330,9 @@ impl OutboxRecord {
     /// The message's age starts when it is due, so that the delay does not count towards
     /// `give_up_after`. So does its trace.
     pub(crate) fn delayed(mut self, due: Due, now: SystemTime) -> Self {
-        self.headers.insert(envelope::FIRST_SEEN.to_owned(), epoch_millis(due.time(now)).into());
+        let due_at = due.time(now);
+        self.headers.insert(envelope::FIRST_SEEN.to_owned(), epoch_millis(due_at).into());
+        properties::update_timestamp(&mut self.headers, due_at);
         end_trace(&mut self.headers);
         Self { due: Some(due), ..self }
     }
@@ -347,6 +349,20 @@ impl OutboxRecord {
         self
     }
 
+    /// Makes the relay publish the record with the priority, expiration, timestamp, type,
+    /// correlation id, app id and cluster id of `properties`.
+    pub(crate) fn with_properties(mut self, properties: &Properties) -> Result<Self> {
+        properties::store(properties, &mut self.headers)
+            .map_err(|error| error.with_message_id(&self.id))?;
+        Ok(self)
+    }
+
+    /// Replaces the correlation id, also in the property that repeats it.
+    pub(crate) fn with_correlation_id(mut self, id: &str) -> Self {
+        properties::update_correlation_id(&mut self.headers, id);
+        self.with_header(envelope::CORRELATION, id)
+    }
+
     /// Inserts or replaces a header.
     pub(crate) fn with_header(mut self, name: &str, value: &str) -> Self {
         self.headers.insert(name.to_owned(), value.into());
@@ -354,10 +370,20 @@ impl OutboxRecord {
     }
 
     /// Builds the same message as a direct publish would.
-    pub(crate) fn into_outgoing(mut self) -> Outgoing {
+    ///
+    /// # Errors
+    /// [`ErrorKind::Decode`] if the header of a property is malformed.
+    pub(crate) fn into_outgoing(mut self) -> Result<Outgoing> {
+        let stored = properties::take(&mut self.headers).map_err(|fault| {
+            let text = format!("cannot read outbox record {}: {fault}; correct the row", self.id);
+            Error::new(ErrorKind::Decode, text)
+                .with_message_id(&self.id)
+                .with_exchange(&self.exchange)
+                .with_routing_key(&self.routing_key)
+        })?;
         self.headers.remove(TIMER);
         let mandatory = self.headers.remove(ALLOW_UNROUTABLE) != Some(HeaderValue::Bool(true));
-        Outgoing {
+        Ok(Outgoing {
             exchange: self.exchange.into(),
             routing_key: self.routing_key.into(),
             mandatory,
@@ -367,10 +393,10 @@ impl OutboxRecord {
                 delivery_mode: Some(Properties::PERSISTENT),
                 message_id: Some(self.id.into()),
                 headers: self.headers.into(),
-                ..Properties::default()
+                ..stored
             },
             body: self.body,
-        }
+        })
     }
 }
 

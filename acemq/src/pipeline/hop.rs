@@ -17,6 +17,7 @@ use crate::{
     outbox::OutboxRecord,
     publish::Publisher,
     telemetry::RunOutcome,
+    transport::Properties,
 };
 
 /// Forwards the results `R` of one step.
@@ -176,7 +177,9 @@ impl<R> Hop<R> {
         let codecs = &publisher.client().options().event_codecs;
         codecs.check(None, (exchange, envelope.message_type()), &content_type).map_err(failure)?;
         let record = OutboxRecord::new(exchange, routing_key, content_type, body, &envelope);
-        record.map(Some).map_err(failure)
+        // As on any copy, the input's expiration is left out.
+        let properties = Properties { expiration: None, ..(*received.properties).clone() };
+        record.and_then(|record| record.with_properties(&properties)).map(Some).map_err(failure)
     }
 
     /// Builds the message for the next stop, or records the end of the run.

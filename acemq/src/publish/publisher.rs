@@ -268,10 +268,12 @@ impl<T, C> Publisher<T, C> {
     /// transaction.
     ///
     /// The relay honours [`allow_unroutable`](Self::allow_unroutable), and always waits for confirms.
+    /// An [`expiration`](Self::expiration) counts from the relay's publish.
     ///
     /// # Errors
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the publisher is transient or sets a
-    ///   priority, expiration, compression or AMQP properties.
+    ///   user id, a content encoding or compression.
+    /// - [`TooLarge`](crate::ErrorKind::TooLarge) if a property exceeds 255 bytes.
     /// - Any error from the codec or [`OutboxRecord::new`](crate::OutboxRecord::new).
     pub fn record<'a>(&'a self, payload: &'a T) -> MakeRecord<'a>
     where

@@ -10,6 +10,7 @@ use std::{
 use super::{
     content::Content,
     draft::{Draft, draft_options},
+    extras::Extras,
     target::{SendOptions, Target},
 };
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
     outbox::{OutboxRecord, store::Due},
+    transport::Properties,
     util::BoxFuture,
 };
 
@@ -72,23 +74,13 @@ impl<'a> MakeRecord<'a> {
     }
 
     async fn run(self) -> Result<OutboxRecord> {
-        // Exhaustive, so that a new option has to be honoured or refused here. The relay always
-        // waits for confirms, and the caller never does.
-        let SendOptions { persistent, mandatory, confirmed: _, priority, expiration, extras } =
-            &self.target.options;
-        if priority.is_some() || expiration.is_some() || !persistent {
-            return Err(Error::new(
-                ErrorKind::Unsupported,
-                "cannot create an outbox record: the outbox does not store priority, expiration or \
-                 delivery mode; use a publisher without them",
-            ));
-        }
-        if extras.is_some() {
-            return Err(Error::new(
-                ErrorKind::Unsupported,
-                "cannot create an outbox record: the outbox does not store compression or further AMQP \
-                 properties; use a publisher without them",
-            ));
+        let options = &self.target.options;
+        if let Some(option) = unsupported(options) {
+            let text = format!(
+                "cannot create an outbox record: the outbox does not support `{option}`; use a \
+                 publisher without it"
+            );
+            return Err(Error::new(ErrorKind::Unsupported, text));
         }
         let envelope = self.draft.finish()?;
         let content = self.content.checked(&self.client, &self.target.exchange, &envelope);
@@ -99,12 +91,44 @@ impl<'a> MakeRecord<'a> {
             content.content_type,
             body,
             &envelope,
-        )?;
+        )?
+        .with_properties(&properties(options, &envelope))?;
         if let Some(due) = self.due {
             record = record.delayed(due, self.client.clock().now());
         }
-        Ok(if *mandatory { record } else { record.allow_unroutable() })
+        Ok(if options.mandatory { record } else { record.allow_unroutable() })
     }
+}
+
+/// Names an option that a record cannot have.
+fn unsupported(options: &SendOptions) -> Option<&'static str> {
+    // Exhaustive, so that a new option has to be honoured or refused. The relay always waits for
+    // confirms, and the caller never does.
+    let SendOptions { persistent, mandatory: _, confirmed: _, priority: _, expiration: _, extras } =
+        options;
+    match extras.as_deref() {
+        _ if !persistent => Some("transient"),
+        // The broker would compare it with the relay's user.
+        Some(Extras { user_id: Some(_), .. }) => Some("user_id"),
+        // A relay that ignores these two would publish a body that consumers cannot read.
+        Some(Extras { content_encoding: Some(_), .. }) => Some("content_encoding"),
+        Some(Extras { compression: Some(_), .. }) => Some("compress"),
+        _ => None,
+    }
+}
+
+/// The optional properties that a direct send would have.
+fn properties(options: &SendOptions, envelope: &Envelope) -> Properties {
+    let mut properties = Properties {
+        priority: options.priority,
+        expiration: options.expiration.clone(),
+        ..Properties::default()
+    };
+    if let Some(mut extras) = options.extras.clone() {
+        extras.complete(envelope);
+        extras.write(&mut properties);
+    }
+    properties
 }
 
 impl<'a> IntoFuture for MakeRecord<'a> {

@@ -64,7 +64,7 @@ impl PendingRecord {
         let sent = async {
             let record = content?;
             let created_at = record.created_at();
-            let mut message = record.into_outgoing();
+            let mut message = record.into_outgoing()?;
             span = MessageSpan::send(Operation::Relay, client.server(), &mut message);
             Ok((client.start_publish(Arc::new(message), budget).await?, created_at))
         }

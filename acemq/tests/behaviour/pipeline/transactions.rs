@@ -17,11 +17,16 @@ use acemq::{
     pipeline::Pipeline,
     testing::{Faults, MemoryBroker},
 };
+use lapin::{
+    BasicProperties, Connection, ConnectionProperties,
+    options::BasicPublishOptions,
+    types::{AMQPValue, FieldTable},
+};
 use testkit::eventually;
 
 use crate::{
     consumer::fixture::SOON,
-    on_every_broker,
+    on_every_broker, on_every_rabbitmq,
     pipeline::fixture::{Fixture, Seen},
     support::{Broker, metrics::Metrics},
 };
@@ -200,6 +205,41 @@ async fn compressed_input_stays_readable_after_filter_in_transaction() {
     let first = service.fixture.mq.publisher::<String>(&*service.fixture.name, "check");
     first.compress(Compression::Gzip).send(&"x".to_owned()).await.unwrap();
     service.seen.eventually(&["x+"]).await;
+}
+
+on_every_rabbitmq! {
+    async fn step_in_transaction_forwards_properties_except_expiration(broker: Broker) {
+        let service = start(&broker).await;
+        let first = service.fixture.mq.publisher::<String>(&*service.fixture.name, "check");
+        let first = first.priority(7).expiration(SOON).app_id("shop").standard_properties();
+        first.send(&"x".to_owned()).correlation_id("checkout").await.unwrap();
+        service.seen.eventually(&["x+"]).await;
+
+        let last: Message<String> = service.database.outbox.records()[1].to_message().await.unwrap();
+        let set = last.properties();
+        assert_eq!((set.priority(), set.expiration()), (Some(7), None));
+        let texts = [set.app_id(), set.message_type(), set.correlation_id()];
+        assert_eq!(texts, ["shop", "check", "checkout"].map(Some));
+        assert!(set.timestamp().is_some());
+        service.fixture.mq.close().await.unwrap();
+    }
+
+    // A relay of 0.1.8 publishes the header instead of the property.
+    async fn step_in_transaction_does_not_record_property_header_of_its_input(broker: Broker) {
+        let service = start(&broker).await;
+        let relay = Connection::connect(&broker.url, ConnectionProperties::default()).await.unwrap();
+        let channel = relay.create_channel().await.unwrap();
+        let mut headers = FieldTable::default();
+        headers.insert("x-acemq-property-expiration".into(), AMQPValue::LongLongInt(60_000));
+        let properties = BasicProperties::default().with_headers(headers);
+        let (exchange, step) = (service.fixture.name.as_str().into(), "check".into());
+        let publish = channel.basic_publish(exchange, step, BasicPublishOptions::default(), br#""x""#, properties);
+        publish.await.unwrap().await.unwrap();
+        service.seen.eventually(&["x+"]).await;
+        let headers = service.database.outbox.records()[0].headers_json();
+        assert!(!headers.contains("expiration"), "{headers}");
+        service.fixture.mq.close().await.unwrap();
+    }
 }
 
 on_every_broker! {

@@ -12,6 +12,7 @@ mod marking;
 mod ordering;
 mod ordering_keys;
 mod pipelining;
+mod properties;
 mod relaying;
 mod slow_claims;
 mod wire;

@@ -11,6 +11,7 @@ mod partitions;
 mod paths;
 mod portable;
 mod quotas;
+mod relay;
 mod replica;
 mod round;
 mod saga_worker;

@@ -232,3 +232,28 @@ async fn allow_unroutable_record_is_marked_published() {
     assert_eq!(outbox.pending_count().await.unwrap(), 0);
     mq.close().await.unwrap();
 }
+
+// promise: OB-19
+#[database::test]
+async fn record_and_timer_keep_priority_expiration_and_properties() {
+    let database = Database::create().await;
+    let (outbox, broker) = (database.outbox().await, MemoryBroker::new());
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders").classic()).await.unwrap();
+    let orders = mq.publisher::<u32>("", "orders").priority(7).expiration(SOON).app_id("Zoë's");
+    let record = orders.standard_properties().record(&1).correlation_id("checkout").await.unwrap();
+    let mut transaction = database.pool.begin().await.unwrap();
+    outbox.add(&mut transaction, &record).await.unwrap();
+    outbox.set_timer(&mut transaction, "reminder", &record.after(SOON)).await.unwrap();
+    transaction.commit().await.unwrap();
+    outbox.fast_forward(2 * SOON).await.unwrap();
+
+    assert_eq!(OutboxRelay::builder(&mq, outbox).build().drain().await.unwrap(), 2);
+    for message in broker.published() {
+        let set = message.properties();
+        assert_eq!((set.priority(), set.expiration()), (Some(7), Some(SOON)));
+        let texts = [set.app_id(), set.message_type(), set.correlation_id()];
+        assert_eq!(texts, ["Zoë's", "orders", "checkout"].map(Some));
+        assert!(set.timestamp().is_some());
+    }
+}

@@ -28,7 +28,6 @@ use crate::saga::durable::{
     store::{SagaNext, SagaStore},
 };
 use crate::{
-    envelope,
     error::{Error, HandlerError},
     outbox::OutboxRecord,
     retry::render_delay,
@@ -187,7 +186,7 @@ impl<'a, S: SagaStore> Attempt<'a, S> {
         journal.record_sent(self.action, self.instance.now());
         let add_headers = |record: OutboxRecord| {
             record
-                .with_header(envelope::CORRELATION, self.instance.claim.key())
+                .with_correlation_id(self.instance.claim.key())
                 .with_header(STEP_HEADER, &self.step().options.name)
         };
         let records = records.into_iter().map(add_headers).collect();

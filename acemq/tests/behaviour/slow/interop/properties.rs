@@ -165,8 +165,8 @@ on_every_broker! {
             assert_eq!((error.kind(), error.may_have_been_published()), (kind, false), "{error}");
             neighbour.unwrap();
         }
-        let record = publisher.app_id("shop").record(&1).await;
-        assert_eq!(record.unwrap_err().kind(), ErrorKind::Unsupported);
+        let record = publisher.app_id(long).record(&1).await;
+        assert_eq!(record.unwrap_err().kind(), ErrorKind::TooLarge);
         fixture.mq.close().await.unwrap();
     }
 }

@@ -2,5 +2,6 @@
 
 mod generate;
 mod partition_rollback;
+mod relay_rollback;
 mod rollback;
 mod saga_rollback;
