@@ -2,6 +2,7 @@
 
 mod gauges;
 mod rotation;
+mod rows;
 mod running;
 mod soak;
 
