@@ -3,6 +3,7 @@
 //! The guide's chapters have whole programs, which run as doctests.
 
 mod broadcast;
+mod changing;
 mod clients;
 mod migration;
 mod participant;
