@@ -10,6 +10,7 @@ mod participant;
 mod permissions;
 mod recipes;
 mod spawnable;
+mod tenants;
 
 use std::time::Duration;
 
