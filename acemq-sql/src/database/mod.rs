@@ -93,6 +93,11 @@ pub trait Dialect<DB: sqlx::Database>: Parameters {
         None
     }
 
+    /// The user that the pool's sessions log in as. `None` if the database has no users.
+    fn user(_: &Pool<DB>) -> Option<String> {
+        None
+    }
+
     /// Whether DDL failed only because its object exists.
     fn already_exists(_: &sqlx::Error) -> bool {
         false

@@ -101,6 +101,10 @@ impl Dialect<MySql> for MySqlDialect {
         Some(format!("EXPLAIN {}", sql.replace(';', "; EXPLAIN ")))
     }
 
+    fn user(pool: &sqlx::Pool<MySql>) -> Option<String> {
+        Some(pool.connect_options().get_username().to_owned())
+    }
+
     // MySQL has no CREATE INDEX IF NOT EXISTS.
     fn already_exists(error: &sqlx::Error) -> bool {
         // ER_DUP_KEYNAME

@@ -98,6 +98,10 @@ impl Dialect<Postgres> for PostgresDialect {
         Some(format!("EXPLAIN {}", fill(sql, |_, sql| sql.push_str("NULL"))))
     }
 
+    fn user(pool: &sqlx::Pool<Postgres>) -> Option<String> {
+        Some(pool.connect_options().get_username().to_owned())
+    }
+
     // IF NOT EXISTS does not see what a concurrent session is creating. The statement waits for
     // that session to commit, and then fails.
     fn already_exists(error: &sqlx::Error) -> bool {

@@ -15,7 +15,10 @@ use tokio::time::timeout;
 use super::{StoreSql, StoreTable};
 use crate::{
     connection::pool_state::{PoolState, run_beside_transaction},
-    database::{Dialect as _, DialectOf, SqlDatabase, fault::Inaccessible},
+    database::{
+        Dialect as _, DialectOf, SqlDatabase,
+        fault::{AllowedForPool, Inaccessible},
+    },
     sql::statement::Statement,
 };
 
@@ -46,7 +49,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         };
         // Boxed, so that healthy calls do not carry room for it.
         if Box::pin(self.was_allowed_for_pool(sent)).await {
-            return Err(error);
+            return Err(error.with_hint(AllowedForPool { user: DialectOf::<DB>::user(&self.pool) }));
         }
         Err(error.with_hint(Inaccessible { table: self.table.to_string() }))
     }

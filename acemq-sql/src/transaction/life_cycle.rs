@@ -21,8 +21,8 @@ use crate::connection::location::Location;
 use crate::{
     connection::failure::failed,
     database::{
-        DialectOf, SqlDatabase,
-        fault::Inaccessible,
+        Dialect as _, DialectOf, SqlDatabase,
+        fault::{AllowedForPool, Inaccessible},
         transaction::{Fault, TransactionDialect as _},
     },
     sql::table::Table,
@@ -260,5 +260,7 @@ pub(crate) fn is_contention<DB: SqlDatabase, D: TransactionSource<DB>>(
 ) -> bool {
     matches!(D::fault(error), Fault::Conflict | Fault::LockTimeout | Fault::Unavailable)
         || Inaccessible::is_behind(error)
+        // The privileges of another user do not tell whether every handler is refused.
+        || AllowedForPool::behind(error).is_some_and(|other| other.user != DialectOf::<DB>::user(pool))
         || source.is_exhausted(pool, error)
 }

@@ -142,6 +142,15 @@ where
             assert!(shop.waits(&error), "{call:?} after an outage: {error}");
         }
     }
+
+    let mut shop = Shop::<DB>::open(url, 4).await;
+    shop.outbox = SqlOutbox::new(admin.clone());
+    execute(admin, "REVOKE INSERT ON acemq_outbox FROM service").await;
+    for _ in 0..3 {
+        let error = shop.call_after(SERVICE, Call::Add).await.unwrap_err();
+        assert!(shop.waits(&error), "the store's pool has another user: {error}");
+    }
+    execute(admin, "GRANT INSERT ON acemq_outbox TO service").await;
 }
 
 #[tokio::test]
