@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{
     builder::DEFAULT_TIMEOUT,
@@ -121,7 +121,8 @@ impl<F, D> Replying<F, D> {
                 encoded => Ok(encoded),
             }
         };
-        // The first call is not a wait, however long a large reply takes to upload.
+        // The first call is not cut short, however long a large reply takes to upload.
+        let started = Instant::now();
         let outage = match call().await {
             Ok(encoded) => return Ok(encoded),
             Err(outage) => outage,
@@ -133,7 +134,8 @@ impl<F, D> Replying<F, D> {
         let time_left = time_left(request);
         // Boxed, so that healthy requests do not carry room for it.
         let held = Box::pin(hold_output(job, &outage, call));
-        match timeout(time_left.unwrap_or(DEFAULT_TIMEOUT), held).await {
+        let limit = time_left.unwrap_or_else(|| DEFAULT_TIMEOUT.saturating_sub(started.elapsed()));
+        match timeout(limit, held).await {
             Ok(encoded) => encoded,
             Err(_) if time_left.is_some() => Err(self.drop_reply(job, request)),
             // Its caller may still be waiting, and is told.

@@ -2,6 +2,7 @@
 
 use std::{
     future::pending,
+    pin::pin,
     process::Command,
     sync::{
         Arc,
@@ -18,7 +19,7 @@ use acemq::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use testkit::eventually;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     RECOVERY,
@@ -248,11 +249,12 @@ async fn replies_that_wait_for_a_silent_store_are_all_reported() {
     store.is_silent.store(true, Ordering::SeqCst);
     let builder = scene.mq.consumer("reports").concurrency(3);
     let responder = builder.respond_in(scene.codec(store), report).await.unwrap();
-    for _ in 0..3 {
-        scene.mq.send_to_queue("reports", &LARGE).reply_to("replies").await.unwrap();
-    }
+    let requester = scene.mq.requester().timeout(Duration::from_secs(600)).skip_abandoned();
+    let reports = requester.await.unwrap().to::<usize, String>("", "reports");
+    let ask = async || reports.request(&LARGE).await;
+    let mut replies = pin!(join_all([ask(), ask(), ask()]));
     // The first upload has had its three timeouts.
-    sleep(Duration::from_secs(100)).await;
+    timeout(Duration::from_secs(100), &mut replies).await.err().unwrap();
     assert_eq!(responder.consumer().counters().waiting_for_store, 3);
     assert_eq!(scene.mq.health().await.status, HealthStatus::Degraded);
 }
@@ -269,6 +271,19 @@ async fn reply_without_deadline_waits_for_the_default_timeout() {
     assert!(error.to_string().contains("its reply could not be written: injected"), "{error}");
     eventually("it is dead-lettered", RECOVERY, async || scene.dead_letters() == 1).await;
     assert_eq!(scene.mq.health().await.status, HealthStatus::Up);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_without_deadline_does_not_wait_again_after_a_silent_store() {
+    let scene = Scene::new().await;
+    let store = SharedLink::new(Duration::ZERO);
+    store.is_silent.store(true, Ordering::SeqCst);
+    let _responder =
+        scene.mq.consumer("reports").respond_in(scene.codec(store), report).await.unwrap();
+    // Just longer than the three timeouts of the first upload.
+    let requester = scene.mq.requester().timeout(Duration::from_secs(100)).await.unwrap();
+    let error = requester.to::<usize, String>("", "reports").request(&LARGE).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Responder, "{error}");
 }
 
 #[tokio::test(start_paused = true)]
