@@ -178,7 +178,11 @@ impl<R> Hop<R> {
         codecs.check(None, (exchange, envelope.message_type()), &content_type).map_err(failure)?;
         let record = OutboxRecord::new(exchange, routing_key, content_type, body, &envelope);
         // As on any copy, the input's expiration is left out.
-        let properties = Properties { expiration: None, ..(*received.properties).clone() };
+        let mut properties = Properties { expiration: None, ..(*received.properties).clone() };
+        // A record stores only text, and a binary id's text form is another id.
+        if properties.binary_correlation_id.is_some() {
+            properties.correlation_id = None;
+        }
         record.and_then(|record| record.with_properties(&properties)).map(Some).map_err(failure)
     }
 
