@@ -13,6 +13,7 @@ use crate::{
     codec::{Cipher, Decode, Encode},
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
+    event::CodecKind,
     runtime::store_call::with_retries,
 };
 
@@ -217,8 +218,8 @@ impl<T: ?Sized, C: Encode<T>, S: ClaimCheckStore> Encode<T> for ClaimCheck<C, S>
         self.codec.encrypts_with()
     }
 
-    fn writes_claim_checks(&self) -> bool {
-        true
+    fn codec_kind(&self) -> CodecKind {
+        CodecKind { has_claim_checks: true, ..self.codec.codec_kind() }
     }
 
     fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {

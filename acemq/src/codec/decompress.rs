@@ -5,7 +5,7 @@ use std::{borrow::Cow, sync::Arc};
 use bytes::Bytes;
 
 use super::{Cipher, DECOMPRESSION_LIMIT, Decode, Encode};
-use crate::{envelope::Envelope, error::Result};
+use crate::{envelope::Envelope, error::Result, event::CodecKind};
 
 /// Has consumers decompress bodies for the wrapped codec, up to a limit.
 ///
@@ -50,8 +50,8 @@ impl<T: ?Sized, C: Encode<T>> Encode<T> for Decompress<C> {
         self.codec.encrypts_with()
     }
 
-    fn writes_claim_checks(&self) -> bool {
-        self.codec.writes_claim_checks()
+    fn codec_kind(&self) -> CodecKind {
+        self.codec.codec_kind()
     }
 
     fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {

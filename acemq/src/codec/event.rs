@@ -6,13 +6,8 @@ use super::{AnyFormat, Decode, Encode, Json};
 use crate::event::{CodecKind, EventCodecs};
 
 pub(crate) fn kind_of<T: ?Sized, C: Encode<T>>(codec: &C) -> CodecKind {
-    if codec.writes_claim_checks() {
-        CodecKind::ClaimCheck
-    } else if is::<C, Json>() || is::<C, (Json, AnyFormat)>() {
-        CodecKind::PlainJson
-    } else {
-        CodecKind::Other
-    }
+    // A pipeline's default codec is a tuple, but nobody has chosen it for a change of format.
+    if is::<C, (Json, AnyFormat)>() { CodecKind::PLAINTEXT } else { codec.codec_kind() }
 }
 
 /// Warns if the reader of `queue` has a default codec, and `T` is an event that needs another.

@@ -107,6 +107,7 @@ pub(crate) use self::{
 use crate::{
     envelope::Envelope,
     error::{Error, ErrorKind, Result},
+    event::CodecKind,
     util::counted,
 };
 
@@ -158,10 +159,10 @@ pub trait Encode<T: ?Sized>: Send + Sync + 'static {
         None
     }
 
-    /// Whether a `ClaimCheck` codec is within. The built-in wrappers forward it.
+    /// For comparing this codec with an event's. Only the built-in codecs can name the type.
     #[doc(hidden)]
-    fn writes_claim_checks(&self) -> bool {
-        false
+    fn codec_kind(&self) -> CodecKind {
+        CodecKind::default()
     }
 }
 

@@ -8,6 +8,7 @@ use super::{Cipher, Decode, Encode, framed, no_codec_reads};
 use crate::{
     envelope::Envelope,
     error::{Error, Result},
+    event::CodecKind,
 };
 
 // `Encode` and `Decode` document how tuples behave.
@@ -25,8 +26,8 @@ macro_rules! tuple {
                 self.0.encrypts_with()
             }
 
-            fn writes_claim_checks(&self) -> bool {
-                self.0.writes_claim_checks()
+            fn codec_kind(&self) -> CodecKind {
+                CodecKind { is_plaintext: false, ..self.0.codec_kind() }
             }
 
             fn encode(&self, payload: &T) -> impl Future<Output = Result<Bytes>> + Send {

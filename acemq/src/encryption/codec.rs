@@ -14,6 +14,7 @@ use crate::{
     },
     envelope::Envelope,
     error::Result,
+    event::CodecKind,
 };
 
 /// A codec wrapper that encrypts bodies, with content type `application/vnd.acemq.encrypted`.
@@ -114,8 +115,8 @@ impl<T: Sync + ?Sized, C: Encode<T>> Encode<T> for Encrypted<C> {
         Some(Arc::new(self.keys.clone()))
     }
 
-    fn writes_claim_checks(&self) -> bool {
-        self.inner.writes_claim_checks()
+    fn codec_kind(&self) -> CodecKind {
+        CodecKind { is_plaintext: false, ..self.inner.codec_kind() }
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {

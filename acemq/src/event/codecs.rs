@@ -78,13 +78,13 @@ impl EventCodecs {
 
     /// Checks at its start how `writer` would encode each `T`. `option` sets its codec.
     ///
-    /// Plain JSON for an encrypted event is refused. Any other difference is logged, because a
+    /// Plaintext for an encrypted event is refused. Any other difference is logged, because a
     /// change of format has to pass through it.
     pub(crate) fn admit<T>(&self, writer: &str, writing: Writing<'_>, option: &str) -> Result<()> {
         let Some(entry) = self.ignored_by(type_name::<T>(), writing) else { return Ok(()) };
         let text = format!(
             "{writer} would publish {}; deploy `(Json, codec)` in {option} everywhere, and then \
-             `(codec, Json)`",
+             `(codec, Json)`, with its present codec in place of `Json`",
             entry.difference(writing)
         );
         if entry.is_exposed_by(writing) {
@@ -98,7 +98,7 @@ impl EventCodecs {
     pub(crate) fn warn_if_unreadable<T>(&self, queue: &str, accepts: impl Fn(&str) -> bool) {
         let is_unreadable = |entry: &&EventCodec| {
             entry.type_name == type_name::<T>()
-                && (entry.kind == CodecKind::ClaimCheck || !accepts(&entry.content_type))
+                && (entry.kind.has_claim_checks || !accepts(&entry.content_type))
         };
         if let Some(entry) = self.0.iter().find(is_unreadable) {
             tracing::warn!(
@@ -171,7 +171,7 @@ impl EventCodec {
     }
 
     fn is_exposed_by(&self, writing: Writing<'_>) -> bool {
-        self.encrypts && writing.kind == CodecKind::PlainJson
+        self.encrypts && writing.kind.is_plaintext
     }
 
     fn difference(&self, writing: Writing<'_>) -> String {

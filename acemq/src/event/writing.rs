@@ -9,30 +9,33 @@ pub(crate) struct Writing<'a> {
     pub(crate) kind: CodecKind,
 }
 
-/// What a content type does not tell about a codec.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CodecKind {
-    /// `Json`, or the default codec of a pipeline.
-    PlainJson,
+/// What a content type does not tell about a codec. Nothing is known of an application's own.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CodecKind {
+    /// It is one of our formats, and neither encrypted nor in a tuple for a change of format.
+    pub(crate) is_plaintext: bool,
     /// It moves large payloads to a store, and keeps the content type of its inner codec.
-    ClaimCheck,
-    Other,
+    pub(crate) has_claim_checks: bool,
+}
+
+impl CodecKind {
+    pub(crate) const PLAINTEXT: Self = Self { is_plaintext: true, has_claim_checks: false };
 }
 
 impl Writing<'_> {
     /// Whether this has the format of `event`, and its claim checks if it has any.
     pub(super) fn honours(self, event: Writing<'_>) -> bool {
         self.content_type == event.content_type
-            && (self.kind == CodecKind::ClaimCheck || event.kind != CodecKind::ClaimCheck)
+            && (self.kind.has_claim_checks || !event.kind.has_claim_checks)
     }
 }
 
 impl fmt::Display for Writing<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.content_type)?;
-        match self.kind {
-            CodecKind::ClaimCheck => f.write_str(" with claim checks"),
-            CodecKind::PlainJson | CodecKind::Other => Ok(()),
+        if self.kind.has_claim_checks {
+            f.write_str(" with claim checks")?;
         }
+        Ok(())
     }
 }

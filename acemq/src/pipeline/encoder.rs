@@ -43,8 +43,8 @@ impl<T: Sync + 'static> Encode<T> for Erased<T> {
         self.0.content_type()
     }
 
-    fn writes_claim_checks(&self) -> bool {
-        self.0.kind() == CodecKind::ClaimCheck
+    fn codec_kind(&self) -> CodecKind {
+        self.0.kind()
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     codec::{Decode, Encode, Json, SharedCodec, framed::ENCRYPTED_TYPE, is_type, kind_of},
     connection::{Client, Connect},
-    event::{self, CodecKind, Event, EventCodecs},
+    event::{self, Event, EventCodecs},
 };
 
 impl Connect {
@@ -149,7 +149,7 @@ where
 fn custom_content<'a, E: Event>(client: &Client, event: &'a E) -> Content<'a> {
     let codecs = &client.options().event_codecs;
     let codec = codecs.get::<E, SharedCodec<E>>();
-    let kind = codecs.kind_of::<E>().unwrap_or(CodecKind::Other);
+    let kind = codecs.kind_of::<E>().unwrap_or_default();
     let content_type = codec.as_ref().map_or("", SharedCodec::content_type).into();
     Content::of::<E>(content_type, kind, async move {
         codec.ok_or_else(|| EventCodecs::missing::<E>("publish"))?.encode(event).await

@@ -18,14 +18,14 @@ fn is_encrypted(content_type: Option<&str>) -> bool {
 pub(super) struct ReplyEncryption {
     /// `None` if the application has chosen the reply codec, or the request codec has no keys.
     cipher: Option<Arc<dyn Cipher>>,
-    /// Why a reply must not be plaintext.
-    refusal: Option<String>,
+    /// Whether a reply must not be plaintext.
+    is_required: bool,
     warning: Once,
 }
 
 impl ReplyEncryption {
     pub(super) fn new(cipher: Option<Arc<dyn Cipher>>) -> Self {
-        Self { cipher, refusal: None, warning: Once::new() }
+        Self { cipher, is_required: false, warning: Once::new() }
     }
 
     /// Takes the verdict on the reply codec, and returns whether the responder may start. One that
@@ -34,14 +34,16 @@ impl ReplyEncryption {
         if self.cipher.is_none() {
             return verdict;
         }
-        self.refusal =
-            verdict.err().map(|error| format!("the request is not encrypted, so {error}"));
+        self.is_required = verdict.is_err();
         Ok(())
     }
 
     /// Why this request must not be answered.
-    pub(super) fn refusal(&self, request: &Received) -> Option<&str> {
-        self.refusal.as_deref().filter(|_| !is_encrypted(request.properties.content_type()))
+    pub(super) fn refusal(&self, request: &Received) -> Option<&'static str> {
+        // Not a tuple in `respond_in`, which would expose the replies to encrypted requests.
+        const REFUSAL: &str = "the request is not encrypted, so its reply would expose an encrypted \
+                               event; encrypt the callers' requests";
+        (self.is_required && !is_encrypted(request.properties.content_type())).then_some(REFUSAL)
     }
 
     /// Encrypts an encoded reply if its request was encrypted. Returns its content type and body.

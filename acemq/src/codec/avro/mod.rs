@@ -39,6 +39,7 @@ pub use self::{reader::AvroReader, values::AvroValues};
 use super::{Decode, Encode, INITIAL_CAPACITY};
 use crate::{
     error::{Error, ErrorKind, Result},
+    event::CodecKind,
     runtime::store_call::with_retries,
     schema::{SchemaFormat, SchemaId, SchemaRegistry, SharedSchemaRegistry},
 };
@@ -370,6 +371,10 @@ impl Avro {
 impl<T: Serialize + Sync + ?Sized> Encode<T> for Avro {
     fn content_type(&self) -> &str {
         self.written_type()
+    }
+
+    fn codec_kind(&self) -> CodecKind {
+        CodecKind::PLAINTEXT
     }
 
     async fn encode(&self, payload: &T) -> Result<Bytes> {

@@ -117,7 +117,11 @@ async fn refused_start_names_both_deploys_and_declares_nothing() {
     let (broker, mq) = client().await;
     let line = Pipeline::<Diagnosed>::builder(&mq, "line");
     let explicit = Pipeline::<Diagnosed>::builder(&mq, "line").codec(Json);
+    let claim_check = ClaimCheck::new(Json, MemoryClaimCheckStore::new());
+    let large = Pipeline::<Diagnosed>::builder(&mq, "line").codec(claim_check);
     let errors = [
+        large.last("file", ignore).start().await.unwrap_err(),
+        mq.consumer("desk").respond_in(Format::Json, diagnose).await.unwrap_err(),
         line.last("file", ignore).start().await.unwrap_err(),
         explicit.last("file", ignore).start().await.unwrap_err(),
         mq.consumer("desk").respond(diagnose).await.unwrap_err(),
@@ -169,7 +173,7 @@ async fn responder_with_keys_answers_only_encrypted_requests_with_encrypted_even
     assert_eq!(plain.clone().codec(codec()).request(flu).await.unwrap().0, "flu");
 
     let error = plain.request(flu).await.err().unwrap();
-    assert!(error.to_string().contains("(Json, codec)"), "{error}");
+    assert!(error.to_string().contains("encrypt the callers' requests"), "{error}");
     broker.wait_until_idle(Duration::from_secs(60)).await.unwrap();
     assert_eq!(broker.queue("desk.dlq").unwrap().len(), 1);
 }
