@@ -11,11 +11,11 @@ const DONE: &str = "work is done";
 async fn scene() -> Scene {
     let scene = Scene::new("unanswered").await;
     let echo = async |request: Message<u32>| Ok::<_, HandlerError>(request.into_payload());
-    let responder = scene.mq.consumer(&*scene.queue).respond(echo).await.unwrap();
+    let responder = scene.mq.consumer(&*scene.queue).respond(echo).await.expect("a responder");
     let request = scene.mq.send_to_queue(&scene.queue, &1).id("r-1");
-    request.reply_to(testkit::unique("gone")).await.unwrap();
+    request.reply_to(testkit::unique("gone")).await.expect("the request");
     scene.holds(&scene.dlq, 1).await;
-    responder.close().await.unwrap();
+    responder.close().await.expect("closed");
     scene.fail([letter(1)]).await;
     scene
 }

@@ -19,7 +19,9 @@ const ROWS: u32 = 50;
 /// The SQL block whose first line names the database.
 fn documented(database: &str) -> &'static str {
     let mut blocks = PAGE.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next());
-    blocks.find(|sql| sql.lines().next().unwrap().contains(database)).expect(database)
+    blocks
+        .find(|sql| sql.lines().next().is_some_and(|line| line.contains(database)))
+        .expect(database)
 }
 
 /// Inserts the bodies from 0 in one transaction. Their ids sort the other way.

@@ -77,15 +77,16 @@ mod slow {
         root: &mut MySqlConnection,
         name: &str,
     ) {
-        root.execute(AssertSqlSafe(format!("SET GLOBAL {name} = ON"))).await.unwrap();
+        root.execute(AssertSqlSafe(format!("SET GLOBAL {name} = ON"))).await.expect("read-only");
         assert_problem(server, "", name);
-        root.execute(AssertSqlSafe(format!("SET GLOBAL {name} = OFF"))).await.unwrap();
+        root.execute(AssertSqlSafe(format!("SET GLOBAL {name} = OFF"))).await.expect("writable");
     }
 
     #[track_caller]
     fn assert_problem(server: &OwnMySql, flags: &str, setting: &str) {
         let found = findings_at(&server.url(), "writes", flags);
-        let [finding] = &found[..] else { panic!("{setting}: {found:?}") };
+        assert_eq!(found.len(), 1, "{setting}: {found:?}");
+        let finding = &found[0];
         assert_eq!(finding["status"], "problem");
         assert!(finding.to_string().contains(&format!("turn off {setting}\"")), "{finding}");
     }

@@ -51,6 +51,6 @@ async fn relay_follows_rotated_password_without_restart() -> anyhow::Result<()> 
     })
     .await;
     let name: String = sqlx::query_scalar("SHOW application_name").fetch_one(&pool).await?;
-    assert_eq!(name, "shop", "the options from the code are kept");
+    anyhow::ensure!(name == "shop", "the options from the code are lost: {name}");
     Ok(mq.close().await?)
 }
