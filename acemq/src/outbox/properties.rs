@@ -6,13 +6,15 @@
 
 use std::{num::NonZeroU32, str::FromStr, time::SystemTime};
 
-use super::record::MAX_SHORT;
 use crate::{
     envelope::{HeaderValue, Headers, PROPERTY_PREFIX},
     error::{Error, ErrorKind, Result},
     transport::Properties,
     util::clock::epoch_millis,
 };
+
+/// The limit of an AMQP short string, and of a column that holds one, in bytes.
+pub(super) const MAX_SHORT: usize = 255;
 
 const PRIORITY: &str = "x-acemq-property-priority";
 const EXPIRATION: &str = "x-acemq-property-expiration";

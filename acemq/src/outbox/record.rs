@@ -8,7 +8,11 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{due::Due, json, properties};
+use super::{
+    due::Due,
+    json,
+    properties::{self, MAX_SHORT},
+};
 use crate::{
     envelope::{self, Envelope, HeaderValue, Headers},
     error::{Error, ErrorKind, Result},
@@ -19,8 +23,6 @@ use crate::{
 
 /// The width of the id column, in bytes.
 pub(crate) const MAX_ID: usize = 64;
-/// The limit of an AMQP short string and of its column, in bytes.
-pub(super) const MAX_SHORT: usize = 255;
 /// Stores `allow_unroutable` among the headers, because the table has no column for it. A relay
 /// that does not know it publishes it, and consumers ignore it as a reserved header.
 const ALLOW_UNROUTABLE: &str = "x-acemq-allow-unroutable";
