@@ -1,6 +1,13 @@
 //! The gauge `acemq.consume.backlog`.
 
-use std::{future::pending, time::Duration};
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
 
 use acemq::{
     Client, Consumer, HandlerError, HealthStatus, Message, Queue, Subscribe, consume::Router,
@@ -179,6 +186,12 @@ async fn sample_at_channel_limit_is_the_last_and_the_consumer_resumes() {
     let (log, _logging) = testkit::logs::of_this_thread();
     let metrics = Scraper::of_this_thread();
     let (mq, user) = connect_as_new_user(&host).await;
+    let rounds = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&rounds);
+    mq.health_check("rounds", move || {
+        counted.fetch_add(1, Ordering::SeqCst);
+        async { anyhow::Ok(()) }
+    });
     let consumer = subscribe_and_acknowledge(&mq, "orders").await;
     send(&mq, "orders", 1).await;
     until_acknowledged(&consumer, 1).await;
@@ -188,8 +201,8 @@ async fn sample_at_channel_limit_is_the_last_and_the_consumer_resumes() {
     eventually("a sample meets the limit", SOON, has_warned).await;
     send(&mq, "orders", 29).await;
     until_acknowledged(&consumer, 30).await;
-    let is_up = || metrics.value("components", &["orders", "up"]) == 1.0;
-    eventually("health is still sampled", SOON, async || is_up()).await;
+    // Health is still sampled, at the backlog's interval.
+    eventually("further samples were due", SOON, async || rounds.load(Ordering::SeqCst) >= 3).await;
     assert_eq!((consumer.counters().losses, backlog(&metrics, "orders")), (1, None));
 }
 
