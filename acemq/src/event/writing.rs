@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// What is known about a codec's output without running it.
+/// A codec's content type and kind, which describe its output without running it.
 #[derive(Clone, Copy)]
 pub(crate) struct Writing<'a> {
     pub(crate) content_type: &'a str,
