@@ -197,6 +197,14 @@ impl Fleet {
         .await
     }
 
+    /// Waits until the oldest replica holds no partition.
+    pub(crate) async fn until_oldest_is_idle(&mut self) -> Result<()> {
+        self.until("the oldest replica is idle", |fleet| {
+            fleet.ledger.share(fleet.replicas[0].0) == 0
+        })
+        .await
+    }
+
     /// Waits until every replica holds a partition.
     pub(crate) async fn until_all_work(&mut self) -> Result<()> {
         self.until("every replica works", |fleet| {

@@ -45,6 +45,8 @@ async fn paused_replica_leaves_its_share_until_it_resumes() -> Result<()> {
     let mut fleet = three_replicas().await?;
     fleet.work(1).await?;
     fleet.signal_oldest(Signal::USR1);
+    // These shares also occur before the pause, and a second signal would then merge with the first.
+    fleet.until_oldest_is_idle().await?;
     fleet.until_shares(&[0, 4, 4]).await?;
     fleet.signal_oldest(Signal::USR1);
     fleet.until_shares(EVEN).await?;
