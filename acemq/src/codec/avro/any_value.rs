@@ -14,7 +14,8 @@ use super::{
 
 /// Decodes one value of type `id`.
 pub(super) fn read(data: &mut Data<'_>, layout: &Layout, id: TypeId) -> Result<Value, Fault> {
-    let Type { shape, logical_type, .. } = layout.get(id);
+    let of_type @ Type { shape, logical_type, conflict, .. } = layout.get(id);
+    of_type.check_read_as(*conflict)?;
     match shape {
         Shape::Null => Ok(Value::Null),
         Shape::Boolean => Ok(Value::Boolean(data.boolean()? == 1)),
@@ -59,7 +60,9 @@ pub(super) fn read(data: &mut Data<'_>, layout: &Layout, id: TypeId) -> Result<V
             let read = |data: &mut Data<'_>| {
                 let mut values = Vec::with_capacity(fields.len());
                 for field in fields {
-                    values.push((field.name.clone(), read(data, layout, field.of_type)?));
+                    let value = read(data, layout, field.of_type);
+                    let value = value.inspect_err(|_| data.failed_in(&field.name))?;
+                    values.push((field.name.clone(), value));
                 }
                 Ok(Value::Record(values))
             };

@@ -98,11 +98,12 @@ impl<'a> Merge<'a> {
 
     fn merged(&mut self, Pair { written, own, is_unknown_branch }: Pair<'a>) -> Type {
         let shape = self.shape(written, own);
-        let logical_type = match shape {
-            Shape::Union(_) => None,
-            _ => self.logical_type(written.get().logical_type, own.get().logical_type),
+        let (theirs, ours) = match shape {
+            Shape::Union(_) => (None, None),
+            _ => (written.get().logical_type, own.get().logical_type),
         };
-        Type { shape, logical_type, is_unknown_branch }
+        let conflict = ours.filter(|ours| theirs.is_some_and(|it| self.conflict(it, *ours)));
+        Type { shape, logical_type: theirs.or(ours), conflict, is_unknown_branch }
     }
 
     fn shape(&mut self, written: Node<'a>, own: Node<'a>) -> Shape {
@@ -126,22 +127,15 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// Returns the own logical type if it gives the same bytes another meaning, so that resolution
-    /// refuses the value. A decimal's precision does not change the meaning.
-    fn logical_type(
-        &mut self,
-        written: Option<LogicalType>,
-        own: Option<LogicalType>,
-    ) -> Option<LogicalType> {
+    /// Whether two logical types give the same bytes different meanings. A decimal's precision does
+    /// not change the meaning.
+    fn conflict(&mut self, written: LogicalType, own: LogicalType) -> bool {
         match (written, own) {
-            (
-                Some(LogicalType::Decimal { scale, .. }),
-                Some(LogicalType::Decimal { scale: ours, .. }),
-            ) => {
+            (LogicalType::Decimal { scale, .. }, LogicalType::Decimal { scale: ours, .. }) => {
                 self.has_other_scale |= scale != ours;
-                if scale == ours { written } else { own }
+                scale != ours
             }
-            _ => own.or(written),
+            _ => written != own,
         }
     }
 
@@ -170,7 +164,7 @@ impl<'a> Merge<'a> {
                 }
                 None if field.default.is_some() => {
                     field.of_type = self.id(Pair::copy(own.at(field.of_type)));
-                    field.is_fallback = !others.is_empty();
+                    field.is_fallback = true;
                 }
                 None => continue,
             }

@@ -7,7 +7,7 @@ use apache_avro::schema::{
 };
 use serde_json::Value as Json;
 
-use super::lenient;
+use super::{data::Fault, lenient};
 
 /// A schema's types, with the root first. Named types appear once, so recursive schemas are finite.
 #[derive(Clone, Debug)]
@@ -24,6 +24,9 @@ pub(super) struct Type {
     pub(super) shape: Shape,
     /// Data of one logical type is never read as another.
     pub(super) logical_type: Option<LogicalType>,
+    /// The logical type in the codec's own schema, if it gives the same bytes another meaning. Such
+    /// a value can only be skipped.
+    pub(super) conflict: Option<LogicalType>,
     /// Whether it is a writer's union branch, named or null, that the codec's own schema lacks. Its
     /// position then says nothing about the Rust type.
     pub(super) is_unknown_branch: bool,
@@ -31,7 +34,17 @@ pub(super) struct Type {
 
 impl Type {
     fn new(shape: Shape, logical_type: Option<LogicalType>) -> Self {
-        Self { shape, logical_type, is_unknown_branch: false }
+        Self { shape, logical_type, conflict: None, is_unknown_branch: false }
+    }
+
+    /// Refuses to read a value of this type as another logical type.
+    pub(super) fn check_read_as(&self, wanted: Option<LogicalType>) -> Result<(), Fault> {
+        match (wanted, self.logical_type) {
+            (Some(wanted), Some(written)) if written != wanted => {
+                Err(format!("logical type {written:?} cannot be read as {wanted:?}"))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -156,8 +169,8 @@ pub(super) struct Field {
     pub(super) aliases: Vec<String>,
     pub(super) default: Option<Json>,
     pub(super) of_type: TypeId,
-    /// Whether it holds its default, although a `#[serde(alias)]` may find its value in a field
-    /// that only the writer has. Such fields come last.
+    /// Whether it holds its default, which the Rust type may refuse. A `#[serde(alias)]` may also
+    /// find its value in a field that only the writer has, so it comes after those.
     pub(super) is_fallback: bool,
 }
 

@@ -90,6 +90,7 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// serde hides the field names of a struct that uses `flatten` or is in an untagged or internally
 /// tagged enum. Such a struct must have the schema's names, because an alias alone finds no value.
+/// It must also accept the schema's defaults, and cannot skip a field whose logical type has changed.
 ///
 /// # Unions
 ///

@@ -8,7 +8,7 @@ use std::{borrow::Cow, collections::HashMap};
 use super::{
     data::{Data, Fault, MAX_DEPTH, put_bytes, put_long},
     default,
-    layout::{Field, Layout, LogicalType, ROOT, Record, Shape, TypeId},
+    layout::{Field, Layout, ROOT, Record, Shape, TypeId},
     matching::{Aliases, is_same},
 };
 
@@ -271,10 +271,7 @@ impl Plan<'_> {
         let mismatch = || {
             Err(format!("{} cannot be read as {}", of_writer.name(writer), of_reader.name(reader)))
         };
-        check_logical_types(
-            of_writer.get(writer).logical_type,
-            of_reader.get(reader).logical_type,
-        )?;
+        of_writer.get(writer).check_read_as(of_reader.get(reader).logical_type)?;
         match (of_writer.shape(writer), of_reader.shape(reader)) {
             (Shape::Union(branches), _) => {
                 let branches: Vec<_> =
@@ -358,18 +355,6 @@ impl Plan<'_> {
             false => 2,
         });
         closest.map(|(number, _)| number)
-    }
-}
-
-fn check_logical_types(
-    written: Option<LogicalType>,
-    wanted: Option<LogicalType>,
-) -> Result<(), Fault> {
-    match written.zip(wanted) {
-        Some((written, wanted)) if written != wanted => {
-            Err(format!("logical type {written:?} cannot be read as {wanted:?}"))
-        }
-        _ => Ok(()),
     }
 }
 

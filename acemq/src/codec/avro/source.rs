@@ -150,15 +150,15 @@ impl WriterSource {
             let mut data = Data::new(data);
             let value = any_value::read(&mut data, layout, ROOT);
             let value = value.and_then(|value| data.end().map(|()| value));
-            value.map_err(|fault| self.failed(body, None, fault, None))
+            value.map_err(|fault| self.failed(body, None, fault, data.failed_field))
         };
+        let read_converted =
+            |conversion: &Conversion| read(&self.convert(body, conversion)?, &conversion.layout);
         match &self.reading {
-            Reading::Explicit(conversion) => {
-                read(&self.convert(body, conversion)?, &conversion.layout)
-            }
+            Reading::Explicit(conversion) => read_converted(conversion),
             // A `Value` shows a time's unit, but not a decimal's scale.
             Reading::Implied(implied) if implied.has_other_scale && !implied.is_other_record => {
-                self.convert(body, &implied.extended)?;
+                read_converted(&implied.extended)?;
                 read(body, &self.writer.layout)
             }
             _ => read(body, &self.writer.layout),

@@ -36,12 +36,13 @@ pub(super) fn read<T: DeserializeOwned>(
     let context =
         Context { layout, variants: Variants::new(matches), fallbacks: Fallbacks::default() };
     loop {
+        context.fallbacks.restart();
         let mut data = Data::new(body);
         let fault = match T::deserialize(Typed::new(&mut data, &context, ROOT)) {
             // Checked on success too: a `Deserialize` implementation may swallow the probe's error.
             _ if context.variants.must_restart() => continue,
             Ok(value) => return data.end().map(|()| value).map_err(|fault| (fault, None)),
-            Err(Failure::Duplicate(name)) if context.fallbacks.withdraw(name, layout) => continue,
+            Err(failure) if context.fallbacks.withdraw(&failure, layout) => continue,
             Err(failure) => failure.to_string(),
         };
         return Err((fault, data.failed_field));
@@ -223,7 +224,13 @@ impl<'de> Deserializer<'de> for Typed<'_, 'de> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
         let Self { data, .. } = self;
-        match self.context.layout.shape(self.id) {
+        let of_type = self.context.layout.get(self.id);
+        if let Err(fault) = of_type.check_read_as(of_type.conflict) {
+            // A `Deserialize` implementation may swallow the error and read on.
+            data.skip(self.context.layout, self.id)?;
+            return Err(fault.into());
+        }
+        match &of_type.shape {
             Shape::Null => visitor.visit_unit(),
             Shape::Boolean => visitor.visit_bool(data.boolean()? == 1),
             Shape::Int => visitor.visit_i32(data.int()?),

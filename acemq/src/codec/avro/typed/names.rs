@@ -53,8 +53,9 @@ impl<'de> MapAccess<'de> for Named<'_, '_, '_, 'de> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Failure> {
-        self.unread.context.fallbacks.pending.set(None);
-        self.unread.next_value_seed(seed)
+        let pending = &self.unread.context.fallbacks.pending;
+        let Some(fallback) = pending.take() else { return self.unread.next_value_seed(seed) };
+        self.unread.next_value_seed(seed).inspect_err(|_| pending.set(Some(fallback)))
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -64,17 +65,23 @@ impl<'de> MapAccess<'de> for Named<'_, '_, '_, 'de> {
 
 /// The [fallbacks](Field::is_fallback) of one decode, kept across its restarts.
 ///
-/// serde reveals which names belong to one field only by reporting a duplicate. The decode then
-/// starts again without the default that caused it.
+/// If the Rust type refuses a default, the decode starts again without it. That includes a duplicate,
+/// by which alone serde reveals that two names belong to one field.
 #[derive(Default)]
 pub(super) struct Fallbacks {
     offered: RefCell<Vec<*const Field>>,
-    /// The one whose name the Rust type has got, but not yet its value.
+    /// The one whose name the Rust type has got, but whose value it has not accepted.
     pending: Cell<Option<*const Field>>,
     withdrawn: RefCell<Vec<*const Field>>,
 }
 
 impl Fallbacks {
+    /// Forgets all but the withdrawals.
+    pub(super) fn restart(&self) {
+        self.offered.borrow_mut().clear();
+        self.pending.set(None);
+    }
+
     /// Returns `false` if the field is to be left out.
     fn offer(&self, field: *const Field) -> bool {
         let is_offered = !self.withdrawn.borrow().contains(&field);
@@ -85,14 +92,15 @@ impl Fallbacks {
         is_offered
     }
 
-    /// Withdraws the default that duplicated the Rust field `name`. Returns `false` if none did.
-    pub(super) fn withdraw(&self, name: &str, layout: &Layout) -> bool {
-        let has_name = |offered: &*const Field| {
+    /// Withdraws the default that caused a failure. Returns `false` if none did.
+    pub(super) fn withdraw(&self, failure: &Failure, layout: &Layout) -> bool {
+        let is_duplicate = |offered: &*const Field| {
+            let Failure::Duplicate(name) = *failure else { return false };
             layout.fields().any(|field| ptr::eq(field, *offered) && field.name == name)
         };
         // A struct fails at the name. A flattened or tagged one fails after it has buffered all.
         let offered = self.offered.take();
-        let cause = self.pending.take().or_else(|| offered.into_iter().rfind(has_name));
+        let cause = self.pending.take().or_else(|| offered.into_iter().rfind(is_duplicate));
         self.withdrawn.borrow_mut().extend(cause);
         cause.is_some()
     }

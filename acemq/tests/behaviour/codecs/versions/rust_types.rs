@@ -1,5 +1,7 @@
 //! Rust types that differ from their codec's schema.
 
+use std::num::NonZeroU32;
+
 use acemq::{SchemaFormat, SchemaRegistry as _};
 use apache_avro::types::Value;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -17,6 +19,23 @@ async fn type_may_have_more_or_fewer_fields_than_its_schema() {
     let received = send(json!({"id": 1, "coupon": "MAY"}), &writer, &own).await;
     received.is(Coupon { coupon: may() }).await;
     received.is(Id { id: 1 }).await;
+}
+
+#[tokio::test]
+async fn type_may_lack_fields_whose_unit_or_scale_has_changed() {
+    #[derive(Serialize)]
+    struct Order {
+        at: i64,
+        #[serde(with = "apache_avro::serde::bytes")]
+        price: Vec<u8>,
+        id: i64,
+    }
+    let schema =
+        |unit, scale| order(&[field("at", time(unit)), field("price", decimal(9, scale)), id()]);
+    let sent = Order { at: 5000, price: vec![42], id: 1 };
+    let received = send(sent, &schema("micros", 3), &schema("millis", 2)).await;
+    received.is(Id { id: 1 }).await;
+    received.is_refused::<Price>("field price: ").await;
 }
 
 #[tokio::test]
@@ -96,6 +115,29 @@ async fn serde_default_fills_field_without_default_in_schema() {
     }
     let own = order(&[id(), field("tax", "long")]);
     send(json!({"id": 1}), &order(&[id()]), &own).await.is(Taxed { tax: 0 }).await;
+}
+
+#[tokio::test]
+async fn serde_default_replaces_only_the_schemas_default_that_type_refuses() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct Counted {
+        #[serde(default = "one")]
+        quantity: NonZeroU32,
+        coupon: Option<String>,
+    }
+    fn one() -> NonZeroU32 {
+        NonZeroU32::MIN
+    }
+    let quantity = with(field("quantity", "long"), "default", 0);
+    let own = order(&[id(), quantity, with(field("coupon", ["string", "null"]), "default", "MAY")]);
+    let received = send(json!({"id": 1}), &order(&[id()]), &own).await;
+    received.is(Counted { quantity: one(), coupon: may() }).await;
+
+    let writer = order(&[field("quantity", "long")]);
+    send(json!({"quantity": 0}), &writer, &own)
+        .await
+        .is_refused::<Counted>("field quantity: ")
+        .await;
 }
 
 #[tokio::test]
