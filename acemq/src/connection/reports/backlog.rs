@@ -13,12 +13,13 @@ use crate::{
     error::{ErrorKind, Result},
     runtime::{Backoff, Consuming},
     telemetry::{BacklogGauges, SAMPLE_INTERVAL},
+    transport::LinkState,
 };
 
 /// The longest delay after failed samples, each of which the broker may log.
 const MAX_BACKOFF: Duration = Duration::from_hours(1);
 
-/// Samples one queue at a time, until the client is dropped or meets a channel limit.
+/// Samples one queue at a time, until the client is dropped or a sample costs it the connection.
 pub(super) async fn sample(client: Weak<Inner>) {
     let mut gauges = BacklogGauges::default();
     let mut samplers = HashMap::<Arc<str>, Sampler>::new();
@@ -73,7 +74,8 @@ struct Retry {
 }
 
 impl Sampler {
-    /// The number of ready messages, or `None` if it is unknown. Fails at a channel limit.
+    /// The number of ready messages, or `None` if it is unknown. Fails if the broker has closed the
+    /// connection at a channel limit.
     async fn sample(
         &mut self,
         client: &Client,
@@ -94,9 +96,13 @@ impl Sampler {
             return Ok(None);
         }
         // Not on the subscription's channel, which a refusal would close.
-        let answer = match link.inspect_queue(queue).await {
+        let answer = link.inspect_queue(queue).await;
+        let has_ended = matches!(*link.state().borrow(), LinkState::Ended(_));
+        let answer = match answer {
             Ok(answer) => answer,
-            Err(error) if error.kind() == ErrorKind::LimitReached => return Err(error),
+            Err(error) if error.kind() == ErrorKind::LimitReached && has_ended => {
+                return Err(error);
+            }
             Err(error) => {
                 tracing::debug!(queue, %error, "cannot sample the backlog");
                 None

@@ -206,6 +206,24 @@ async fn sample_at_channel_limit_is_the_last_and_the_consumer_resumes() {
     assert_eq!((consumer.counters().losses, backlog(&metrics, "orders")), (1, None));
 }
 
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn samples_resume_once_channel_max_leaves_a_channel() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let metrics = Scraper::of_this_thread();
+    let mq = acemq::connect(format!("{}?channel_max=2", host.url())).await.unwrap();
+    let consumer = subscribe(&mq, "orders").await.unwrap();
+    let temporary = subscribe(&mq, "reports").await.unwrap();
+    send(&mq, "orders", 23).await;
+    let is_sampled = |series: &Series| series.name == "acemq_consume_backlog";
+    eventually("a sample is due", SOON, async || metrics.scrape().iter().any(is_sampled)).await;
+    assert_eq!(backlog(&metrics, "orders"), None);
+
+    temporary.close().await.unwrap();
+    until_backlog(&metrics, "orders", Some(3)).await;
+    assert_eq!(consumer.counters().losses, 0);
+}
+
 /// From RabbitMQ 4.2.6, a sample needs a permission on the queue.
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
