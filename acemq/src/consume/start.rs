@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     error::{ErrorKind, Result},
-    handler::{ConsumerState, Counters, HandlerContext, Processor},
+    handler::{ConsumerState, Counters, HandlerContext, OutputTurns, Processor},
     topology::{has_competing_consumers, is_ordered_queue, require_delay_queue},
     transport::Order,
     util::{BoxFuture, sync::Mutex},
@@ -201,6 +201,7 @@ impl StartConsumer {
         cx.in_progress_wait = settings.in_progress_wait;
         cx.waits_for_reader = settings.waits_for_reader;
         cx.identity = settings.identity.clone();
+        cx.output_turns = OutputTurns::new(settings.concurrency);
         let is_group_member = counters.is_some();
         cx.counters = counters.unwrap_or_default();
         cx.middleware.clone_from(&settings.middleware);

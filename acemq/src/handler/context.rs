@@ -5,12 +5,13 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use super::{
     counters::{Counters, count},
     deferrals::Deferrals,
+    held_output::OutputTurns,
     identity::IdentityChecks,
     middleware::Middleware,
     pacing::{Pacing, Target},
@@ -50,8 +51,7 @@ pub(crate) struct HandlerContext {
     pub(crate) unsubscribing: watch::Sender<bool>,
     /// The number of deliveries that wait for the store.
     pub(super) store_waiters: AtomicU64,
-    /// Has one permit, for the held output that may call the store.
-    pub(super) output_turn: Semaphore,
+    pub(crate) output_turns: OutputTurns,
     /// The number of stalled handlers.
     pub(super) stalled: AtomicU64,
     pub(super) deferrals: Deferrals,
@@ -83,7 +83,7 @@ impl HandlerContext {
             slow_types: SlowTypes::default(),
             unsubscribing: watch::Sender::new(false),
             store_waiters: AtomicU64::new(0),
-            output_turn: Semaphore::new(1),
+            output_turns: OutputTurns::new(1),
             stalled: AtomicU64::new(0),
             deferrals: Deferrals::default(),
             broker_timeouts: watch::Sender::default(),

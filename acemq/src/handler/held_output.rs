@@ -1,5 +1,9 @@
 //! Holding a handler's output while its codec's store is unavailable.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+
 use super::{
     job::Job,
     store_outage::{Outage, wait_out},
@@ -8,9 +12,6 @@ use super::{
 use crate::error::{Error, Result};
 
 /// Calls `encode`, which has just failed with `error`, until its store has recovered.
-///
-/// A consumer's held outputs take turns. Together they would overload a store that has just
-/// recovered, and all exceed its timeout for ever.
 pub(crate) async fn hold_output<T, F: Future<Output = Result<T>>>(
     job: &Job<'_>,
     error: &Error,
@@ -21,17 +22,55 @@ pub(crate) async fn hold_output<T, F: Future<Output = Result<T>>>(
     // Reported at once, because a silent store makes each turn last for minutes.
     let mut outage = Outage::new(job.cx);
     outage.report(error);
+    let turns = &job.cx.output_turns;
     let in_turn = || async {
-        let _turn = tokio::select! {
+        let turn = tokio::select! {
             biased;
             () = job.cx.interrupted() => return Ok(None),
-            turn = job.cx.output_turn.acquire() => turn,
+            Ok(turn) = turns.free.acquire() => turn,
         };
         // The redelivery will produce its own output.
         if !job.source.is_open() {
             return Ok(None);
         }
-        encode().await.map(Some)
+        let encoded = encode().await;
+        match encoded {
+            Ok(_) => turns.grow(),
+            Err(_) => turns.shrink(turn),
+        }
+        encoded.map(Some)
     };
     wait_out(job, outage, in_turn).await?.ok_or(Verdict::Returned)
+}
+
+/// Limits how many of a consumer's held outputs call the store at once.
+///
+/// All together could overload a store that has just recovered, and exceed its timeout for ever. One
+/// at a time, the replies of many handlers would outlast their callers. So each success adds a turn,
+/// up to the consumer's concurrency, and each failure removes one.
+pub(crate) struct OutputTurns {
+    free: Semaphore,
+    /// Includes those in use. It is never zero.
+    count: AtomicUsize,
+    concurrency: usize,
+}
+
+impl OutputTurns {
+    pub(crate) fn new(concurrency: usize) -> Self {
+        Self { free: Semaphore::new(1), count: AtomicUsize::new(1), concurrency }
+    }
+
+    fn grow(&self) {
+        let more = |count| (count < self.concurrency).then(|| count + 1);
+        if self.count.fetch_update(Relaxed, Relaxed, more).is_ok() {
+            self.free.add_permits(1);
+        }
+    }
+
+    fn shrink(&self, turn: SemaphorePermit<'_>) {
+        let fewer = |count| (count > 1).then(|| count - 1);
+        if self.count.fetch_update(Relaxed, Relaxed, fewer).is_ok() {
+            turn.forget();
+        }
+    }
 }

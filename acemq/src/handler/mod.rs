@@ -63,7 +63,7 @@ pub(crate) use self::{
     decode::payload_of,
     destination::Destination,
     erased::{TransactionalHandler, UserHandler},
-    held_output::hold_output,
+    held_output::{OutputTurns, hold_output},
     identity::IdentityChecks,
     in_place::Retry,
     invoke::{guard, invoke},

@@ -36,6 +36,8 @@ struct SharedLink {
     store: MemoryClaimCheckStore,
     /// The duration of an upload that has the link to itself.
     upload: Duration,
+    /// The number of uploads that can run at full speed.
+    capacity: u32,
     /// Has a clone for each running upload.
     uploads: Arc<()>,
     started: Arc<AtomicU32>,
@@ -47,6 +49,7 @@ impl SharedLink {
         Self {
             store: MemoryClaimCheckStore::new(),
             upload,
+            capacity: 1,
             uploads: Arc::default(),
             started: Arc::default(),
             is_silent: Arc::default(),
@@ -64,7 +67,7 @@ impl ClaimCheckStore for SharedLink {
         let _running = Arc::downgrade(&self.uploads);
         for _ in 0..PACKETS {
             let running = u32::try_from(Arc::weak_count(&self.uploads)).unwrap();
-            sleep(self.upload / PACKETS * running).await;
+            sleep(self.upload / PACKETS * running.div_ceil(self.capacity)).await;
         }
         self.store.put(payload).await
     }
@@ -209,6 +212,40 @@ async fn held_replies_recover_over_a_shared_link() {
     for reply in replies {
         assert_eq!(reply.unwrap().len(), LARGE);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn held_replies_of_many_handlers_are_all_sent_after_a_short_outage() {
+    let scene = Scene::in_outage().await;
+    let codec = scene.codec(SharedLink { capacity: 25, ..SharedLink::new(Duration::from_secs(3)) });
+    let builder = scene.mq.consumer("reports").prefetch(100).concurrency(25);
+    let _responder = builder.respond_in(codec.clone(), report).await.unwrap();
+    let requester = scene.mq.requester().await.unwrap();
+    let reports = requester.to::<usize, String>("", "reports").reply_codec(codec);
+    let asking = join_all([&LARGE; 25].map(|size| reports.request(size).into_future()));
+    let recovery = async {
+        sleep(Duration::from_secs(2)).await;
+        scene.server.set_fault(None);
+    };
+    let (replies, ()) = tokio::join!(asking, recovery);
+    let answered = replies.iter().filter(|reply| reply.is_ok()).count();
+    assert_eq!((answered, scene.dead_letters()), (25, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn held_outputs_of_many_handlers_recover_over_a_shared_link() {
+    const HELD: usize = 60;
+    let scene = Scene::in_outage().await;
+    let codec = scene.codec(SharedLink::new(Duration::from_secs(3)));
+    let render = async |size: Message<usize>| anyhow::Ok(Some("x".repeat(*size.payload())));
+    let steps = Pipeline::builder(&scene.mq, "documents").with_state(scene.effects.clone());
+    let steps = steps.step("render", render).concurrency(HELD).codec(codec);
+    let _pipeline =
+        send_all(steps.last("archive", archive).start().await.unwrap(), &[LARGE; HELD]).await;
+    scene.outlast_outage().await;
+    // Each time that too many upload at once, they use up their timeouts.
+    eventually("they are archived", 5 * RECOVERY, async || scene.count("archive") == HELD).await;
+    assert_eq!(scene.dead_letters(), 0);
 }
 
 #[tokio::test(start_paused = true)]
