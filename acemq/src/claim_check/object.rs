@@ -225,8 +225,10 @@ fn refuses_size(cause: &(dyn StdError + 'static)) -> bool {
         return cause.kind() == io::ErrorKind::FileTooLarge;
     }
     let text = cause.to_string();
-    text.starts_with("Server returned non-2xx status code: 413")
-        || text.contains("<Code>EntityTooLarge</Code>")
+    let is_too_large = text.starts_with("Server returned non-2xx status code: 413")
+        || text.contains("<Code>EntityTooLarge</Code>");
+    // OpenStack Swift gives the same answers for a full quota, which refuses every upload.
+    is_too_large && !text.to_ascii_lowercase().contains("quota")
 }
 
 fn failed(action: &str, cause: object_store::Error) -> Error {

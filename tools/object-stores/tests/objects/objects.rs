@@ -175,7 +175,7 @@ async fn object_store_detects_damage_and_stays_under_its_root() {
 }
 
 /// A server that reads each upload to its end, and refuses it with this status and S3 error code.
-async fn refusing(status: &'static str, code: &'static str) -> String {
+async fn refusing(status: &'static str, details: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -184,7 +184,7 @@ async fn refusing(status: &'static str, code: &'static str) -> String {
         while !request.ends_with(UPLOAD) {
             assert_ne!(socket.read_buf(&mut request).await.unwrap(), 0);
         }
-        let body = format!("<Error><Code>{code}</Code></Error>");
+        let body = format!("<Error>{details}</Error>");
         let response = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
         socket.write_all(response.as_bytes()).await.unwrap();
     });
@@ -193,16 +193,19 @@ async fn refusing(status: &'static str, code: &'static str) -> String {
 
 #[tokio::test]
 async fn refusal_of_a_size_is_permanent_and_a_full_store_is_not() {
-    for (status, code, kind) in [
-        ("400 Bad Request", "EntityTooLarge", ErrorKind::TooLarge),
-        ("413 Payload Too Large", "RequestBodyTooLarge", ErrorKind::TooLarge),
-        ("400 Bad Request", "RequestTimeout", ErrorKind::Store),
-        ("507 Insufficient Storage", "XMinioStorageFull", ErrorKind::Store),
+    const FULL_QUOTA: &str = "<Code>EntityTooLarge</Code><Message>Upload exceeds quota.</Message>";
+    for (status, details, kind) in [
+        ("400 Bad Request", "<Code>EntityTooLarge</Code>", ErrorKind::TooLarge),
+        ("413 Payload Too Large", "<Code>RequestBodyTooLarge</Code>", ErrorKind::TooLarge),
+        ("400 Bad Request", "<Code>RequestTimeout</Code>", ErrorKind::Store),
+        ("400 Bad Request", FULL_QUOTA, ErrorKind::Store),
+        ("413 Payload Too Large", FULL_QUOTA, ErrorKind::Store),
+        ("507 Insufficient Storage", "<Code>XMinioStorageFull</Code>", ErrorKind::Store),
     ] {
-        let url = refusing(status, code).await;
+        let url = refusing(status, details).await;
         let store = ObjectClaimCheckStore::new(bucket(&url, S3Server::SECRET_KEY));
         let error = store.put(Bytes::from_static(UPLOAD)).await.unwrap_err();
         assert_eq!(error.kind(), kind, "{error:?}");
-        assert!(format!("{error:?}").contains(code), "{error:?}");
+        assert!(format!("{error:?}").contains(details), "{error:?}");
     }
 }
