@@ -183,6 +183,11 @@ impl<R> Hop<R> {
         if properties.binary_correlation_id.is_some() {
             properties.correlation_id = None;
         }
+        // A `jsonb` column would refuse the whole record.
+        let Properties { correlation_id, message_type, app_id, cluster_id, .. } = &mut properties;
+        for text in [correlation_id, message_type, app_id, cluster_id] {
+            text.take_if(|text| text.contains('\0'));
+        }
         record.and_then(|record| record.with_properties(&properties)).map(Some).map_err(failure)
     }
 

@@ -224,6 +224,24 @@ on_every_rabbitmq! {
         service.fixture.mq.close().await.unwrap();
     }
 
+    // A `jsonb` column would refuse the record.
+    async fn step_in_transaction_leaves_out_binary_properties(broker: Broker) {
+        let service = start(&broker).await;
+        let other = Connection::connect(&broker.url, ConnectionProperties::default()).await.unwrap();
+        let channel = other.create_channel().await.unwrap();
+        let mut headers = FieldTable::default();
+        headers.insert("x-acemq-correlation".into(), AMQPValue::LongString("checkout".into()));
+        let properties = BasicProperties::default().with_headers(headers).with_priority(7);
+        let properties = properties.with_correlation_id("\0\0\0\x01".into()).with_app_id("shop\0".into());
+        let (exchange, step) = (service.fixture.name.as_str().into(), "check".into());
+        let publish = channel.basic_publish(exchange, step, BasicPublishOptions::default(), br#""x""#, properties);
+        publish.await.unwrap().await.unwrap();
+        service.seen.eventually(&["x+"]).await;
+        let headers = service.database.outbox.records()[0].headers_json();
+        assert!(headers.contains("priority") && !headers.contains(r"\u0000"), "{headers}");
+        service.fixture.mq.close().await.unwrap();
+    }
+
     // A relay of 0.1.8 publishes the header instead of the property.
     async fn step_in_transaction_does_not_record_property_header_of_its_input(broker: Broker) {
         let service = start(&broker).await;
