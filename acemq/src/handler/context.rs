@@ -11,9 +11,9 @@ use tokio_util::task::TaskTracker;
 use super::{
     counters::{Counters, count},
     deferrals::Deferrals,
-    held_output::OutputTurns,
     identity::IdentityChecks,
     middleware::Middleware,
+    output_turns::OutputTurns,
     pacing::{Pacing, Target},
     slow_types::SlowTypes,
     state::ConsumerState,

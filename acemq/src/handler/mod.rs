@@ -27,6 +27,7 @@ mod key;
 mod message;
 mod middleware;
 mod on_failure;
+mod output_turns;
 mod pacing;
 mod plain;
 pub(crate) mod priority;
@@ -63,7 +64,7 @@ pub(crate) use self::{
     decode::payload_of,
     destination::Destination,
     erased::{TransactionalHandler, UserHandler},
-    held_output::{OutputTurns, hold_output},
+    held_output::hold_output,
     identity::IdentityChecks,
     in_place::Retry,
     invoke::{guard, invoke},
@@ -72,6 +73,7 @@ pub(crate) use self::{
     message::{OnAccept, Received, stream_offset},
     middleware::Middleware,
     on_failure::AfterFailure,
+    output_turns::OutputTurns,
     pacing::Target,
     plain::{Invoke, PlainStages},
     sharing::InTurn,
