@@ -25,6 +25,7 @@ const SPARE_DEFAULTS: usize = 64 << 20;
 pub(super) type Fault = String;
 
 /// A bounds-checked cursor over a body.
+#[derive(Clone)]
 pub(super) struct Data<'a> {
     rest: &'a [u8],
     /// The remaining budget of array and map items.

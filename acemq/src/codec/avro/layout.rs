@@ -139,6 +139,11 @@ impl Record {
         }
     }
 
+    /// A field's aliases, without those that another field has as its name.
+    pub(super) fn aliases<'a>(&self, field: &'a Field) -> impl Iterator<Item = &'a str> {
+        field.aliases.iter().map(String::as_str).filter(|alias| self.field(alias).is_none())
+    }
+
     /// Looks up a field and its index by name.
     pub(super) fn field(&self, name: &str) -> Option<(usize, &Field)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
@@ -195,9 +200,13 @@ impl Layout {
 
     /// The fields of all records.
     pub(super) fn fields(&self) -> impl Iterator<Item = &Field> {
-        self.0.iter().flat_map(|node| match &node.shape {
-            Shape::Record(record) => record.fields.as_slice(),
-            _ => &[],
+        self.records().flat_map(|record| &record.fields)
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = &Record> {
+        self.0.iter().filter_map(|node| match &node.shape {
+            Shape::Record(record) => Some(record),
+            _ => None,
         })
     }
 

@@ -89,8 +89,10 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// any type that holds the value. For dynamic data, use [`values`](Self::values).
 ///
 /// serde hides the field names of a struct that uses `flatten` or is in an untagged or internally
-/// tagged enum. Such a struct must have the schema's names, because an alias alone finds no value.
-/// It must also accept the schema's defaults, and cannot skip a field whose logical type has changed.
+/// tagged enum. Such a struct must accept the schema's defaults, and cannot skip a field whose
+/// logical type has changed. If it or a map reads a field that has aliases, the message is decoded at
+/// least twice, to find the name that the type uses. All such structs in one message get that field
+/// under one name: the schema's, if any of them has it.
 ///
 /// # Unions
 ///

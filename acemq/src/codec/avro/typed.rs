@@ -5,6 +5,7 @@
 
 mod access;
 mod enums;
+mod hidden;
 mod names;
 
 use std::fmt;
@@ -17,6 +18,7 @@ use serde::{
 
 use self::{
     access::{Fields, Items, One, TupleFields},
+    hidden::Keys,
     names::{Fallbacks, Named},
 };
 use super::{
@@ -33,9 +35,19 @@ pub(super) fn read<T: DeserializeOwned>(
     layout: &Layout,
     matches: &MatchCache,
 ) -> Result<T, (Fault, Option<String>)> {
+    hidden::with_aliases(layout, |keys| read_with_keys(body, layout, matches, keys))
+}
+
+fn read_with_keys<T: DeserializeOwned>(
+    body: &[u8],
+    layout: &Layout,
+    matches: &MatchCache,
+    keys: &Keys<'_>,
+) -> Result<T, (Fault, Option<String>)> {
     let context =
-        Context { layout, variants: Variants::new(matches), fallbacks: Fallbacks::default() };
+        Context { layout, keys, variants: Variants::new(matches), fallbacks: Fallbacks::default() };
     loop {
+        hidden::MET_DUPLICATE.set(false);
         context.fallbacks.restart();
         let mut data = Data::new(body);
         let fault = match T::deserialize(Typed::new(&mut data, &context, ROOT)) {
@@ -51,6 +63,7 @@ pub(super) fn read<T: DeserializeOwned>(
 
 struct Context<'a> {
     layout: &'a Layout,
+    keys: &'a Keys<'a>,
     variants: Variants<'a>,
     fallbacks: Fallbacks,
 }
@@ -75,6 +88,7 @@ impl de::Error for Failure {
     }
 
     fn duplicate_field(field: &'static str) -> Self {
+        hidden::MET_DUPLICATE.set(true);
         Self::Duplicate(field)
     }
 }
@@ -154,7 +168,7 @@ impl<'a, 'de> Typed<'a, 'de> {
             let mut unread = Fields { data, context, rest: record.fields.iter() };
             let value = match record.has_plain_names {
                 true => visitor.visit_map(&mut unread)?,
-                false => visitor.visit_map(Named { unread: &mut unread, record, known })?,
+                false => visitor.visit_map(Named::new(&mut unread, record, known))?,
             };
             let Fields { data, rest, .. } = unread;
             for field in rest {

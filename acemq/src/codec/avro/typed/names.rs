@@ -15,22 +15,41 @@ use super::{
 
 /// The unread fields of a record that has aliases or fallbacks.
 pub(super) struct Named<'r, 'a, 'f, 'de> {
-    pub(super) unread: &'r mut Fields<'a, 'f, 'de>,
-    pub(super) record: &'r Record,
+    unread: &'r mut Fields<'a, 'f, 'de>,
+    record: &'r Record,
     /// The Rust type's field names. serde lists none for a map or a struct with flattened fields.
-    pub(super) known: &'static [&'static str],
+    known: &'static [&'static str],
+    /// How many copies of the next field a probe has given to the Rust type.
+    copies: usize,
 }
 
-impl Named<'_, '_, '_, '_> {
+impl<'r, 'a, 'f, 'de> Named<'r, 'a, 'f, 'de> {
+    pub(super) fn new(
+        unread: &'r mut Fields<'a, 'f, 'de>,
+        record: &'r Record,
+        known: &'static [&'static str],
+    ) -> Self {
+        Self { unread, record, known, copies: 0 }
+    }
+
+    /// Returns the name of the field's next copy, if a probe wants one.
+    fn copy_key(&self, field: &Field) -> Option<&'a str> {
+        if !self.known.is_empty() {
+            return None;
+        }
+        self.unread.context.keys.copy(field, self.copies)
+    }
+
     /// Returns an alias if the Rust type knows the field by that alone.
-    fn key<'f>(&self, field: &'f Field) -> &'f str {
+    fn key<'k>(&'k self, field: &'k Field) -> &'k str {
+        if self.known.is_empty() {
+            return self.unread.context.keys.of(field);
+        }
         let is_known = |name: &str| self.known.contains(&name);
         if field.aliases.is_empty() || is_known(&field.name) {
             return &field.name;
         }
-        let stands_for_field =
-            |alias: &&String| is_known(alias) && self.record.field(alias).is_none();
-        field.aliases.iter().find(stands_for_field).unwrap_or(&field.name)
+        self.record.aliases(field).find(|alias| is_known(alias)).unwrap_or(&field.name)
     }
 }
 
@@ -43,6 +62,11 @@ impl<'de> MapAccess<'de> for Named<'_, '_, '_, 'de> {
     ) -> Result<Option<K::Value>, Failure> {
         let context = self.unread.context;
         while let Some(field) = self.unread.rest.as_slice().first() {
+            if let Some(key) = self.copy_key(field) {
+                self.copies += 1;
+                return seed.deserialize(StrDeserializer::new(key)).map(Some);
+            }
+            self.copies = 0;
             if !field.is_fallback || context.fallbacks.offer(field) {
                 return seed.deserialize(StrDeserializer::new(self.key(field))).map(Some);
             }
@@ -53,6 +77,11 @@ impl<'de> MapAccess<'de> for Named<'_, '_, '_, 'de> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Failure> {
+        if self.copies > 0 {
+            let Fields { data, context, rest } = self.unread;
+            let mut copy = &mut Fields { data: &mut data.clone(), context, rest: rest.clone() };
+            return context.keys.without_copies(|| copy.next_value_seed(seed));
+        }
         let pending = &self.unread.context.fallbacks.pending;
         let Some(fallback) = pending.take() else { return self.unread.next_value_seed(seed) };
         self.unread.next_value_seed(seed).inspect_err(|_| pending.set(Some(fallback)))

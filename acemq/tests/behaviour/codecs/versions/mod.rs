@@ -1,5 +1,6 @@
 //! A registered Avro codec without a reader schema reads another version's message.
 
+mod hidden_names;
 mod misreads;
 mod rust_types;
 
