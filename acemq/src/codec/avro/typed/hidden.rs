@@ -37,7 +37,9 @@ pub(super) fn with_aliases<T, E>(
             return result;
         }
         let is_only_name = |alias: &Key<'_>| {
-            knows_any(&[*alias]) && !knows_any(&[Key { name: &alias.field.name, ..*alias }])
+            let knows = |name| knows_any(&[Key { name, ..*alias }]);
+            // A failed probe shows nothing if the type also refuses a name that no field can have.
+            knows(alias.name) && !knows(&alias.field.name) && !knows("")
         };
         match open.into_iter().find(is_only_name) {
             Some(alias) => chosen.push(alias),

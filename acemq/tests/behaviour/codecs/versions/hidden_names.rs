@@ -131,6 +131,19 @@ async fn alias_of_another_rust_type_is_refused() {
 }
 
 #[tokio::test]
+async fn map_that_refuses_the_alias_gets_the_schemas_name() {
+    #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Column {
+        Kind,
+        Voucher,
+    }
+    let received = send(json!({"kind": "Sale", "voucher": "MAY"}), &new(), &new()).await;
+    let row = [(Column::Kind, json!("Sale")), (Column::Voucher, json!("MAY"))];
+    received.is(Flat { inner: BTreeMap::from(row) }).await;
+}
+
+#[tokio::test]
 async fn renamed_field_of_recursive_record_is_read_at_each_level() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Order {
