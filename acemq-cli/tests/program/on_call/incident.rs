@@ -21,12 +21,16 @@ use crate::database::Database;
 const DOCUMENTS: [&str; 2] =
     [include_str!("../../../../README.md"), include_str!("../../../../docs/operations/on-call.md")];
 
-/// Orders of a Python service, an hour apart from `FIRST` on. The last is not JSON.
-const ORDERS: &str = r#"
-for hour, body in enumerate(['{"total": 42.50}', '{"total": 7}', '{"total": -1}', '{"total": 19}', '{"tot']):
-    send(queue, body, content_type='application/json', headers={
-        'x-acemq-id': f'o-{hour + 1}', 'x-acemq-type': 'order.placed', 'x-acemq-origin': 'shop@web-1',
-        'x-acemq-first-seen': (FIRST + hour * 3600) * 1000, 'tenant': 'acme'})"#;
+/// Publishes an order of a Python service. Orders are an hour apart, from the Unix time `first` on.
+fn send_order(site: &Site, python: &str, first: u64, number: u64, body: &str) {
+    let first_seen = (first + (number - 1) * 3600) * 1000;
+    let script = format!(
+        "send(queue, '{body}', content_type='application/json', headers={{
+    'x-acemq-id': 'o-{number}', 'x-acemq-type': 'order.placed', 'x-acemq-origin': 'shop@web-1',
+    'x-acemq-first-seen': {first_seen}, 'tenant': 'acme'}})"
+    );
+    site.pika(python, &script);
+}
 
 /// Commands and their output.
 struct Transcript<'a> {
@@ -121,8 +125,12 @@ pub(super) async fn assert_documented_resolution(site: &mut Site, python: &str) 
     };
     let consumer = site.mq.consumer::<Value>("orders").start(handler).await.expect("a consumer");
     let first = UNIX_EPOCH.elapsed().expect("the time").as_secs() - 7 * 3600 - 1800;
-    site.pika(python, &ORDERS.replace("FIRST", &first.to_string()));
-    site.holds(&site.dlq, 4).await;
+    // One at a time, because messages that fail together are dead-lettered concurrently.
+    for (number, total) in (1..).zip(["42.50", "7", "-1", "19"]) {
+        send_order(site, python, first, number, &format!(r#"{{"total": {total}}}"#));
+        site.holds(&site.dlq, number).await;
+    }
+    send_order(site, python, first, 5, r#"{"tot"#);
     site.holds(&site.parked, 1).await;
 
     testkit::eventually("the broker reports the policies", PATIENCE, async || {
