@@ -147,7 +147,7 @@ async fn map_that_refuses_the_alias_gets_the_schemas_name() {
 async fn renamed_field_of_recursive_record_is_read_at_each_level() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Order {
-        previous: Option<Box<Order>>,
+        previous: Option<Box<Self>>,
     }
     let previous = |name| field(name, ["null", "Order"]);
     let writer = order(&[previous("previous")]);
