@@ -35,7 +35,7 @@ spec:
               app.kubernetes.io/name: acemq-relay
       containers:
         - name: relay
-          image: registry.example/acemq:0.1.9
+          image: registry.example/acemq:0.1.10
           args:
             - relay
             - --url-file=/etc/acemq/broker-url
