@@ -20,24 +20,23 @@ pub trait TransactionLimits<DB: sqlx::Database> {
     /// Whether statements such as `TRUNCATE` commit the transaction.
     const COMMITS_IMPLICITLY: bool = false;
 
+    /// Follows the `BEGIN` of a transaction for [`commit_if_marked`](Self::commit_if_marked).
+    const MARK: &'static str = "; SAVEPOINT acemq_mark";
+
+    /// Follows the `BEGIN` of a saga step, and makes `SagaSyntax::IN_STEP` hold in the transaction.
+    const MARK_STEP: &'static str = "";
+
     /// The session changes made by [`begin`](Self::begin).
     type Scope: Send + Sync + 'static;
 
-    /// Begins a transaction whose work is cancelled after `timeout`.
+    /// Begins a transaction whose work is cancelled after `timeout`, and runs the statements in
+    /// `more`, each of which follows a semicolon.
     fn begin(
         connection: &mut DB::Connection,
         pool: &Pool<DB>,
         timeout: Option<Duration>,
+        more: &str,
     ) -> impl Future<Output = sqlx::Result<Self::Scope>> + Send;
-
-    /// Like [`begin`](Self::begin), and makes `SagaSyntax::IN_STEP` hold in the transaction.
-    fn begin_step(
-        connection: &mut DB::Connection,
-        pool: &Pool<DB>,
-        timeout: Option<Duration>,
-    ) -> impl Future<Output = sqlx::Result<Self::Scope>> + Send {
-        Self::begin(connection, pool, timeout)
-    }
 
     /// Checks that the transaction is still open.
     fn before_commit(
@@ -51,6 +50,13 @@ pub trait TransactionLimits<DB: sqlx::Database> {
     /// Checks that the transaction is still open and commits it, in one round trip. sqlx may still
     /// count it as open, and its own commit must then be harmless.
     fn commit_if_open(
+        connection: &mut DB::Connection,
+        scope: &mut Self::Scope,
+    ) -> impl Future<Output = sqlx::Result<bool>> + Send;
+
+    /// Like [`commit_if_open`](Self::commit_if_open), but a transaction without its
+    /// [`MARK`](Self::MARK) stays open, and the result is `false`.
+    fn commit_if_marked(
         connection: &mut DB::Connection,
         scope: &mut Self::Scope,
     ) -> impl Future<Output = sqlx::Result<bool>> + Send;

@@ -76,16 +76,6 @@ impl<D: Driver> Owned<D> {
         self.transaction.as_mut().unwrap_or_else(|| unreachable!("{BEGUN}"))
     }
 
-    /// Begins, and runs the statements in `more`, each of which follows a semicolon.
-    async fn begin_with(&mut self, more: &str) -> sqlx::Result<()> {
-        // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
-        let begun = timeout(MAX_PERMIT_WAIT, Box::pin(self.pool.driver.begin_transaction())).await;
-        let begun = begun.map_err(|_| sqlx::Error::PoolTimedOut)?;
-        self.transaction = Some(begun.map_err(to_sqlx::<D::Transaction>)?);
-        let timeout = self.timeout;
-        self.set_local(|settings| limits::local_settings(settings, timeout) + more).await
-    }
-
     /// Runs the statements that `sql` returns for the pool's settings, if there are any.
     async fn set_local(
         &mut self,
@@ -131,12 +121,13 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
         }
     }
 
-    async fn begin(&mut self) -> sqlx::Result<()> {
-        self.begin_with("").await
-    }
-
-    async fn begin_step(&mut self) -> sqlx::Result<()> {
-        self.begin_with(limits::MARK_STEP).await
+    async fn begin_with(&mut self, more: &str) -> sqlx::Result<()> {
+        // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
+        let begun = timeout(MAX_PERMIT_WAIT, Box::pin(self.pool.driver.begin_transaction())).await;
+        let begun = begun.map_err(|_| sqlx::Error::PoolTimedOut)?;
+        self.transaction = Some(begun.map_err(to_sqlx::<D::Transaction>)?);
+        let timeout = self.timeout;
+        self.set_local(|settings| limits::local_settings(settings, timeout) + more).await
     }
 
     async fn begin_shared(&mut self) -> sqlx::Result<()> {
@@ -171,6 +162,14 @@ impl<D: Driver> OwnedTransaction<Postgres> for Owned<D> {
             self.release();
         }
         Ok(is_committed)
+    }
+
+    async fn commit_if_marked(mut self) -> sqlx::Result<Option<Self>> {
+        if self.depth() == 0 || !limits::commit_if_marked(&mut self.link()).await? {
+            return Ok(Some(self));
+        }
+        self.release();
+        Ok(None)
     }
 
     async fn commit(mut self) -> sqlx::Result<()> {

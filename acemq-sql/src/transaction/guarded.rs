@@ -97,17 +97,10 @@ impl<DB: SqlDatabase> OwnedTransaction<DB> for Guarded<DB> {
         Link::Sqlx(&mut **self)
     }
 
-    async fn begin(&mut self) -> sqlx::Result<()> {
+    async fn begin_with(&mut self, more: &str) -> sqlx::Result<()> {
         let pool = self.pooled().pool().clone();
         let timeout = self.timeout;
-        self.scope = Some(DialectOf::<DB>::begin(self, &pool, timeout).await?);
-        Ok(())
-    }
-
-    async fn begin_step(&mut self) -> sqlx::Result<()> {
-        let pool = self.pooled().pool().clone();
-        let timeout = self.timeout;
-        self.scope = Some(DialectOf::<DB>::begin_step(self, &pool, timeout).await?);
+        self.scope = Some(DialectOf::<DB>::begin(self, &pool, timeout, more).await?);
         Ok(())
     }
 
@@ -142,6 +135,13 @@ impl<DB: SqlDatabase> OwnedTransaction<DB> for Guarded<DB> {
             self.ended = DialectOf::<DB>::commit_if_open(connection, scope).await?;
         }
         Ok(self.ended)
+    }
+
+    async fn commit_if_marked(mut self) -> sqlx::Result<Option<Self>> {
+        if let (Some(connection), Some(scope)) = (&mut self.connection, &mut self.scope) {
+            self.ended = DialectOf::<DB>::commit_if_marked(connection, scope).await?;
+        }
+        Ok((!self.ended).then_some(self))
     }
 
     async fn commit(mut self) -> sqlx::Result<()> {

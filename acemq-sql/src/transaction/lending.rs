@@ -5,6 +5,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::sql::statement::Statement;
+
 const TAKEN: &str = "a transaction is not used once it was given back or dropped";
 
 /// The handler's part.
@@ -21,6 +23,8 @@ pub struct Lender<T> {
     slot: Arc<Mutex<Slot<T>>>,
     /// The inbox keys to mark if the handler ends the transaction itself.
     pub(crate) keys: Vec<String>,
+    /// The statements that move a stream's checkpoint again if the handler rolls it back.
+    pub(crate) claim: Vec<Statement>,
     /// Only on a single-writer database.
     _write_permit: Option<OwnedSemaphorePermit>,
 }
@@ -39,7 +43,7 @@ pub(crate) fn lend<T>(
 ) -> (Loan<T>, Lender<T>) {
     let slot = Arc::new(Mutex::new(Slot::Lent));
     let loan = Loan { transaction: Some(transaction), slot: Arc::clone(&slot) };
-    (loan, Lender { slot, keys: Vec::new(), _write_permit: write_permit })
+    (loan, Lender { slot, keys: Vec::new(), claim: Vec::new(), _write_permit: write_permit })
 }
 
 impl<T> Loan<T> {

@@ -15,7 +15,11 @@ use acemq::{Error, ErrorKind, Result, consume::CommitError};
 use sqlx::Pool;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::{lending::lend, owned::OwnedTransaction as _, source::TransactionSource};
+use super::{
+    lending::{Lender, lend},
+    owned::OwnedTransaction as _,
+    source::TransactionSource,
+};
 #[cfg(feature = "_postgres")]
 use crate::connection::location::Location;
 use crate::{
@@ -142,18 +146,18 @@ impl<DB: SqlDatabase, S: StoreSql<DB>, D: TransactionSource<DB>> Opening<'_, DB,
 
     /// Splits the open transaction into the handler's part and the consumer's.
     pub(crate) async fn lend(self, connection: D::Owned) -> Result<(D::Transaction, D::Hold)> {
-        self.lend_with(connection, Vec::new()).await
+        self.lend_with(connection, |_| {}).await
     }
 
-    /// Like [`lend`](Self::lend), and keeps `keys` in the consumer's part.
+    /// Like [`lend`](Self::lend), and lets `keep` fill in the consumer's part.
     pub(crate) async fn lend_with(
         self,
         mut connection: D::Owned,
-        keys: Vec<String>,
+        keep: impl FnOnce(&mut Lender<D::Owned>),
     ) -> Result<(D::Transaction, D::Hold)> {
         connection.before_handler().await.map_err(failed(self.context))?;
         let (loan, mut lender) = lend(connection, self.write_permit);
-        lender.keys = keys;
+        keep(&mut lender);
         Ok(D::wrap(loan, lender))
     }
 }

@@ -19,10 +19,12 @@ use crate::{
 pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
     fn link(&mut self) -> Link<'_, DB>;
 
-    fn begin(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
+    fn begin(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send {
+        self.begin_with("")
+    }
 
-    /// See `TransactionLimits::begin_step`.
-    fn begin_step(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
+    /// Begins, and runs the statements in `more`, each of which follows a semicolon.
+    fn begin_with(&mut self, more: &str) -> impl Future<Output = sqlx::Result<()>> + Send;
 
     /// Begins a transaction that several handlers use in turn.
     fn begin_shared(&mut self) -> impl Future<Output = sqlx::Result<()>> + Send;
@@ -44,6 +46,10 @@ pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
     /// Commits, or returns `false` if the transaction has already ended. Closes the connection
     /// unless it commits.
     fn commit_if_open(self) -> impl Future<Output = sqlx::Result<bool>> + Send;
+
+    /// Commits, or returns the connection if its transaction has ended or lacks
+    /// `TransactionLimits::MARK`. Closes the connection on failure.
+    fn commit_if_marked(self) -> impl Future<Output = sqlx::Result<Option<Self>>> + Send;
 
     /// Closes the connection on failure.
     fn commit(self) -> impl Future<Output = sqlx::Result<()>> + Send;

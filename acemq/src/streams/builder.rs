@@ -289,9 +289,6 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     /// goes back with it at its next message. If the checkpoint is gone, the reader halts with
     /// [`StreamStop::CheckpointMissing`]. With a custom store, restart the reader instead.
     ///
-    /// **To undo a handler's writes, use a savepoint.** A `ROLLBACK` followed by `BEGIN` undoes the
-    /// checkpoint too. That looks like a lost commit, so the message is handled again without end.
-    ///
     /// # Errors
     /// The errors of [`start`](Self::start). [`ErrorKind::Config`] if [`reader`](Self::reader) is
     /// missing, [`concurrency`](Self::concurrency) exceeds 1 or [`checkpoint`](Self::checkpoint) is

@@ -75,6 +75,11 @@ pub(super) async fn claims<D: Driver>(fixture: &Fixture<D>) -> Checked {
     let floor = NonZeroU64::MIN.saturating_add(9);
     let ahead = checkpoints.begin_fenced("log", ODD_KEY, floor, floor.get(), HOUR).await?;
     expect("the claim after lost commits", ahead.err(), Some(CheckpointLoss::WentBack(8)))?;
+    let (mut tx, hold) = owned(checkpoints.begin("log", ODD_KEY, 8, HOUR).await?)?;
+    tx.run_script("ROLLBACK; BEGIN").await?;
+    committed(checkpoints.commit(hold, tx).await)?;
+    let again = checkpoints.begin("log", ODD_KEY, 8, HOUR).await?;
+    expect("the claim after a restarted transaction", name(&again), "confirmed")?;
     expect("effects", fixture.rows("effects").await?, 3)
 }
 

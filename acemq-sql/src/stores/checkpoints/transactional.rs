@@ -11,14 +11,16 @@ use acemq::{
 use super::{SqlStreamCheckpoints, after, before, check_names, signed_offset};
 use crate::{
     connection::{failure::failed, link::Link},
-    database::{DialectOf, SqlDatabase, transaction::TransactionDialect},
+    database::{
+        DialectOf, SqlDatabase, limits::TransactionLimits as _, transaction::TransactionDialect,
+    },
     sql::{
         checkpoints::CheckpointsSql,
         statement::{Planned, Statement},
     },
     transaction::{
         life_cycle::{self, Recovery},
-        owned::OwnedTransaction as _,
+        owned::OwnedTransaction,
         source::TransactionSource,
     },
 };
@@ -28,7 +30,8 @@ type Claim<DB, D> =
 
 /// The outcome of advancing a checkpoint in a transaction.
 enum Advance {
-    Done,
+    /// Has the statements that would do it again after a rollback.
+    Done(Vec<Statement>),
     AlreadyPast,
     Refused(CheckpointLoss),
 }
@@ -86,7 +89,14 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalCheckpointStore
 
     async fn commit(&self, hold: D::Hold, transaction: D::Transaction) -> Result<(), CommitError> {
         let context = || self.table.context("commit the handler's writes and the checkpoint");
-        life_cycle::commit::<DB, D>(&hold, transaction, context, async {}).await
+        let connection = life_cycle::take_back::<DB, D>(&hold, transaction, "handler", context)?;
+        match commit_with_claim(connection, &D::lender(&hold).claim).await {
+            Ok(true) => Ok(()),
+            Ok(false) => {
+                Err(CommitError::RolledBack(life_cycle::already_ended(context(), "handler")))
+            }
+            Err(cause) => Err(life_cycle::commit_error::<DB>(cause, context)),
+        }
     }
 
     async fn roll_back(&self, hold: D::Hold) {
@@ -131,8 +141,9 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlStreamCheckpoints<DB, D> {
         loop {
             let (mut connection, sql) = opening.connect().await?;
             match self.advance(&mut connection, &sql, (stream, reader), floor, offset, wait).await {
-                Ok(Advance::Done) => {
-                    let (transaction, hold) = opening.lend(connection).await?;
+                Ok(Advance::Done(claim)) => {
+                    let (transaction, hold) =
+                        opening.lend_with(connection, |lender| lender.claim = claim).await?;
                     return Ok(Ok(TransactionClaim::Owned { transaction, hold }));
                 }
                 Ok(Advance::AlreadyPast) => {
@@ -163,12 +174,12 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlStreamCheckpoints<DB, D> {
     ) -> sqlx::Result<Advance> {
         let planned = |statement: Statement| self.table.plan(statement, Planned::Inlined);
         let advance = |sql| DialectOf::<DB>::advance_row(sql, reader, offset, wait);
-        connection.begin().await?;
+        connection.begin_with(DialectOf::<DB>::MARK).await?;
         let connection = &mut connection.link();
         if let Some(floor) = floor {
-            let fenced = advance(&sql.advance_fenced).integer(floor);
-            if changes_one(connection, planned(fenced)).await? {
-                return Ok(Advance::Done);
+            let fenced = planned(advance(&sql.advance_fenced).integer(floor));
+            if changes_one(connection, fenced.clone()).await? {
+                return Ok(Advance::Done(vec![fenced]));
             }
             let load = Statement::new(&sql.load).text(reader.0).text(reader.1);
             return Ok(match connection.fetch(planned(load)).await?.integer() {
@@ -176,15 +187,34 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlStreamCheckpoints<DB, D> {
                 last => Advance::Refused(loss(last.map(after))),
             });
         }
-        if changes_one(connection, planned(advance(&sql.advance))).await? {
-            return Ok(Advance::Done);
+        let advance = planned(advance(&sql.advance));
+        if changes_one(connection, advance.clone()).await? {
+            return Ok(Advance::Done(vec![advance]));
         }
         // Either the checkpoint has reached the offset, or its row is missing.
         let create = planned(DialectOf::<DB>::create_row(sql, reader, wait));
-        changes_one(connection, create).await?;
-        let has_moved = changes_one(connection, planned(advance(&sql.advance))).await?;
-        Ok(if has_moved { Advance::Done } else { Advance::AlreadyPast })
+        changes_one(connection, create.clone()).await?;
+        let has_moved = changes_one(connection, advance.clone()).await?;
+        Ok(if has_moved { Advance::Done(vec![create, advance]) } else { Advance::AlreadyPast })
     }
+}
+
+/// Commits, or returns `false` if the transaction has already ended.
+///
+/// A handler's own `ROLLBACK` and `BEGIN` undo the `claim`. Without it, the reader would take this
+/// commit for a lost one, and repeat the message. Running the claim twice changes nothing.
+async fn commit_with_claim<DB: SqlDatabase>(
+    connection: impl OwnedTransaction<DB>,
+    claim: &[Statement],
+) -> sqlx::Result<bool> {
+    let Some(mut connection) = connection.commit_if_marked().await? else { return Ok(true) };
+    if !connection.before_commit().await? {
+        return Ok(false);
+    }
+    for statement in claim {
+        changes_one(&mut connection.link(), statement.clone()).await?;
+    }
+    connection.commit_if_open().await
 }
 
 /// The loss that a refused write has met, given the checkpoint that the table has.

@@ -89,7 +89,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
                     // A shared transaction refuses a handler's commit.
                     watched.clear();
                 }
-                let (transaction, hold) = opening.lend_with(connection, watched).await?;
+                let (transaction, hold) =
+                    opening.lend_with(connection, |lender| lender.keys = watched).await?;
                 Ok(BatchClaim { transaction, hold, keys: found })
             }
             Err(error) => {

@@ -68,7 +68,8 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> TransactionalStore for SqlIdempo
             return Ok(match found {
                 Found::Nothing(database) => {
                     let watched = Self::watch(&mut connection, &sql, &[typed], database);
-                    let (transaction, hold) = opening.lend_with(connection, watched).await?;
+                    let (transaction, hold) =
+                        opening.lend_with(connection, |lender| lender.keys = watched).await?;
                     Ok(TransactionClaim::Owned { transaction, hold })
                 }
                 Found::Confirmed(tag) => {

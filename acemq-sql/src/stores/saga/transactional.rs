@@ -11,7 +11,7 @@ use acemq::{
 use super::{SqlSagaStore, store::write_statement};
 use crate::{
     connection::failure::{failed, failed_in_transaction},
-    database::SqlDatabase,
+    database::{DialectOf, SqlDatabase, limits::TransactionLimits as _},
     sql::statement::{Planned, Statement},
     transaction::{life_cycle, owned::OwnedTransaction as _, source::TransactionSource},
 };
@@ -72,7 +72,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlSagaStore<DB, D> {
         let context = || self.table.context("begin a step's transaction");
         let opening = self.transactions.open(&self.table, timeout, &context).await?;
         let (mut connection, _) = opening.connect().await?;
-        connection.begin_step().await.map_err(failed(context))?;
+        connection.begin_with(DialectOf::<DB>::MARK_STEP).await.map_err(failed(context))?;
         opening.lend(connection).await
     }
 

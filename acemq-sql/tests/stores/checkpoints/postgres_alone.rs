@@ -1,6 +1,12 @@
 //! Behaviour specific to PostgreSQL.
 
-use acemq::{ErrorKind, streams::StreamCheckpointStore};
+use std::time::Duration;
+
+use acemq::{
+    ErrorKind,
+    consume::{CommitError, TransactionClaim},
+    streams::{StreamCheckpointStore, TransactionalCheckpointStore as _},
+};
 
 use super::database::{Checkpoints, Database};
 use crate::support::changed;
@@ -16,4 +22,25 @@ async fn included_column_is_not_part_of_primary_key() {
     let error = store.load("log", "reader").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config, "{error}");
     assert!(error.to_string().contains("reader_name is not part of"), "{error}");
+}
+
+/// The check for a restarted transaction fails with the same error.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn deferred_trigger_with_missing_cursor_fails_commit() {
+    let database = Database::create().await;
+    let store = database.checkpoints().await;
+    let claim = store.begin("log", "reader", 0, Duration::from_secs(1)).await.unwrap();
+    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("not claimed") };
+    let write = "CREATE TABLE orders (id INT); \
+        CREATE FUNCTION misread() RETURNS trigger LANGUAGE plpgsql \
+        AS 'BEGIN EXECUTE ''CLOSE lost''; RETURN NULL; END'; \
+        CREATE CONSTRAINT TRIGGER misread AFTER INSERT ON orders INITIALLY DEFERRED \
+        FOR EACH ROW EXECUTE FUNCTION misread(); \
+        INSERT INTO orders VALUES (0)";
+    sqlx::raw_sql(write).execute(&mut *transaction).await.unwrap();
+    let outcome = store.commit(hold, transaction).await;
+    let Err(CommitError::RolledBack(error)) = outcome else { panic!("{outcome:?}") };
+    assert!(format!("{error:?}").contains("34000"), "{error:?}");
+    assert_eq!(store.load("log", "reader").await.unwrap(), None);
 }

@@ -19,7 +19,7 @@ use crate::{
         limits::{TransactionLimits, idle_limit},
         sharing::SharedTransactions,
     },
-    dialects::mysql::{MySqlDialect, number, run_all, run_if_in_transaction},
+    dialects::mysql::{MySqlDialect, lacks_savepoint, number, run_all, run_if_in_transaction},
     sql::statement::Statement,
 };
 
@@ -41,6 +41,7 @@ impl TransactionLimits<MySql> for MySqlDialect {
         connection: &mut MySqlConnection,
         _: &MySqlPool,
         timeout: Option<Duration>,
+        more: &str,
     ) -> sqlx::Result<Scope> {
         let lock = format!("'acemq-{}'", Uuid::new_v4());
         let idle = timeout.map(|timeout| {
@@ -50,7 +51,7 @@ impl TransactionLimits<MySql> for MySqlDialect {
                 idle_limit(timeout).as_secs()
             )
         });
-        let begin = format!("{}BEGIN", idle.unwrap_or_default());
+        let begin = format!("{}BEGIN{more}", idle.unwrap_or_default());
         let mut run = async |sql: String| {
             MySqlTransactionManager::begin(connection, Some(AssertSqlSafe(sql).into_sql_str()))
                 .await
@@ -95,6 +96,19 @@ impl TransactionLimits<MySql> for MySqlDialect {
             *scope = Scope { lock: None, sets_wait_timeout: false, last: None };
         }
         Ok(is_open)
+    }
+
+    async fn commit_if_marked(
+        connection: &mut MySqlConnection,
+        scope: &mut Scope,
+    ) -> sqlx::Result<bool> {
+        Self::send_with_commit(scope, Statement::new(&"RELEASE SAVEPOINT acemq_mark".into()));
+        match Self::commit_if_open(connection, scope).await {
+            Err(sqlx::Error::Database(error)) if lacks_savepoint(&*error, "acemq_mark") => {
+                Ok(false)
+            }
+            result => result,
+        }
     }
 
     fn needs_restore(scope: &Scope) -> bool {

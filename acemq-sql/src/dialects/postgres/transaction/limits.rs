@@ -18,7 +18,7 @@ use crate::{
         Dialect as _,
         limits::{TransactionLimits, idle_limit},
     },
-    dialects::postgres::{PostgresDialect, run_if_in_transaction},
+    dialects::postgres::{PostgresDialect, is_outside_transaction, run_if_in_transaction},
     sql::{columns::columns, statement::Statement, time::micros},
 };
 
@@ -36,7 +36,7 @@ const KEEPALIVE: [(&str, u64); 3] =
 pub(crate) const COMMIT: &str = "COMMIT AND CHAIN";
 
 /// Follows the `BEGIN` of a saga step. The setting ends with the transaction, however that ends.
-pub(crate) const MARK_STEP: &str = "; SET LOCAL acemq.in_step = 'on'";
+const MARK_STEP: &str = "; SET LOCAL acemq.in_step = 'on'";
 pub(crate) const IN_STEP: &str = "current_setting('acemq.in_step', true) = 'on'";
 
 /// Whether a statement of this user is running that began between `$1` and `$2` microseconds ago,
@@ -59,22 +59,23 @@ pub struct Scope {
 }
 
 impl TransactionLimits<Postgres> for PostgresDialect {
+    // A savepoint would put the handler into a subtransaction.
+    const MARK: &'static str = "; DECLARE acemq_mark NO SCROLL CURSOR FOR SELECT";
+    const MARK_STEP: &'static str = MARK_STEP;
+
     type Scope = Scope;
 
     async fn begin(
         connection: &mut PgConnection,
         pool: &PgPool,
         timeout: Option<Duration>,
+        more: &str,
     ) -> sqlx::Result<Scope> {
-        begin_with(connection, pool, timeout, "").await
-    }
-
-    async fn begin_step(
-        connection: &mut PgConnection,
-        pool: &PgPool,
-        timeout: Option<Duration>,
-    ) -> sqlx::Result<Scope> {
-        begin_with(connection, pool, timeout, MARK_STEP).await
+        let state = PoolState::of(pool);
+        let settings = settings(&state, &mut Link::Sqlx(&mut *connection), None).await?;
+        let sql = format!("BEGIN{}{more}", local_settings(settings, timeout));
+        PgTransactionManager::begin(connection, Some(AssertSqlSafe(sql).into_sql_str())).await?;
+        Ok(Scope { checks_connection: checks_connection(settings), commit: COMMIT })
     }
 
     async fn before_commit(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
@@ -86,6 +87,10 @@ impl TransactionLimits<Postgres> for PostgresDialect {
         scope: &mut Scope,
     ) -> sqlx::Result<bool> {
         run_if_in_transaction(&mut Link::Sqlx(connection), scope.commit).await
+    }
+
+    async fn commit_if_marked(connection: &mut PgConnection, _: &mut Scope) -> sqlx::Result<bool> {
+        commit_if_marked(&mut Link::Sqlx(connection)).await
     }
 
     async fn cancel(_: &PgPool, scope: &Scope) -> bool {
@@ -104,19 +109,19 @@ impl TransactionLimits<Postgres> for PostgresDialect {
     }
 }
 
-/// Begins, and runs the statements in `more`, each of which follows a semicolon.
-pub(super) async fn begin_with(
-    connection: &mut PgConnection,
-    pool: &PgPool,
-    timeout: Option<Duration>,
-    more: &str,
-) -> sqlx::Result<Scope> {
-    let state = PoolState::of(pool);
-    let settings = settings(&state, &mut Link::Sqlx(&mut *connection), None).await?;
-    let sql =
-        AssertSqlSafe(format!("BEGIN{}{more}", local_settings(settings, timeout))).into_sql_str();
-    PgTransactionManager::begin(connection, Some(sql)).await?;
-    Ok(Scope { checks_connection: checks_connection(settings), commit: COMMIT })
+/// See [`TransactionLimits::commit_if_marked`].
+pub(crate) async fn commit_if_marked(link: &mut Link<'_, Postgres>) -> sqlx::Result<bool> {
+    let sql = format!("SAVEPOINT acemq_mark; CLOSE acemq_mark; RELEASE acemq_mark; {COMMIT}");
+    match link.script(&sql).await {
+        Ok(()) => Ok(true),
+        Err(error) if is_outside_transaction(&error) => Ok(false),
+        // invalid_cursor_name. If a deferred trigger raised it in the commit, the savepoint is gone.
+        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("34000") => {
+            let recovered = link.script("ROLLBACK TO acemq_mark").await;
+            recovered.map(|()| false).map_err(|_| sqlx::Error::Database(error))
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// The pool's settings, read on first use. In a transaction, `reset` has to follow each query.

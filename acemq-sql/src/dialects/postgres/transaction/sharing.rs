@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use sqlx::{PgConnection, PgPool, Postgres};
 
-use super::limits::{Scope, begin_with};
+use super::limits::Scope;
 use crate::{
-    database::sharing::{NEXT_HANDLER, SharedTransactions},
+    database::{
+        limits::TransactionLimits as _,
+        sharing::{NEXT_HANDLER, SharedTransactions},
+    },
     dialects::postgres::{PostgresDialect, is_outside_transaction, only_in_transaction},
 };
 
@@ -42,7 +45,7 @@ impl SharedTransactions<Postgres> for PostgresDialect {
         pool: &PgPool,
         timeout: Option<Duration>,
     ) -> sqlx::Result<Scope> {
-        let mut scope = begin_with(connection, pool, timeout, &after_begin()).await?;
+        let mut scope = Self::begin(connection, pool, timeout, &after_begin()).await?;
         scope.commit = COMMIT;
         Ok(scope)
     }

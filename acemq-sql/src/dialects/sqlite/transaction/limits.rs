@@ -9,12 +9,12 @@ use std::{
 };
 
 use sqlx::{
-    SqlSafeStr as _, Sqlite, SqliteConnection, SqlitePool, sqlite::SqliteTransactionManager,
+    AssertSqlSafe, SqlSafeStr as _, Sqlite, SqliteConnection, SqlitePool,
+    sqlite::SqliteTransactionManager,
 };
 use sqlx_core::transaction::TransactionManager as _;
 
 use crate::{
-    connection::link::Link,
     database::{Dialect as _, limits::TransactionLimits, sharing::SharedTransactions},
     dialects::sqlite::SqliteDialect,
 };
@@ -39,9 +39,11 @@ impl TransactionLimits<Sqlite> for SqliteDialect {
         connection: &mut SqliteConnection,
         _: &SqlitePool,
         timeout: Option<Duration>,
+        more: &str,
     ) -> sqlx::Result<Self::Scope> {
         // Takes the write lock at once: a transaction that reads first cannot always write.
-        SqliteTransactionManager::begin(connection, Some("BEGIN IMMEDIATE".into_sql_str())).await?;
+        let sql = AssertSqlSafe(format!("BEGIN IMMEDIATE{more}")).into_sql_str();
+        SqliteTransactionManager::begin(connection, Some(sql)).await?;
         let scope = Scope { cancelled: timeout.map(|_| Arc::default()), has_commit_hook: false };
         if let Some(cancelled) = scope.cancelled.clone() {
             let proceed = move || !cancelled.load(Ordering::Relaxed);
@@ -69,6 +71,17 @@ impl TransactionLimits<Sqlite> for SqliteDialect {
             SqliteTransactionManager::commit(connection).await?;
         }
         Ok(is_open)
+    }
+
+    async fn commit_if_marked(
+        connection: &mut SqliteConnection,
+        _: &mut Self::Scope,
+    ) -> sqlx::Result<bool> {
+        match sqlx::raw_sql("RELEASE acemq_mark").execute(&mut *connection).await {
+            Ok(_) => SqliteTransactionManager::commit(connection).await.map(|()| true),
+            Err(sqlx::Error::Database(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     fn needs_restore(scope: &Self::Scope) -> bool {
@@ -103,8 +116,7 @@ impl SharedTransactions<Sqlite> for SqliteDialect {
         pool: &SqlitePool,
         timeout: Option<Duration>,
     ) -> sqlx::Result<Scope> {
-        let scope = Self::begin(connection, pool, timeout).await?;
-        Link::<Sqlite>::Sqlx(&mut *connection).script("SAVEPOINT acemq_shared").await?;
+        let scope = Self::begin(connection, pool, timeout, "; SAVEPOINT acemq_shared").await?;
         connection.lock_handle().await?.set_commit_hook(|| false);
         Ok(Scope { has_commit_hook: true, ..scope })
     }

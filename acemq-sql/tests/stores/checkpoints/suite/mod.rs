@@ -5,6 +5,7 @@ mod ledger;
 mod lost_commits;
 mod places;
 mod projecting;
+mod restarted;
 mod tables;
 
 use super::database::{self, Checkpoints, Database, Db};
