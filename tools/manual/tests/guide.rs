@@ -26,9 +26,12 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// Defines a test with the items of one block in scope, and a client that has a queue `orders`.
 macro_rules! example {
     ($name:ident, $page:literal, $number:literal, |$mq:ident| $body:block) => {
+        example!($name, manual::block!($page, $number);, |$mq| $body);
+    };
+    ($name:ident, $program:item, |$mq:ident| $body:block) => {
         mod $name {
             use super::*;
-            manual::block!($page, $number);
+            $program
 
             #[tokio::test]
             async fn works() -> anyhow::Result<()> {
@@ -175,7 +178,7 @@ example!(pipeline_routes, "how_to_pipeline_routes", 1, |mq| {
     holds(&mq, "orders", 1).await;
 });
 
-example!(process_manager, "how_to_recipes", 1, |mq| {
+example!(process_manager, manual::recipe!("join");, |mq| {
     let (pool, outbox) = database().await?;
     let table = include_str!(concat!(env!("OUT_DIR"), "/how_to_recipes-1.sql"));
     sqlx::raw_sql(table).execute(&pool).await?;

@@ -9,7 +9,7 @@ use testkit::eventually;
 use super::{Service, with_service};
 use crate::DEADLINE;
 
-manual::block!("how_to_request_reply", 2);
+manual::recipe!("repeated_request");
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]

@@ -30,7 +30,7 @@ mod audit {
 
     use crate::acknowledges;
 
-    manual::block!("how_to_recipes", 2);
+    manual::recipe!("audit");
 
     pub(super) async fn check(url: &str) -> anyhow::Result<()> {
         let mq = acemq::connect(url).await?;

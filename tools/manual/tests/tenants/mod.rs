@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection, PgPool};
 use testkit::OwnPostgres;
 use tokio::sync::mpsc;
 
-manual::block!("how_to_tenants", 1);
+manual::recipe!("tenants");
 
 /// A tenant's database, with a role of the same name for the service.
 struct Database {
