@@ -60,7 +60,7 @@ fn summary(page: &mut Page, report: &Report) {
             false => format!("{count} ({})", rows.join(", ")),
         }
     });
-    let reasons = "See [how the limits are set](README.md#how-the-limits-are-set).";
+    let reasons = "See [how the limits are set](../../tools/bench/README.md#method).";
     page.block(&format!("Limits: {}. {reasons}", counts.join(", ")));
 }
 
