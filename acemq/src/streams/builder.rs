@@ -289,6 +289,9 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     /// goes back with it at its next message. If the checkpoint is gone, the reader halts with
     /// [`StreamStop::CheckpointMissing`]. With a custom store, restart the reader instead.
     ///
+    /// To undo a handler's writes, use a savepoint. `ROLLBACK` releases the checkpoint's lock, so
+    /// another process with the same reader name can handle the message too.
+    ///
     /// # Errors
     /// The errors of [`start`](Self::start). [`ErrorKind::Config`] if [`reader`](Self::reader) is
     /// missing, [`concurrency`](Self::concurrency) exceeds 1 or [`checkpoint`](Self::checkpoint) is
