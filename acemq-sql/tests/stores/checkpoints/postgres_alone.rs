@@ -27,20 +27,49 @@ async fn included_column_is_not_part_of_primary_key() {
 /// The check for a restarted transaction fails with the same error.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn deferred_trigger_with_missing_cursor_fails_commit() {
+async fn deferred_trigger_dividing_by_zero_fails_commit() {
     let database = Database::create().await;
     let store = database.checkpoints().await;
     let claim = store.begin("log", "reader", 0, Duration::from_secs(1)).await.unwrap();
     let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("not claimed") };
     let write = "CREATE TABLE orders (id INT); \
-        CREATE FUNCTION misread() RETURNS trigger LANGUAGE plpgsql \
-        AS 'BEGIN EXECUTE ''CLOSE lost''; RETURN NULL; END'; \
-        CREATE CONSTRAINT TRIGGER misread AFTER INSERT ON orders INITIALLY DEFERRED \
-        FOR EACH ROW EXECUTE FUNCTION misread(); \
+        CREATE FUNCTION divide() RETURNS trigger LANGUAGE plpgsql \
+        AS 'BEGIN PERFORM 1 / NEW.id; RETURN NULL; END'; \
+        CREATE CONSTRAINT TRIGGER divide AFTER INSERT ON orders INITIALLY DEFERRED \
+        FOR EACH ROW EXECUTE FUNCTION divide(); \
         INSERT INTO orders VALUES (0)";
     sqlx::raw_sql(write).execute(&mut *transaction).await.unwrap();
     let outcome = store.commit(hold, transaction).await;
     let Err(CommitError::RolledBack(error)) = outcome else { panic!("{outcome:?}") };
-    assert!(format!("{error:?}").contains("34000"), "{error:?}");
+    assert!(format!("{error:?}").contains("22012"), "{error:?}");
     assert_eq!(store.load("log", "reader").await.unwrap(), None);
+}
+
+/// The build waits for every older snapshot in the database, up to the pool's `lock_timeout`.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn running_handler_does_not_delay_concurrent_index_build() {
+    let database = Database::create().await;
+    let store = database.checkpoints().await;
+    database.execute("CREATE TABLE orders (id INT)").await;
+    let claim = store.begin("log", "reader", 0, Duration::from_secs(1)).await.unwrap();
+    let TransactionClaim::Owned { transaction, hold } = claim else { panic!("not claimed") };
+    database.execute("CREATE INDEX CONCURRENTLY ON orders (id)").await;
+    store.commit(hold, transaction).await.unwrap();
+    assert_eq!(store.load("log", "reader").await.unwrap(), Some(1));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn handler_that_resets_settings_commits_with_its_checkpoint() {
+    let database = Database::create().await;
+    let store = database.checkpoints().await;
+    let claim = store.begin("log", "reader", 0, Duration::from_secs(1)).await.unwrap();
+    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("not claimed") };
+    let write = "CREATE TABLE orders (id INT); INSERT INTO orders VALUES (7); RESET ALL";
+    sqlx::raw_sql(write).execute(&mut *transaction).await.unwrap();
+    store.commit(hold, transaction).await.unwrap();
+    assert_eq!(store.load("log", "reader").await.unwrap(), Some(1));
+    let orders = sqlx::query_scalar::<_, i32>("SELECT id FROM orders").fetch_all(&database.pool);
+    assert_eq!(orders.await.unwrap(), [7]);
 }

@@ -39,6 +39,10 @@ pub(crate) const COMMIT: &str = "COMMIT AND CHAIN";
 const MARK_STEP: &str = "; SET LOCAL acemq.in_step = 'on'";
 pub(crate) const IN_STEP: &str = "current_setting('acemq.in_step', true) = 'on'";
 
+/// Fails with `division_by_zero` unless the transaction has [`TransactionLimits::MARK`].
+const REQUIRE_MARK: &str =
+    "SELECT 1 / (current_setting('acemq.mark', true) IS NOT DISTINCT FROM 'on')::int";
+
 /// Whether a statement of this user is running that began between `$1` and `$2` microseconds ago,
 /// give or take a second of latency.
 const RUNNING: &str = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' \
@@ -59,8 +63,9 @@ pub struct Scope {
 }
 
 impl TransactionLimits<Postgres> for PostgresDialect {
-    // A savepoint would put the handler into a subtransaction.
-    const MARK: &'static str = "; DECLARE acemq_mark NO SCROLL CURSOR FOR SELECT";
+    // A savepoint would put the handler into a subtransaction. A cursor would hold a snapshot, for
+    // which `CREATE INDEX CONCURRENTLY` waits.
+    const MARK: &'static str = "; SET LOCAL acemq.mark = 'on'";
     const MARK_STEP: &'static str = MARK_STEP;
 
     type Scope = Scope;
@@ -111,12 +116,12 @@ impl TransactionLimits<Postgres> for PostgresDialect {
 
 /// See [`TransactionLimits::commit_if_marked`].
 pub(crate) async fn commit_if_marked(link: &mut Link<'_, Postgres>) -> sqlx::Result<bool> {
-    let sql = format!("SAVEPOINT acemq_mark; CLOSE acemq_mark; RELEASE acemq_mark; {COMMIT}");
+    let sql = format!("SAVEPOINT acemq_mark; {REQUIRE_MARK}; RELEASE acemq_mark; {COMMIT}");
     match link.script(&sql).await {
         Ok(()) => Ok(true),
         Err(error) if is_outside_transaction(&error) => Ok(false),
-        // invalid_cursor_name. If a deferred trigger raised it in the commit, the savepoint is gone.
-        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("34000") => {
+        // division_by_zero. If a deferred trigger raised it in the commit, the savepoint is gone.
+        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("22012") => {
             let recovered = link.script("ROLLBACK TO acemq_mark").await;
             recovered.map(|()| false).map_err(|_| sqlx::Error::Database(error))
         }
