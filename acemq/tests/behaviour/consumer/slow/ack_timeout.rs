@@ -1,12 +1,14 @@
 //! Handlers that exceed the broker's `consumer_timeout`.
 
 use std::{
+    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use acemq::{HandlerError, Message, RetryPolicy};
+use acemq::{Consumer, HandlerError, Message, RetryPolicy};
 use testkit::{BrokerOptions, BrokerVersion, Node};
+use tokio::time::timeout;
 
 use super::{
     fixture::{Fixture, next, recorder, settled},
@@ -31,6 +33,20 @@ pub(crate) fn mentions_consumer_timeout(text: &str) -> bool {
             .all(|part| text.contains(part))
 }
 
+/// Waits until the consumer has recovered from `losses` timeouts. Sends an order every few seconds
+/// meanwhile, and returns how many.
+///
+/// On RabbitMQ 4.3, a quorum queue can lose its timer, and only further traffic starts it again.
+async fn wait_for_timeouts(fixture: &Fixture, consumer: &Consumer, losses: u64) -> u64 {
+    let mut recovered = pin!(wait_for_resubscribe(consumer, losses));
+    let mut sent = 0;
+    while timeout(Duration::from_secs(7), &mut recovered).await.is_err() {
+        fixture.send("later").await;
+        sent += 1;
+    }
+    sent
+}
+
 /// Waits until the broker has timed out a delivery to an ordinary consumer, so that any earlier
 /// delivery has had the time for that too.
 pub(crate) async fn pass_consumer_timeout(broker: &Node) {
@@ -38,7 +54,7 @@ pub(crate) async fn pass_consumer_timeout(broker: &Node) {
     let hang = |_: Message<String>| std::future::pending::<Result<(), HandlerError>>();
     let consumer = fixture.mq.consumer(&*fixture.queue).start(hang).await.unwrap();
     fixture.send("slow").await;
-    wait_for_resubscribe(&consumer, 2).await;
+    wait_for_timeouts(&fixture, &consumer, 2).await;
 }
 
 async fn outlives_the_ack_timeout(version: BrokerVersion) {
@@ -81,10 +97,10 @@ async fn outlives_the_ack_timeout(version: BrokerVersion) {
     assert_eq!(next(&mut seen).await.payload(), "slow");
 
     // Each timeout cancels the handler and uses one attempt.
-    wait_for_resubscribe(&consumer, 1).await;
-    wait_for_resubscribe(&consumer, 2).await;
+    let mut later = wait_for_timeouts(&fixture, &consumer, 1).await;
+    later += wait_for_timeouts(&fixture, &consumer, 2).await;
     fixture.eventually_ready(&fixture.dead_letters(), 1).await;
-    settled(&consumer, 30).await;
+    settled(&consumer, 30 + later).await;
     let dead = fixture.take(&fixture.dead_letters()).await;
     assert_eq!(&dead.payload()[..], b"\"slow\"");
     assert_eq!(
