@@ -27,21 +27,21 @@ async fn included_column_is_not_part_of_primary_key() {
 /// The check for a restarted transaction fails with the same error.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn deferred_trigger_dividing_by_zero_fails_commit() {
+async fn deferred_trigger_with_invalid_cast_fails_commit() {
     let database = Database::create().await;
     let store = database.checkpoints().await;
     let claim = store.begin("log", "reader", 0, Duration::from_secs(1)).await.unwrap();
     let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("not claimed") };
     let write = "CREATE TABLE orders (id INT); \
-        CREATE FUNCTION divide() RETURNS trigger LANGUAGE plpgsql \
-        AS 'BEGIN PERFORM 1 / NEW.id; RETURN NULL; END'; \
-        CREATE CONSTRAINT TRIGGER divide AFTER INSERT ON orders INITIALLY DEFERRED \
-        FOR EACH ROW EXECUTE FUNCTION divide(); \
+        CREATE FUNCTION misread() RETURNS trigger LANGUAGE plpgsql \
+        AS 'BEGIN PERFORM ''maybe''::bool; RETURN NULL; END'; \
+        CREATE CONSTRAINT TRIGGER misread AFTER INSERT ON orders INITIALLY DEFERRED \
+        FOR EACH ROW EXECUTE FUNCTION misread(); \
         INSERT INTO orders VALUES (0)";
     sqlx::raw_sql(write).execute(&mut *transaction).await.unwrap();
     let outcome = store.commit(hold, transaction).await;
     let Err(CommitError::RolledBack(error)) = outcome else { panic!("{outcome:?}") };
-    assert!(format!("{error:?}").contains("22012"), "{error:?}");
+    assert!(format!("{error:?}").contains("22P02"), "{error:?}");
     assert_eq!(store.load("log", "reader").await.unwrap(), None);
 }
 

@@ -39,9 +39,11 @@ pub(crate) const COMMIT: &str = "COMMIT AND CHAIN";
 const MARK_STEP: &str = "; SET LOCAL acemq.in_step = 'on'";
 pub(crate) const IN_STEP: &str = "current_setting('acemq.in_step', true) = 'on'";
 
-/// Fails with `division_by_zero` unless the transaction has [`TransactionLimits::MARK`].
-const REQUIRE_MARK: &str =
-    "SELECT 1 / (current_setting('acemq.mark', true) IS NOT DISTINCT FROM 'on')::int";
+/// Fails with one of [`UNMARKED`] unless the transaction has [`TransactionLimits::MARK`].
+const REQUIRE_MARK: &str = "SELECT current_setting('acemq.mark')::bool";
+
+/// The setting is empty, or a pooler has switched to a session that never had it.
+const UNMARKED: [&str; 2] = ["22P02", "42704"];
 
 /// Whether a statement of this user is running that began between `$1` and `$2` microseconds ago,
 /// give or take a second of latency.
@@ -120,8 +122,10 @@ pub(crate) async fn commit_if_marked(link: &mut Link<'_, Postgres>) -> sqlx::Res
     match link.script(&sql).await {
         Ok(()) => Ok(true),
         Err(error) if is_outside_transaction(&error) => Ok(false),
-        // division_by_zero. If a deferred trigger raised it in the commit, the savepoint is gone.
-        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("22012") => {
+        // If a deferred trigger raised the error in the commit, the savepoint is gone.
+        Err(sqlx::Error::Database(error))
+            if error.code().is_some_and(|code| UNMARKED.contains(&&*code)) =>
+        {
             let recovered = link.script("ROLLBACK TO acemq_mark").await;
             recovered.map(|()| false).map_err(|_| sqlx::Error::Database(error))
         }
@@ -226,6 +230,8 @@ async fn read_settings(
 
 #[cfg(test)]
 mod tests {
+    use sqlx::Connection as _;
+
     use super::*;
 
     #[test]
@@ -234,5 +240,15 @@ mod tests {
         let sql = |seconds| local_settings(&settings, Some(Duration::from_secs(seconds)));
         assert_eq!(sql(10), format!("; SET LOCAL {IDLE_TIMEOUT} = 15000"));
         assert_eq!([sql(60), sql(u64::MAX), local_settings(&settings, None)], [""; 3]);
+    }
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
+    async fn session_that_never_had_the_mark_keeps_its_transaction_open() {
+        let database = testkit::PostgresDatabase::create().await;
+        let mut connection = PgConnection::connect(database.url()).await.unwrap();
+        Link::<Postgres>::Sqlx(&mut connection).script("BEGIN").await.unwrap();
+        assert!(!commit_if_marked(&mut Link::Sqlx(&mut connection)).await.unwrap());
+        assert!(PostgresDialect::in_transaction(&mut connection).await.unwrap());
     }
 }
