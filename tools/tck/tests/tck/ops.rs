@@ -192,17 +192,25 @@ async fn refused_park_is_requeued() {
         driver.ok("consume", consume(name));
         let parked = format!("{name}.parked");
         mq.delete_queue(&parked).await.unwrap();
-        mq.declare_queue(&full(&parked)).await.unwrap();
+        mq.declare_queue(&full(&parked).max_length(1)).await.unwrap();
+        mq.send_to_queue(&parked, "filler").await.unwrap();
         let publisher = mq.publisher::<&str>("", name).codec(acemq::codec::Text);
-        publisher.send(&"garbage").content_encoding("zstd").id("m-1").await.unwrap();
+        let send_garbage = |id| publisher.send(&"garbage").content_encoding("zstd").id(id);
+        send_garbage("m-1").await.unwrap();
         eventually("the park is refused", SOON, async || {
             driver.ok("metrics", json!({}))["names"].to_string().contains("set.aside.failed")
         })
         .await;
+        // Deleting the queue instead would race with the next copy: RabbitMQ confirms and discards
+        // a message that arrives during the deletion.
+        assert_eq!(mq.purge_queue(&parked).await.unwrap(), 1);
+        assert_eq!(first_of(mq, &parked).await.id(), "m-1");
+
         mq.delete_queue(&parked).await.unwrap();
+        send_garbage("m-2").await.unwrap();
         let is_declared = async || mq.inspect_queue(&parked).await.unwrap().is_some();
         eventually("the consumer declares the queue again", SOON, is_declared).await;
-        assert_eq!(first_of(mq, &parked).await.id(), "m-1");
+        assert_eq!(first_of(mq, &parked).await.id(), "m-2");
     })
     .await;
 }
