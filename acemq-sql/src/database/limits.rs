@@ -54,8 +54,9 @@ pub trait TransactionLimits<DB: sqlx::Database> {
         scope: &mut Self::Scope,
     ) -> impl Future<Output = sqlx::Result<bool>> + Send;
 
-    /// Like [`commit_if_open`](Self::commit_if_open), but a transaction without its
-    /// [`MARK`](Self::MARK) stays open, and the result is `false`.
+    /// Like [`commit_if_open`](Self::commit_if_open), but the result is `false` for a transaction
+    /// without its [`MARK`](Self::MARK). That transaction, or one that follows its commit, is then
+    /// open for the store's statements.
     fn commit_if_marked(
         connection: &mut DB::Connection,
         scope: &mut Self::Scope,

@@ -47,8 +47,8 @@ pub trait OwnedTransaction<DB: SqlDatabase>: Send + Sized + 'static {
     /// unless it commits.
     fn commit_if_open(self) -> impl Future<Output = sqlx::Result<bool>> + Send;
 
-    /// Commits, or returns the connection if its transaction has ended or lacks
-    /// `TransactionLimits::MARK`. Closes the connection on failure.
+    /// See `TransactionLimits::commit_if_marked`. Returns the connection if its transaction has
+    /// ended or lacks the mark. Closes the connection on failure.
     fn commit_if_marked(self) -> impl Future<Output = sqlx::Result<Option<Self>>> + Send;
 
     /// Closes the connection on failure.

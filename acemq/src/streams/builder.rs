@@ -290,7 +290,8 @@ impl<T, C> StreamConsumerBuilder<T, C> {
     /// [`StreamStop::CheckpointMissing`]. With a custom store, restart the reader instead.
     ///
     /// To undo a handler's writes, use a savepoint. `ROLLBACK` releases the checkpoint's lock, so
-    /// another process with the same reader name can handle the message too.
+    /// another process with the same reader name can handle the message too. On PostgreSQL, the
+    /// checkpoint then commits after the handler's writes, and a failure in between repeats them.
     ///
     /// # Errors
     /// The errors of [`start`](Self::start). [`ErrorKind::Config`] if [`reader`](Self::reader) is

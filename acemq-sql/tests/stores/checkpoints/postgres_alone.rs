@@ -7,6 +7,7 @@ use acemq::{
     consume::{CommitError, TransactionClaim},
     streams::{StreamCheckpointStore, TransactionalCheckpointStore as _},
 };
+use sqlx::AssertSqlSafe;
 
 use super::database::{Checkpoints, Database};
 use crate::support::changed;
@@ -59,17 +60,35 @@ async fn running_handler_does_not_delay_concurrent_index_build() {
     assert_eq!(store.load("log", "reader").await.unwrap(), Some(1));
 }
 
+/// Each script clears the transaction's mark. No setting but the first lets a checkpoint be written.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn handler_that_resets_settings_commits_with_its_checkpoint() {
+async fn handler_that_resets_or_restarts_commits_under_its_own_settings() {
     let database = Database::create().await;
     let store = database.checkpoints().await;
-    let claim = store.begin("log", "reader", 0, Duration::from_secs(1)).await.unwrap();
-    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("not claimed") };
-    let write = "CREATE TABLE orders (id INT); INSERT INTO orders VALUES (7); RESET ALL";
-    sqlx::raw_sql(write).execute(&mut *transaction).await.unwrap();
-    store.commit(hold, transaction).await.unwrap();
-    assert_eq!(store.load("log", "reader").await.unwrap(), Some(1));
-    let orders = sqlx::query_scalar::<_, i32>("SELECT id FROM orders").fetch_all(&database.pool);
-    assert_eq!(orders.await.unwrap(), [7]);
+    database.execute("CREATE TABLE orders (id INT)").await;
+    let mut offset = 0;
+    for setting in [
+        "",
+        "SET LOCAL ROLE pg_database_owner",
+        "SET LOCAL search_path = shop",
+        "SET TRANSACTION READ ONLY",
+    ] {
+        for script in [
+            format!("INSERT INTO orders VALUES (7); {setting}; RESET ALL"),
+            format!("ROLLBACK; BEGIN; INSERT INTO orders VALUES (7); {setting}"),
+            format!("ROLLBACK AND CHAIN; INSERT INTO orders VALUES (7); {setting}"),
+            format!("COMMIT; BEGIN; INSERT INTO orders VALUES (7); {setting}"),
+        ] {
+            let claim = store.begin("log", "reader", offset, Duration::from_secs(1)).await.unwrap();
+            let TransactionClaim::Owned { mut transaction, hold } = claim else {
+                panic!("not claimed")
+            };
+            sqlx::raw_sql(AssertSqlSafe(&*script)).execute(&mut *transaction).await.unwrap();
+            store.commit(hold, transaction).await.expect(&script);
+            offset += 1;
+            assert_eq!(store.load("log", "reader").await.unwrap(), Some(offset), "{script}");
+            assert_eq!(database.count("orders").await, offset, "{script}");
+        }
+    }
 }

@@ -39,6 +39,9 @@ pub(crate) const COMMIT: &str = "COMMIT AND CHAIN";
 const MARK_STEP: &str = "; SET LOCAL acemq.in_step = 'on'";
 pub(crate) const IN_STEP: &str = "current_setting('acemq.in_step', true) = 'on'";
 
+/// Cheaper than a query, because the server does not plan it.
+const SHOW_MARK: &str = "SHOW acemq.mark";
+
 /// Fails with one of [`UNMARKED`] unless the transaction has [`TransactionLimits::MARK`].
 const REQUIRE_MARK: &str = "SELECT current_setting('acemq.mark')::bool";
 
@@ -117,20 +120,36 @@ impl TransactionLimits<Postgres> for PostgresDialect {
 }
 
 /// See [`TransactionLimits::commit_if_marked`].
+///
+/// A transaction without its mark commits too, and leaves the chained one open. That ends the
+/// handler's `SET LOCAL ROLE` or `search_path`, under which the store may not reach its table.
 pub(crate) async fn commit_if_marked(link: &mut Link<'_, Postgres>) -> sqlx::Result<bool> {
-    let sql = format!("SAVEPOINT acemq_mark; {REQUIRE_MARK}; RELEASE acemq_mark; {COMMIT}");
-    match link.script(&sql).await {
-        Ok(()) => Ok(true),
-        Err(error) if is_outside_transaction(&error) => Ok(false),
+    let commit_after =
+        |check| format!("SAVEPOINT acemq_mark; {check}; RELEASE acemq_mark; {COMMIT}");
+    let was_marked = match link {
+        Link::Sqlx(_) => {
+            let commit = Statement::new(&commit_after(SHOW_MARK).into()).inlined();
+            link.fetch(commit).await.map(|rows| rows.texts() == ["on"])
+        }
+        // A driver's script returns no rows.
+        Link::Driver(_) => link.script(&commit_after(REQUIRE_MARK)).await.map(|()| true),
+    };
+    match was_marked {
+        Ok(true) => return Ok(true),
+        Ok(false) => {}
+        Err(error) if is_outside_transaction(&error) => return Ok(false),
         // If a deferred trigger raised the error in the commit, the savepoint is gone.
         Err(sqlx::Error::Database(error))
             if error.code().is_some_and(|code| UNMARKED.contains(&&*code)) =>
         {
             let recovered = link.script("ROLLBACK TO acemq_mark").await;
-            recovered.map(|()| false).map_err(|_| sqlx::Error::Database(error))
+            recovered.map_err(|_| sqlx::Error::Database(error))?;
+            link.script(COMMIT).await?;
         }
-        Err(error) => Err(error),
+        Err(error) => return Err(error),
     }
+    // The chained transaction inherits the handler's access mode.
+    link.script("SET TRANSACTION READ WRITE").await.map(|()| false)
 }
 
 /// The pool's settings, read on first use. In a transaction, `reset` has to follow each query.
@@ -244,11 +263,14 @@ mod tests {
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
-    async fn session_that_never_had_the_mark_keeps_its_transaction_open() {
+    async fn session_that_never_had_the_mark_commits_and_chains() {
         let database = testkit::PostgresDatabase::create().await;
         let mut connection = PgConnection::connect(database.url()).await.unwrap();
-        Link::<Postgres>::Sqlx(&mut connection).script("BEGIN").await.unwrap();
+        let write = "BEGIN; CREATE TABLE orders (id INT)";
+        Link::<Postgres>::Sqlx(&mut connection).script(write).await.unwrap();
         assert!(!commit_if_marked(&mut Link::Sqlx(&mut connection)).await.unwrap());
         assert!(PostgresDialect::in_transaction(&mut connection).await.unwrap());
+        let read = "ROLLBACK; SELECT FROM orders";
+        Link::<Postgres>::Sqlx(&mut connection).script(read).await.unwrap();
     }
 }

@@ -33,6 +33,7 @@ macro_rules! tests_of {
             stores_share_limit_of_one_pool,
             cancelled_begin_leaves_no_transaction,
             step_can_choose_isolation_level,
+            restarted_stream_transaction_commits_under_tenant_role,
             progress_commits_only_in_open_transaction,
             progress_commits_only_in_open_transaction_behind_pgbouncer
         }

@@ -6,9 +6,10 @@ use acemq::{
     BoxError, ErrorKind, OutboxRecord,
     consume::{TransactionClaim, TransactionalStore},
     saga::TransactionalSagaStore,
+    streams::{StreamCheckpointStore as _, TransactionalCheckpointStore as _},
 };
 use acemq_sql::{
-    PostgresIdempotency, PostgresOutbox, PostgresSagaStore,
+    PostgresIdempotency, PostgresOutbox, PostgresSagaStore, PostgresStreamCheckpoints,
     driver::{self, Execute as _, Tx, TxHold, conformance::Case},
 };
 use testkit::{PgBouncer, eventually};
@@ -148,6 +149,19 @@ pub(super) async fn step_can_choose_isolation_level<C: Client>(url: &str) {
     let is_limited =
         "SELECT 1 / (current_setting('idle_in_transaction_session_timeout') = '65s')::int";
     C::execute(&mut tx, is_limited).await.unwrap();
+}
+
+pub(super) async fn restarted_stream_transaction_commits_under_tenant_role<C: Client>(url: &str) {
+    let own = driver::connect(url).await.unwrap();
+    let store = PostgresStreamCheckpoints::new(own.clone()).driver(C::connect(url).await.unwrap());
+    store.create_table_if_absent().await.unwrap();
+    let claim = store.begin("log", "reader", 0, SOON).await.unwrap();
+    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("not claimed") };
+    let handler = "ROLLBACK; BEGIN; CREATE TABLE orders (id INT); SET LOCAL ROLE pg_database_owner";
+    transaction.run_script(handler).await.unwrap();
+    store.commit(hold, transaction).await.unwrap();
+    assert_eq!(store.load("log", "reader").await.unwrap(), Some(1));
+    sqlx::raw_sql("SELECT FROM orders").execute(&own).await.unwrap();
 }
 
 pub(super) async fn progress_commits_only_in_open_transaction<C: Client>(url: &str) {
