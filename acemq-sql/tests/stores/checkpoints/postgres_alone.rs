@@ -25,7 +25,7 @@ async fn included_column_is_not_part_of_primary_key() {
     assert!(error.to_string().contains("reader_name is not part of"), "{error}");
 }
 
-/// The check for a restarted transaction fails with the same error.
+/// The store must not take this error for that of an adapter's check for a restarted transaction.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn deferred_trigger_with_invalid_cast_fails_commit() {
