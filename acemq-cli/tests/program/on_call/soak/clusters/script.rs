@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path, process::Child};
 
+use acemq::Queue;
 use tempfile::NamedTempFile;
 use testkit::{BrokerOptions, BrokerVersion, Node, OwnBroker, eventually};
 use tokio::net::TcpStream;
@@ -63,9 +64,9 @@ async fn left_paused() -> Vec<OwnBroker> {
     nodes
 }
 
-fn upgrade_command(node: &Node, command: &str) {
-    let status = node.script(Path::new("rabbitmq-upgrade")).arg(command).status();
-    assert!(status.expect("run rabbitmq-upgrade").success());
+fn run_tool(node: &Node, tool: &str, arguments: &[&str]) {
+    let status = node.script(Path::new(tool)).args(arguments).status();
+    assert!(status.expect(tool).success());
 }
 
 #[tokio::test]
@@ -84,11 +85,30 @@ async fn restarted_script_resumes_its_own_pause_but_not_an_operators() {
 #[ignore = "soak; needs RabbitMQ"]
 async fn paused_node_in_maintenance_stays_closed_until_revived() {
     let nodes = left_paused().await;
-    upgrade_command(&nodes[0], "drain");
+    run_tool(&nodes[0], "rabbitmq-upgrade", &["drain"]);
     let script = Script::start(&nodes[0], "maintenance").await;
     assert!(!listens(&nodes[0]).await);
 
-    upgrade_command(&nodes[0], "revive");
+    run_tool(&nodes[0], "rabbitmq-upgrade", &["revive"]);
+    script.until("majority").await;
+    assert!(listens(&nodes[0]).await);
+}
+
+#[tokio::test]
+#[ignore = "soak; needs RabbitMQ"]
+async fn queue_without_majority_does_not_keep_node_paused() {
+    let mut nodes = OwnBroker::start_cluster(options(), 3).await;
+    let mq = acemq::connect(nodes[0].url()).await.expect("a connection");
+    mq.declare_queue(&Queue::new("orders")).await.expect("the queue");
+    drop(mq);
+    let third = nodes[2].ctl(&["eval", "node()."]).await;
+    let third = third.trim().trim_matches('\'');
+    run_tool(&nodes[0], "rabbitmq-queues", &["delete_member", "orders", third]);
+    nodes[1].stop().await;
+    nodes[2].stop().await;
+    let script = Script::start(&nodes[0], "paused").await;
+
+    nodes[2].restart().await;
     script.until("majority").await;
     assert!(listens(&nodes[0]).await);
 }

@@ -32,7 +32,7 @@ async fn replicas_leave_paused_node_and_keep_order() {
 
 async fn run() {
     let nodes = start_cluster().await;
-    let scripts = join_all(nodes.iter().map(|node| Script::start(node, "majority"))).await;
+    let mut scripts = join_all(nodes.iter().map(|node| Script::start(node, "majority"))).await;
     let mut majority = Site::new(nodes[1].url(), "orders".to_owned()).await;
     majority.management = nodes[1].management_url();
     let urls = Vec::from_iter(nodes.iter().map(|node| node.url())).join(",");
@@ -61,7 +61,8 @@ async fn run() {
         sleep_until(began + SPLIT).await;
 
         network::heal(1, NODES).await;
-        scripts[0].until("majority").await;
+        // A new script checks at once, while the node's deposed leaders still believe that they lead.
+        scripts[0] = Script::start(&nodes[0], "majority").await;
         replicas.push(service.start_replica(&nodes[0].url()).await);
     };
     tokio::select! {
