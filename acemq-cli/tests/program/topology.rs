@@ -1,6 +1,6 @@
 //! The `topology` commands.
 
-use std::{fs, sync::Arc};
+use std::{fs, sync::Arc, time::Duration};
 
 use acemq::{Queue, Topology};
 use testkit::{BrokerVersion, VirtualHost};
@@ -178,6 +178,44 @@ async fn export_is_accepted_when_a_policy_supplies_an_argument() {
     for command in ["plan", "apply", "validate"] {
         assert!(run(&[command, &exported]).stderr.contains("a policy may supply"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
+async fn imported_binding_without_key_is_valid_if_its_exchange_ignores_keys() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let vhost = host.name();
+    let validate = async |sources: &[&str]| {
+        let binding = |source: &&str| {
+            serde_json::json!({
+                "vhost": vhost, "source": source, "destination": "audit", "destination_type": "queue",
+                "arguments": {},
+            })
+        };
+        let definitions = serde_json::json!({
+            "exchanges": [{ "vhost": vhost, "name": "events", "type": "fanout", "durable": true }],
+            "queues": [{ "vhost": vhost, "name": "audit", "durable": true }],
+            "bindings": Vec::from_iter(sources.iter().map(binding)),
+        });
+        let path = host.node().folder().join(format!("{vhost}.json"));
+        fs::write(&path, definitions.to_string()).unwrap();
+        let path = path.to_str().unwrap();
+        host.node().ctl(&["import_definitions", path]).await;
+        let management = acemq::management::Management::at(host.management_url()).build().unwrap();
+        let is_imported = async || {
+            let Ok(bound) = management.bindings_of("audit").await else { return false };
+            sources.iter().all(|source| bound.iter().any(|it| it.exchange == *source))
+        };
+        testkit::eventually("the import", Duration::from_secs(60), is_imported).await;
+
+        let mut command = acemq(["topology", "validate", path]);
+        command.env("ACEMQ_URL", host.url()).env("ACEMQ_MANAGEMENT_URL", host.management_url());
+        command.ended()
+    };
+    let valid = validate(&["events", "amq.fanout", "amq.headers"]).await.done();
+    assert!(!valid.text().contains("not in the file"), "{valid:?}");
+    // The broker's binding does not match the empty key.
+    assert_eq!(validate(&["amq.direct"]).await.code, Some(5));
 }
 
 #[tokio::test(flavor = "multi_thread")]
