@@ -124,3 +124,37 @@ async fn incomplete_summary_prints_its_reasons_and_fails() {
     })
     .await;
 }
+
+/// Runs a command on a work queue whose only failed message is parked.
+async fn names_parked_message(action: &str, flags: &str) {
+    on_every_site(async |site| {
+        let line = format!("dlq {action} QUEUE {flags}");
+        assert!(!site.ends(0, &line).stderr.contains("parked"));
+        site.mq.publisher::<u32>("", &*site.parked).send(&1).await.expect("sent");
+        site.holds(&site.parked, 1).await;
+
+        let said = site.ends(0, &line).stderr;
+        assert!(said.contains("1 parked message"), "{said}");
+        let command = said.split('`').nth(1).and_then(shlex::split);
+        assert_eq!(command.expect(&said), ["acemq", "dlq", action, &site.parked]);
+        assert_eq!(site.ready(&site.parked).await, 1);
+        for queue in ["QUEUE.dlq", "QUEUE.parked"] {
+            let said = site.ends(0, &format!("dlq {action} {queue} {flags}")).stderr;
+            assert!(!said.contains("parked message"), "{said}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
+async fn export_of_work_queue_names_parked_messages() {
+    names_parked_message("export", "").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
+async fn replay_and_discard_of_work_queue_name_parked_messages() {
+    names_parked_message("replay", "").await;
+    names_parked_message("discard", "--yes").await;
+}
