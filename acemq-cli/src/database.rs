@@ -100,7 +100,7 @@ pub(crate) use at_table;
 impl Database {
     /// Connects to the database at this URL.
     pub(crate) async fn at(address: &Rotating) -> Result<Self> {
-        let options = Options::at(address)?;
+        let options: Options = address.latest().expose().parse()?;
         let is_postgres = matches!(options, Options::Postgres(_));
         let opened = match options {
             Options::MySql(options) => pool(options).await.map(Self::MySql),
@@ -117,8 +117,7 @@ impl Database {
 
     /// Creates a pool that connects on first use.
     pub(crate) fn unopened_at(address: &Rotating) -> Result<Self> {
-        let options = Options::at(address)?;
-        Ok(match options {
+        Ok(match address.latest().expose().parse()? {
             Options::MySql(options) => Self::MySql(lazy_pool(options)),
             Options::Postgres(options) => Self::Postgres(lazy_pool(options)),
             Options::Sqlite(options) => Self::Sqlite(lazy_pool(options)),
@@ -194,21 +193,6 @@ enum Options {
     Sqlite(SqliteConnectOptions),
 }
 
-impl Options {
-    /// Parses the URL, and warns of parameters that have no effect.
-    fn at(address: &Rotating) -> Result<Self> {
-        let url = address.latest();
-        let options = url.expose().parse()?;
-        match &options {
-            Self::MySql(_) => parameters::MYSQL.warn_of_ignored(&url),
-            Self::Postgres(_) => parameters::POSTGRES.warn_of_ignored(&url),
-            // Its parser refuses unknown parameters.
-            Self::Sqlite(_) => {}
-        }
-        Ok(options)
-    }
-}
-
 /// The kind of database follows from the scheme.
 impl FromStr for Options {
     type Err = Failure;
@@ -223,13 +207,18 @@ impl FromStr for Options {
                     Some(mode) => Some(format!("ssl-mode={mode}")),
                     None => Some(pair.to_owned()),
                 });
-                url.parse().map(Self::MySql).map_err(unreadable)
+                let options = url.parse().map_err(unreadable)?;
+                parameters::MYSQL.check(&url)?;
+                Ok(Self::MySql(options))
             }
-            "postgres" | "postgresql" | "postgis" => format!("postgres{rest}")
-                .parse()
+            "postgres" | "postgresql" | "postgis" => {
+                let options: PgConnectOptions =
+                    format!("postgres{rest}").parse().map_err(unreadable)?;
+                parameters::POSTGRES.check(url)?;
                 // PgBouncer rejects this startup parameter by default.
-                .map(|options: PgConnectOptions| Self::Postgres(options.extra_float_digits(None)))
-                .map_err(unreadable),
+                Ok(Self::Postgres(options.extra_float_digits(None)))
+            }
+            // Its parser refuses unknown parameters.
             "sqlite" | "sqlite3" => with_query("sqlite", rest, |pair| {
                 let is_for_rails = ["pool=", "timeout="].iter().any(|name| pair.starts_with(name));
                 (!is_for_rails).then(|| pair.to_owned())
@@ -299,6 +288,16 @@ fn unreadable(error: sqlx::Error) -> Failure {
         .help("percent-encode special characters in the user and password")
 }
 
+/// PostgreSQL and libpq use a text as it is if SASLprep rejects it, but sqlx gives up.
+fn unsendable(credential: &str) -> Failure {
+    let text = format!(
+        "open the database: sqlx cannot send the {credential}, because it has a character such as a \
+         tab, a line break or an emoji"
+    );
+    Failure::new(Exit::Refused, text)
+        .help(format!("use a {credential} of printable ASCII, even if psql accepts this one"))
+}
+
 fn unopened(error: sqlx::Error) -> Failure {
     let (exit, help) = match &error {
         sqlx::Error::Configuration(cause) if cause.to_string().contains("`mysql-rsa`") => {
@@ -308,8 +307,10 @@ fn unopened(error: sqlx::Error) -> Failure {
         }
         // sqlx's own text quotes a character of the password.
         sqlx::Error::Configuration(cause) if cause.to_string().contains("saslprep password") => {
-            let text = "open the database: the password has a character that SCRAM forbids";
-            return Failure::new(Exit::Refused, text).help("check the password");
+            return unsendable("password");
+        }
+        sqlx::Error::Configuration(cause) if cause.to_string().contains("saslprep username") => {
+            return unsendable("user name");
         }
         sqlx::Error::Database(refusal) if is_locked_out(&**refusal) => (
             Exit::Refused,

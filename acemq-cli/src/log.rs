@@ -9,14 +9,11 @@ use crate::output::escape;
 const FILTER: &str = "ACEMQ_LOG";
 
 /// Starts logging with the filter in `ACEMQ_LOG`, or else by the number of `-v` flags. By default
-/// only errors, threats to order, ignored URL parameters and incomplete tables are logged, since
-/// commands report their own failures.
+/// only errors, threats to order and incomplete tables are logged, since commands report their own
+/// failures.
 pub(crate) fn start(verbose: u8) {
     let level = match verbose {
-        0 => {
-            "acemq=error,acemq::database=warn,acemq::outbox::relay::order=warn,\
-             acemq_sql::store_table::setup=warn"
-        }
+        0 => "acemq=error,acemq::outbox::relay::order=warn,acemq_sql::store_table::setup=warn",
         1 => "acemq=info,acemq_sql=info",
         2 => "acemq=debug,acemq_sql=debug",
         // sqlx logs the value of an unknown URL parameter, which may be a secret.

@@ -5,36 +5,54 @@ use testkit::{MariaDbDatabase, PostgresDatabase};
 use crate::support::{Run as _, acemq};
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL and MariaDB"]
-async fn ignored_database_parameter_warns_without_its_value() {
+#[ignore = "needs RabbitMQ, PostgreSQL and MariaDB"]
+async fn ignored_database_parameter_exits_2_without_its_value() {
     let (postgres, mariadb) = (PostgresDatabase::create().await, MariaDbDatabase::create().await);
-    let stderr = |url: &str, query: &str, flag: &str| {
-        let mut command = acemq(["outbox", "schema", flag]);
-        command.env("ACEMQ_DATABASE_URL", format!("{url}?{query}")).ended().done().stderr
+    let run = |url: &str, query: &str, line: &str| {
+        let mut command = acemq([]);
+        command.args(line.split(' ')).env("ACEMQ_URL", testkit::amqp4_url());
+        command.env("ACEMQ_DATABASE_URL", format!("{url}?{query}")).ended()
+    };
+    let is_refused = |url: &str, name: &str, spelling: &str, line: &str| {
+        let ended = run(url, &format!("{name}=hush"), line);
+        let said = &ended.stderr;
+        assert_eq!(ended.code, Some(2), "{line}: {ended:?}");
+        assert!(said.contains(&format!("{name:?}")) && said.contains(spelling), "{said}");
+        assert!(!said.contains("hush"), "{said}");
     };
     for (url, name, spelling) in [
         (postgres.url(), "schema", "options=-csearch_path%3D"),
         (postgres.url(), "search_path", "options=-csearch_path%3D"),
         (postgres.url(), "currentSchema", "options=-csearch_path%3D"),
         (postgres.url(), "ssl", "sslmode=verify-full"),
+        (postgres.url(), "ssl_mode", "sslmode=verify-full"),
         (postgres.url(), "channel_binding", "sslmode=verify-full"),
         (postgres.url(), "channelBinding", "sslmode=verify-full"),
+        (postgres.url(), "gssencmode", "sslmode=verify-full"),
         (mariadb.url(), "schema", "path"),
         (mariadb.url(), "useSSL", "ssl-mode=verify_identity"),
         (mariadb.url(), "sslMode", "ssl-mode=verify_identity"),
+        (mariadb.url(), "verifyServerCertificate", "ssl-mode=verify_identity"),
     ] {
-        for flag in ["--apply", "-vvv"] {
-            let said = stderr(url, &format!("{name}=hush"), flag);
-            assert!(said.contains(&format!("{name:?}")) && said.contains(spelling), "{said}");
-            assert!(!said.contains("hush"), "{said}");
-        }
+        is_refused(url, name, spelling, "outbox schema --apply -vvv");
+    }
+    for line in [
+        "outbox status",
+        "saga list",
+        "relay --wait",
+        "doctor --no-management",
+        "trace o-1 --no-management",
+        "console --no-management --listen 127.0.0.1:0",
+    ] {
+        is_refused(postgres.url(), "schema", "options=-csearch_path%3D", line);
     }
     for (url, query) in [
         (postgres.url(), "sslmode=prefer&options=-csearch_path%3Dpublic&pool=5"),
-        (postgres.url(), "options[search_path]=public"),
-        (mariadb.url(), "ssl_mode=preferred&encoding=utf8mb4"),
+        (postgres.url(), "options[search_path]=public&options[ssl_renegotiation_limit]=0"),
+        (postgres.url(), "ssl%2Dmode=prefer&ssl=false&channel_binding=prefer&gssencmode=disable"),
+        (mariadb.url(), "ssl_mode=preferred&encoding=utf8mb4&useSSL=FALSE"),
     ] {
-        assert_eq!(stderr(url, query, "--apply"), "");
+        assert_eq!(run(url, query, "outbox schema --apply").done().stderr, "");
     }
 }
 
@@ -109,6 +127,27 @@ mod slow {
                 }
                 None => assert!(!said.contains("line break"), "{said}"),
             }
+        }
+    }
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
+    async fn password_that_sqlx_cannot_send_is_explained() {
+        let mut server = OwnPostgres::start().await;
+        let (_, scram) = users(&mut server).await;
+        let mut admin = PgConnection::connect(&server.url()).await.unwrap();
+        let mut url = url::Url::parse(&scram).unwrap();
+        for password in ["hush\t1", "hush\u{1F511}"] {
+            // The server accepts such a password.
+            let alter = format!("ALTER USER scram PASSWORD '{password}'");
+            sqlx::raw_sql(sqlx::AssertSqlSafe(alter)).execute(&mut admin).await.unwrap();
+            url.set_password(None).unwrap();
+            let mut command = acemq(["outbox", "status"]);
+            let ended =
+                command.env("DATABASE_URL", url.as_str()).env("PGPASSWORD", password).ended();
+            let said = &ended.stderr;
+            assert!(ended.code == Some(4) && !said.contains("hush"), "{ended:?}");
+            assert!(said.contains("sqlx cannot send the password"), "{said}");
         }
     }
 
