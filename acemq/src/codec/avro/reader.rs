@@ -80,9 +80,9 @@ impl AvroReader {
     /// Sets the reader schema, as JSON. By default, only the writer schema is used.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] if the schema is invalid.
+    /// [`ErrorKind::Config`] if the schema is invalid, or if a field's alias is another field's name.
     pub fn reader(self, schema: &str) -> Result<Self> {
-        Ok(self.onto(ReaderSchema::explicit(Definition::parse(schema)?)))
+        self.read_onto(Definition::parse(schema)?)
     }
 
     /// Like [`reader`](Self::reader), with the schema of `T`.
@@ -90,13 +90,18 @@ impl AvroReader {
     /// # Errors
     /// [`ErrorKind::Config`] if the derived schema is invalid.
     pub fn reader_for<T: AvroSchema>(self) -> Result<Self> {
-        Ok(self.onto(ReaderSchema::explicit(Definition::of::<T>()?)))
+        self.read_onto(Definition::of::<T>()?)
     }
 
     /// Converts this codec into one for dynamically typed values.
     #[must_use]
     pub fn values(self) -> AvroValues<Self> {
         AvroValues::new(self)
+    }
+
+    fn read_onto(self, reader: Definition) -> Result<Self> {
+        reader.check_as_reader()?;
+        Ok(self.onto(ReaderSchema::explicit(reader)))
     }
 
     pub(super) fn onto(self, reader: ReaderSchema) -> Self {

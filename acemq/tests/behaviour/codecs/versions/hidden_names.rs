@@ -114,13 +114,6 @@ async fn alias_gets_the_schemas_default() {
 }
 
 #[tokio::test]
-async fn alias_that_another_field_reuses_gets_that_field() {
-    let own = order(&[kind(), optional("coupon"), renamed(optional("voucher"), "coupon")]);
-    let received = send(json!({"kind": "Sale", "coupon": "MAY"}), &old(), &own).await;
-    received.is_when_hidden(|| Coupon { coupon: None }).await;
-}
-
-#[tokio::test]
 async fn alias_of_another_rust_type_is_refused() {
     #[derive(Debug, PartialEq, Deserialize)]
     struct Numbered {

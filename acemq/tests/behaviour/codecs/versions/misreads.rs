@@ -1,5 +1,10 @@
 //! Changes that must give the value that was sent, or an error.
 
+use acemq::{
+    codec::AvroReader,
+    schema::{SchemaFormat, SchemaRegistry as _},
+};
+
 use super::*;
 
 #[tokio::test]
@@ -68,11 +73,45 @@ async fn added_field_beside_removed_one_gets_its_default() {
 }
 
 #[tokio::test]
-async fn field_that_reuses_former_name_gets_its_default() {
-    let new = order(&[optional("coupon"), renamed(optional("voucher"), "coupon")]);
+async fn field_beside_successor_that_aliases_it_is_refused_at_start() {
+    let both = order(&[optional("coupon"), renamed(optional("voucher"), "coupon")]);
+    let nested = record("Cart", &[field("order", both.clone())]);
+    let plain = order(&[optional("coupon")]).to_string();
+    for schema in [both.to_string(), nested.to_string()] {
+        let registry = MemorySchemaRegistry::new;
+        for error in [
+            AvroReader::new(registry()).reader(&schema).unwrap_err(),
+            Avro::registered(&schema, registry()).unwrap_err(),
+            Avro::registered(&plain, registry()).unwrap().reader(&schema).unwrap_err(),
+            Avro::fixed(&plain).unwrap().reader(&schema).unwrap_err(),
+        ] {
+            assert_eq!(error.kind(), ErrorKind::Config);
+            let text = error.to_string();
+            let parts = ["Order", "`voucher`", "`coupon`", "remove the alias"];
+            assert!(parts.iter().all(|part| text.contains(part)), "{text}");
+        }
+    }
+    let new = order(&[optional("coupon"), optional("voucher")]);
     let received = send(json!({"coupon": "MAY"}), &order(&[optional("coupon")]), &new).await;
-    received.is(json!({"coupon": null, "voucher": "MAY"})).await;
-    received.is(Coupon { coupon: None }).await;
+    received.is(json!({"coupon": "MAY", "voucher": null})).await;
+}
+
+#[tokio::test]
+async fn writers_field_beside_successor_that_aliases_it_is_read() {
+    let both = order(&[optional("coupon"), renamed(optional("voucher"), "coupon")]).to_string();
+    let sent = json!({"coupon": "MAY", "voucher": "JUNE"});
+    let registry = MemorySchemaRegistry::new();
+    let id = registry.register("Order", &SchemaFormat::Avro, &both).await.unwrap();
+    let datum = Avro::fixed(&both).unwrap().encode(&sent).await.unwrap();
+    let body = bytes::Bytes::from([&[0], &id.get().to_be_bytes()[..], &datum].concat());
+    for own in [
+        order(&[optional("coupon")]),
+        order(&[optional("voucher"), optional("coupon")]),
+        order(&[renamed(optional("voucher"), "coupon")]),
+    ] {
+        let codec = Avro::registered(&own.to_string(), registry.clone()).unwrap();
+        Received { body: body.clone(), codec }.is(sent.clone()).await;
+    }
 }
 
 #[tokio::test]
