@@ -66,10 +66,14 @@ impl<'a> Union<'a> {
         self.only(|shape| matches!(shape, Shape::Null))
     }
 
-    /// Returns the one branch that a Rust name refers to.
+    /// Returns the one branch that a Rust name refers to. A branch that only the writer has does not
+    /// compete with those of the codec's own schema.
     pub(super) fn named(self, name: &str) -> Option<usize> {
-        let find =
-            |test: &dyn Fn(&Names) -> bool| self.only(|shape| shape.names().is_some_and(test));
+        let find = |test: &dyn Fn(&Names) -> bool| {
+            let all =
+                (0..self.branches.len()).filter(|&it| self.shape(it).names().is_some_and(test));
+            only(all.clone()).or_else(|| only(all.filter(|&branch| !self.is_unknown(branch))))
+        };
         find(&|names| names.is(name))
             .or_else(|| find(&|names| names.aliases.iter().any(|alias| unqualified(alias) == name)))
             .or_else(|| find(&|names| similar(unqualified(&names.name), name)))
@@ -95,7 +99,7 @@ impl<'a> Union<'a> {
                 && (0..self.branches.len()).any(is_known_record))
     }
 
-    fn is_unknown(self, branch: usize) -> bool {
+    pub(super) fn is_unknown(self, branch: usize) -> bool {
         self.layout.get(self.branches[branch]).is_unknown_branch
     }
 

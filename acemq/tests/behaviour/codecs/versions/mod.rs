@@ -2,6 +2,7 @@
 
 mod hidden_names;
 mod misreads;
+mod new_branches;
 mod rust_types;
 
 use std::fmt::Debug;
