@@ -121,7 +121,7 @@ impl Registry {
             None => Err(format!(
                 "no registry has schema {id}; check the database URL and --registry-table"
             )),
-            // Each registry counts from 1, and the wrong schema can decode a body without an error.
+            // Java and acemq 0.1 count ids from 1, and a wrong schema can decode without an error.
             Some(((_, first), others)) if others.iter().any(|(_, other)| other != first) => {
                 Err(format!("the registries disagree on schema {id}; give only the publisher's"))
             }

@@ -391,10 +391,10 @@ fn avro_schema_is_registered_with_types_of_other_files() {
     refused(&register(&proto, &[&order]), &["--with", "Avro"]);
     for bytes in saved(size) {
         let size = folder.file("size.avsc", bytes);
-        assert!(register(&order, &[&order, &size]).done().text().contains("as schema 1:"));
+        assert!(register(&order, &[&order, &size]).done().text().contains("version 1,"));
     }
     // The library registers the same text, so both get one id.
     let combined =
         acemq::codec::Avro::combine(&fs::read_to_string(order).unwrap(), &[size]).unwrap();
-    assert_eq!(command("schemas show 1").ended().done().text(), combined);
+    assert_eq!(command("schemas show shop.Order").ended().done().text(), combined);
 }

@@ -13,7 +13,7 @@ use acemq::{ErrorKind, Result};
 
 use tokio::{runtime::Handle, time::timeout};
 
-use super::{Inspected, StoreSql, StoreTable, on_all_tables};
+use super::{Inspected, StoreSql, StoreTable};
 #[cfg(feature = "_postgres")]
 use crate::connection::{location::Location, postgres_layout::read_layout};
 use crate::{
@@ -21,9 +21,7 @@ use crate::{
     database::{Catalog, DialectOf, SqlDatabase},
     sql::{
         layout::Layout,
-        shape::Shape,
         statement::{Planned, Statement},
-        table::Table,
     },
 };
 
@@ -132,24 +130,9 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         }
     }
 
-    /// Validates the store's tables. Returns the layout of the first, and a hash of all.
+    /// Validates the store's table. Returns its layout, and a hash of that.
     async fn read_layout(&self, link: &mut Link<'_, DB>) -> Result<(Layout, u64)> {
-        let mut hasher = DefaultHasher::new();
-        let layout = self.validate(link, &self.table, S::shape).await?;
-        layout.hash(&mut hasher);
-        if let Some((suffix, shape)) = S::SECOND_TABLE {
-            let table = self.table.with_suffix(suffix);
-            self.validate(link, &table, |_| shape).await?.hash(&mut hasher);
-        }
-        Ok((layout, hasher.finish()))
-    }
-
-    async fn validate(
-        &self,
-        link: &mut Link<'_, DB>,
-        table: &Table,
-        shape: impl FnOnce(&mut Layout) -> &'static Shape + Send,
-    ) -> Result<Layout> {
+        let table = &self.table;
         let found = match link {
             Link::Sqlx(connection) => DialectOf::<DB>::introspect(connection, table).await,
             #[cfg(feature = "_postgres")]
@@ -159,8 +142,10 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
                 read_layout(link, table).await.map(|layout| Layout { is_pooled, ..layout })
             }
         };
-        let mut layout =
-            found.map_err(failed(|| self.context(&on_all_tables::<DB, S>("inspect"))))?;
-        shape(&mut layout).check(table, layout, &self.schema_statements())
+        let mut layout = found.map_err(failed(|| self.context("inspect the table")))?;
+        let layout = S::shape(&mut layout).check(table, layout, &self.schema_statements())?;
+        let mut hasher = DefaultHasher::new();
+        layout.hash(&mut hasher);
+        Ok((layout, hasher.finish()))
     }
 }

@@ -7,7 +7,7 @@ use std::fmt;
 
 use acemq::{Error, ErrorKind, Result};
 
-use super::{StoreSql, StoreTable, on_all_tables};
+use super::{StoreSql, StoreTable};
 #[cfg(feature = "_postgres")]
 use crate::connection::location::Location;
 use crate::{
@@ -59,18 +59,18 @@ impl fmt::Display for Object {
 
 impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
     pub(crate) async fn create_if_absent(&self) -> Result<()> {
-        let operation = on_all_tables::<DB, S>("create");
+        let operation = "create the table";
         // First, so that an incompatible table gets none of our indexes.
-        let exists = match self.inspected(&operation).await {
+        let exists = match self.inspected(operation).await {
             Ok(_) => true,
             Err(error) if error.kind() == ErrorKind::NotFound => false,
             Err(error) => return Err(error),
         };
         if exists {
-            self.warn_about_existing().await.map_err(failed(|| self.context(&operation)))?;
+            self.warn_about_existing().await.map_err(failed(|| self.context(operation)))?;
         } else {
             // Without autocommit, the pool's other sessions might not see the new table.
-            self.check_settings(&mut Session::new(&self.pool), &operation, false).await?;
+            self.check_settings(&mut Session::new(&self.pool), operation, false).await?;
         }
         for statement in self.schema_statements() {
             let object = Object::of(&statement, &self.table);
@@ -83,7 +83,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         }
         #[cfg(feature = "_postgres")]
         Location::learn(&self.pool).await;
-        self.inspected(&operation).await.map(drop)
+        self.inspected(operation).await.map(drop)
     }
 
     /// Only warns, because running replicas may depend on the table as it is.
@@ -138,7 +138,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
 
     fn not_created(&self, object: &Object, statement: &str, cause: sqlx::Error) -> Error {
         let context = match object {
-            Object::Table(_) => self.context(&on_all_tables::<DB, S>("create")),
+            Object::Table(_) => self.context("create the table"),
             Object::Index(_) | Object::Row(_) => self.context(&format!("create {object}")),
         };
         let code = cause.as_database_error().and_then(|error| error.code());

@@ -10,9 +10,8 @@ use crate::{
 
 /// An in-memory schema registry, **for tests only**. Cheap to clone; clones share their schemas.
 ///
-/// IDs restart at 1 in every process, so another process could decode a queued message with the
-/// wrong schema. Creating one logs a warning. In production, use `SqlSchemaRegistry` from
-/// `acemq-sql`.
+/// Its schemas are lost on exit, and another process cannot look them up. Creating one logs a
+/// warning. In production, use `SqlSchemaRegistry` from `acemq-sql`.
 #[derive(Clone, Debug)]
 pub struct MemorySchemaRegistry(Arc<Mutex<Vec<RegisteredSchema>>>);
 
@@ -21,8 +20,8 @@ impl MemorySchemaRegistry {
     #[must_use]
     pub fn new() -> Self {
         tracing::warn!(
-            "the in-memory schema registry is for tests: its IDs are lost on exit, which makes \
-             queued messages unreadable"
+            "the in-memory schema registry is for tests: its schemas are lost on exit, which \
+             makes queued messages unreadable"
         );
         Self(Arc::default())
     }
@@ -56,10 +55,16 @@ impl SchemaRegistry for MemorySchemaRegistry {
                 ),
             ));
         }
-        let id =
-            u32::try_from(schemas.len() + 1).ok().and_then(SchemaId::new).ok_or_else(|| {
-                Error::new(ErrorKind::TooLarge, "cannot register a schema: all IDs are in use")
-            })?;
+        let id = SchemaId::of(definition);
+        if schemas.iter().any(|known| known.id == id) {
+            return Err(Error::new(
+                ErrorKind::Config,
+                format!(
+                    "cannot register a schema of subject {subject:?}: another definition has its \
+                     id {id}; add a space to this one, which changes its id"
+                ),
+            ));
+        }
         let versions = schemas.iter().filter(|schema| schema.subject == subject).count();
         let version = u32::try_from(versions + 1).unwrap_or(u32::MAX);
         schemas.push(RegisteredSchema::new(id, subject, format.clone(), definition, version));
@@ -86,7 +91,7 @@ mod tests {
     async fn register_is_idempotent_and_versions_per_subject() {
         let registry = MemorySchemaRegistry::new();
         let first = registry.register("a", &AVRO, "1").await.unwrap();
-        assert_eq!(first.get(), 1);
+        assert_eq!(first.get(), 1_524_739_228);
         assert_eq!(registry.clone().register("a", &AVRO, "1").await.unwrap(), first);
         assert_eq!(registry.register("b", &AVRO, "1").await.unwrap(), first);
         let second = registry.register("a", &AVRO, "2").await.unwrap();
@@ -107,10 +112,11 @@ mod tests {
     #[tokio::test]
     async fn same_definition_in_other_format_is_rejected() {
         let registry = MemorySchemaRegistry::new();
-        registry.register("a", &AVRO, "{}").await.unwrap();
+        let id = registry.register("a", &AVRO, "{}").await.unwrap();
         let error = registry.register("a", &SchemaFormat::JsonSchema, "{}").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);
         let text = error.to_string();
-        assert!(text.contains("as json-schema") && text.contains("as avro, with id 1"), "{text}");
+        let known = format!("as avro, with id {id}");
+        assert!(text.contains("as json-schema") && text.contains(&known), "{text}");
     }
 }

@@ -4,8 +4,10 @@
 //! [codec](crate::Connect::event_codec). Call the registry yourself only in a tool or a custom codec.
 //!
 //! A [`SchemaRegistry`] assigns each schema a permanent ID, which messages carry instead of the
-//! schema. IDs are specific to one registry, so publishers and consumers must share it. `acemq-sql`
-//! provides persistent registries.
+//! schema. Publishers and consumers share one registry, and `acemq-sql` provides persistent ones.
+//!
+//! acemq's registries derive a new ID from the schema's text. A registry that lacks a schema
+//! therefore does not know its ID, and the message is refused instead of misread.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
@@ -38,6 +40,9 @@ use crate::error::Result;
 /// a retry can help. An unknown ID or subject is not an error. A cancelled call either registers
 /// the schema or changes nothing.
 ///
+/// An ID must never stand for two definitions, even in a copy of the registry or after a restore.
+/// To ensure that, derive it from the [fingerprint](RegisteredSchema::fingerprint).
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
 /// use acemq::schema::{MemorySchemaRegistry, SchemaFormat, SchemaRegistry};
@@ -56,7 +61,8 @@ pub trait SchemaRegistry: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`ErrorKind::Config`](crate::ErrorKind::Config) if the definition is registered in another
-    /// format. Also errors from [`RegisteredSchema::check`] and the backend.
+    /// format, or if another definition has its ID. Also errors from [`RegisteredSchema::check`]
+    /// and the backend.
     fn register(
         &self,
         subject: &str,

@@ -11,7 +11,11 @@ use crate::{
 const MAX_SUBJECT: usize = 255;
 const MAX_FORMAT: usize = 32;
 
-/// A schema's ID, starting at 1.
+/// The lowest ID that a definition yields. AceMQ for Java and acemq 0.1 count theirs from 1, and the
+/// shared column ends below 2^31.
+const FIRST_DERIVED_ID: NonZeroU32 = NonZeroU32::new(1 << 30).unwrap();
+
+/// A schema's ID, which is never 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SchemaId(NonZeroU32);
 
@@ -20,6 +24,17 @@ impl SchemaId {
     #[must_use]
     pub fn new(id: u32) -> Option<Self> {
         NonZeroU32::new(id).map(Self)
+    }
+
+    /// Returns the ID of a new schema: 2^30 plus the first 30 bits of its fingerprint. For
+    /// `acemq-sql`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(definition: &str) -> Self {
+        let fingerprint = RegisteredSchema::fingerprint(definition);
+        let digits = fingerprint.chars().take(8).filter_map(|digit| digit.to_digit(16));
+        let bits = digits.fold(0, |bits, digit| (bits << 4) | digit);
+        Self(FIRST_DERIVED_ID | (bits >> 2))
     }
 
     /// Returns the ID as a number.

@@ -137,13 +137,13 @@ mod tests {
         let register = async |definition: &str| {
             shared.clone().register("s", &SchemaFormat::Avro, definition).await.unwrap()
         };
-        let unknown = SchemaId::new(2).unwrap();
+        let unknown = SchemaId::of("2");
         for _ in 0..3 {
             assert_eq!(shared.by_id(unknown).await.unwrap(), None);
         }
         assert_eq!(asked(), 3);
         for _ in 0..3 {
-            assert_eq!((register("1").await.get(), register("2").await), (1, unknown));
+            assert_eq!((register("1").await, register("2").await), (SchemaId::of("1"), unknown));
             assert_eq!(shared.by_id(unknown).await.unwrap().unwrap().definition, "2");
         }
         assert_eq!(asked(), 3);

@@ -2,7 +2,10 @@
 
 use std::sync::LazyLock;
 
-use acemq::{codec::Avro, schema::MemorySchemaRegistry};
+use acemq::{
+    codec::Avro,
+    schema::{MemorySchemaRegistry, SchemaId},
+};
 use acemq_fuzz::{Tree, decode, encode, round_trip};
 use libfuzzer_sys::fuzz_target;
 
@@ -22,7 +25,7 @@ static CODECS: LazyLock<[Avro; 3]> = LazyLock::new(|| {
     let fixed = Avro::fixed(SCHEMA).expect("a schema");
     let resolved = fixed.clone().reader(READER).expect("schemas that can be resolved");
     let registered = Avro::registered(SCHEMA, MemorySchemaRegistry::new()).expect("a name");
-    // Registers the schema with ID 1.
+    // Registers the schema.
     encode(&registered, &Tree::default()).expect("a registry in memory");
     [fixed, resolved, registered]
 });
@@ -32,4 +35,6 @@ fuzz_target!(|body: &[u8]| {
     round_trip(fixed, body);
     decode::<Tree, _>(resolved, body);
     round_trip(registered, body);
+    // The fuzzer is unlikely to guess the ID.
+    round_trip(registered, &[&[0], &SchemaId::of(SCHEMA).get().to_be_bytes()[..], body].concat());
 });

@@ -6,8 +6,8 @@ use std::{fs, time::Duration};
 
 use acemq::{
     Client, Consumer, Message, Queue, Topology,
-    codec::{Avro, Encode as _},
-    schema::{SchemaFormat, SchemaRegistry as _, SharedSchemaRegistry},
+    codec::Avro,
+    schema::{RegisteredSchema, SchemaFormat, SchemaRegistry as _, SharedSchemaRegistry},
 };
 use acemq_sql::SqlSchemaRegistry;
 use serde::{Deserialize, Serialize};
@@ -70,11 +70,43 @@ async fn wait_until_parked(mq: &Client, count: u64) {
     eventually("the messages are parked", WAIT, async || parked().await == count).await;
 }
 
-async fn follow_runbook(database: &Database) {
+/// Who gives out the ids of the registry.
+#[derive(Clone, Copy)]
+enum Ids {
+    Derived,
+    /// As AceMQ for Java and acemq 0.1 do.
+    Counted,
+}
+
+async fn register(database: &Database, release: u32, ids: Ids) {
+    let schema = schema(release);
+    match ids {
+        Ids::Derived => {
+            let registry = registry(database).await;
+            registry.register("shop.Order", &SchemaFormat::Avro, &schema).await.unwrap();
+        }
+        Ids::Counted => {
+            let fingerprint = RegisteredSchema::fingerprint(&schema);
+            let register = format!(
+                "UPDATE acemq_schema_registry_seq SET last_id = last_id + 1; \
+                 INSERT INTO acemq_schema_registry SELECT last_id, '{fingerprint}', 'avro', \
+                 'shop.Order', '{schema}', '2026-09-26 00:00:00' FROM acemq_schema_registry_seq"
+            );
+            database.run(&register).await;
+        }
+    }
+}
+
+async fn follow_runbook(database: &Database, ids: Ids) {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("order.avsc"), schema(7)).unwrap();
     let is_ours = |section: &&str| section.starts_with("The schema registry was restored");
-    for line in RUNBOOK.split("\n## ").find(is_ours).unwrap().lines().map(str::trim) {
+    let section = RUNBOOK.split("\n## ").find(is_ours).unwrap();
+    let steps = match ids {
+        Ids::Derived => section.split_once("### Counted ids").unwrap().0,
+        Ids::Counted => section,
+    };
+    for line in steps.lines().map(str::trim) {
         if let Some(line) = line.strip_prefix("acemq ") {
             database.command(line).current_dir(&folder).ended().done();
         } else if line.starts_with("UPDATE ") {
@@ -83,25 +115,25 @@ async fn follow_runbook(database: &Database) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
-async fn runbook_restores_known_schema_id_and_never_reuses_lost_one() {
+async fn restore_and_replay(ids: Ids) {
     for database in Database::all().await {
         let host = VirtualHost::create(BrokerVersion::V4).await;
         let mq = acemq::connect(host.url()).await.unwrap();
         mq.declare(&Topology::new().queue(Queue::new("orders"))).await.unwrap();
         database.migrate("schemas").await;
-        let original = registry(&database).await;
         for release in 1..=7 {
-            original.register("shop.Order", &SchemaFormat::Avro, &schema(release)).await.unwrap();
+            register(&database, release, ids).await;
         }
         for (release, payer) in [(2, "lost"), (7, "restored")] {
-            let avro = Avro::registered(&schema(release), original.clone()).unwrap();
+            let avro = Avro::registered(&schema(release), registry(&database).await).unwrap();
             mq.publisher("", "orders").codec(avro).send(&order(payer)).await.unwrap();
         }
 
         // The backup has only the first schema. A consumer that runs too early parks both orders.
-        database.run("DELETE FROM acemq_schema_registry WHERE id > 1").await;
+        let first = RegisteredSchema::fingerprint(&schema(1));
+        database
+            .run(&format!("DELETE FROM acemq_schema_registry WHERE fingerprint <> '{first}'"))
+            .await;
         database.run("UPDATE acemq_schema_registry_seq SET last_id = 1").await;
         let (sender, mut orders) = unbounded_channel();
         let avro = Avro::registered(&schema(1), registry(&database).await).unwrap();
@@ -109,11 +141,11 @@ async fn runbook_restores_known_schema_id_and_never_reuses_lost_one() {
         wait_until_parked(&mq, 2).await;
         consumer.close().await.unwrap();
 
-        follow_runbook(&database).await;
+        follow_runbook(&database, ids).await;
 
-        // Without the runbook, this schema would get the id 2, and swap payer and payee.
+        // With the id of the second release, this schema would swap payer and payee.
+        register(&database, 8, ids).await;
         let avro = Avro::registered(&schema(8), registry(&database).await).unwrap();
-        avro.encode(&order("sample")).await.unwrap();
         let mut replay = acemq(["dlq", "replay", "orders.parked", "--no-management"]);
         replay.env("ACEMQ_URL", host.url()).ended().done();
         let _consumer = consume(&mq, avro, sender).await;
@@ -123,4 +155,16 @@ async fn runbook_restores_known_schema_id_and_never_reuses_lost_one() {
         mq.close().await.unwrap();
         assert!(orders.is_empty());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
+async fn schema_registered_again_after_restore_gets_its_former_id() {
+    restore_and_replay(Ids::Derived).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
+async fn runbook_restores_counted_id_and_never_reuses_lost_one() {
+    restore_and_replay(Ids::Counted).await;
 }

@@ -32,10 +32,11 @@ async fn schemas_register_once_and_show_exact_bytes() {
     for database in Database::all().await {
         database.migrate("schemas").await;
         insta::assert_snapshot!("registry", database.transcript(&lines).replace(&folder, ""));
-        assert_eq!(database.command("schemas show 1").ended().done().text(), FIRST);
+        let first = database.json("schemas list shop.Order").remove(0)["id"].take();
+        assert_eq!(database.command(&format!("schemas show {first}")).ended().done().text(), FIRST);
         let mut piped = database.command("schemas register cart - --format json-schema");
         assert_eq!(piped.fed("{").code, Some(2));
         piped.fed("{}").done();
-        assert_eq!(database.json("schemas show 4")[0]["definition"], "{}");
+        assert_eq!(database.json("schemas show cart")[0]["definition"], "{}");
     }
 }

@@ -19,9 +19,9 @@ async fn loose_collation_keeps_subjects_distinct() {
     for subject in subjects {
         registry.register(subject, &SchemaFormat::Avro, subject).await.unwrap();
     }
-    for (n, subject) in (1..).zip(subjects) {
+    for subject in subjects {
         let latest = registry.latest(subject).await.unwrap().unwrap();
-        assert_eq!((latest.id.get(), latest.version), (n, 1), "{subject}");
+        assert_eq!((&*latest.definition, latest.version), (subject, 1), "{subject}");
         assert_eq!(registry.by_id(latest.id).await.unwrap().unwrap(), latest);
     }
 }

@@ -154,7 +154,7 @@ fn unknown(id: u32) -> Error {
         ErrorKind::Decode,
         format!(
             "cannot read a registered Avro body: this registry has no schema {id}; check that the \
-             publisher does not use another registry"
+             publisher does not use another registry, or register its schema in this one"
         ),
     ))
 }

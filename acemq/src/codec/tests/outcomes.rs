@@ -141,13 +141,15 @@ async fn avro_tells_another_schema_from_malformed_body() {
     let newer = Avro::registered(&states(r#"["Open", "SECRET"]"#), registry.clone()).unwrap();
     let body = newer.encode(&Newer { state: NewerState::Secret }).await.unwrap();
 
+    let writer = format!("schema O (id {})", AvroReader::schema_id_of(&body).unwrap());
+
     let schema = states(r#"["Open"]"#);
     let older = Avro::registered(&schema, registry.clone()).unwrap();
     let strict = older.clone().reader(&schema).unwrap();
     let incompatible = older.clone().reader(&order_schema(r#""int""#)).unwrap();
     for codec in [older.clone(), strict, incompatible] {
         let text = check::<Order>(codec, &body, Outcome::Mismatch).await;
-        assert!(text.contains("schema O (id 1)") && text.contains("field state: "), "{text}");
+        assert!(text.contains(&writer) && text.contains("field state: "), "{text}");
     }
     for broken in [&body[..5], &[&*body, b"\0"].concat(), b"\0\0\0\0\x09\x02"] {
         check::<Order>(older.clone(), broken, Outcome::Malformed).await;

@@ -85,7 +85,7 @@ on_every_broker! {
         let message = next(&mut seen).await;
         assert_eq!(message.payload(), &order());
         assert_eq!(message.content_type(), Some("application/vnd.acemq.avro"));
-        assert_eq!(message.body()[..], b"\0\0\0\0\x01\x06o-1\xb4\x42"[..]);
+        assert_eq!(message.body()[..], b"\0\x65\x7f\xfb\x93\x06o-1\xb4\x42"[..]);
         settled(&consumer, 1).await;
         fixture.mq.close().await.unwrap();
     }
@@ -119,6 +119,27 @@ on_every_broker! {
         fixture.mq.publisher::<Order>("", &*fixture.queue).codec(avro).send(&order()).await.unwrap();
         assert_eq!(next(&mut seen).await.payload(), &order());
         settled(&consumer, 1).await;
+        fixture.mq.close().await.unwrap();
+    }
+
+    // promise: SR-5
+    async fn schema_of_other_registry_parks_message(broker: Broker) {
+        let fixture = Fixture::new(&broker).await;
+        // The consumer's registry has the same record, with its fields in the other order.
+        let swapped = r#"{"type": "record", "name": "shop.Order", "fields": [
+            {"name": "cents", "type": "long"}, {"name": "order", "type": "string"}]}"#;
+        let own = MemorySchemaRegistry::new();
+        own.register("shop.Order", &SchemaFormat::Avro, swapped).await.unwrap();
+        let (record, _seen) = recorder::<Order>();
+        let builder = fixture.mq.consumer::<Order>(&*fixture.queue);
+        let avro = Avro::registered(swapped, own).unwrap();
+        let _consumer = builder.codec(avro).start(record).await.unwrap();
+
+        let avro = Avro::registered(SCHEMA, MemorySchemaRegistry::new()).unwrap();
+        fixture.mq.publisher::<Order>("", &*fixture.queue).codec(avro).send(&order()).await.unwrap();
+        let parked = fixture.take(&fixture.parked()).await;
+        let reason = parked.envelope().error().unwrap();
+        assert!(reason.contains("this registry has no schema"), "{reason}");
         fixture.mq.close().await.unwrap();
     }
 
@@ -160,4 +181,17 @@ async fn memory_registry_warns_once() {
     );
     let clone = registry.clone();
     assert_eq!(log.lines_with(&["WARN"]).len(), 1, "once for {registry:?} and {clone:?}");
+}
+
+#[tokio::test]
+async fn memory_registry_refuses_definition_with_id_of_another() {
+    let registry = MemorySchemaRegistry::new();
+    let register = async |text| registry.register("s", &SchemaFormat::Avro, text).await;
+    // Their fingerprints start with the same 30 bits.
+    let id = register("schema 6455").await.unwrap();
+    let error = register("schema 39165").await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config);
+    let text = error.to_string();
+    assert!(text.contains(&id.to_string()) && text.contains("add a space"), "{text}");
+    assert_ne!(register("schema 39165 ").await.unwrap(), id);
 }

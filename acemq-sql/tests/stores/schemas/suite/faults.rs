@@ -8,7 +8,7 @@ use acemq::{
 use super::{
     avro,
     database::{self, Database, Schemas},
-    known, versions,
+    id_of, insert_statement, known, versions,
 };
 
 #[database::test]
@@ -39,8 +39,8 @@ async fn works_with_one_connection_and_no_prepared_cache() {
     for (n, pool) in (1..).zip([database.pool_of_one().await, unprepared.clone()]) {
         let registry = Schemas::new(pool);
         for _ in 0..2 {
-            assert_eq!(avro(&registry, "s", &format!("d{n}")).await.unwrap(), n);
-            assert_eq!(known(&registry, n).await.unwrap().version, n);
+            let id = avro(&registry, "s", &format!("d{n}")).await.unwrap();
+            assert_eq!(known(&registry, id).await.unwrap().version, n);
         }
         assert_eq!(versions(&registry, "s").await.len(), n as usize);
     }
@@ -48,26 +48,26 @@ async fn works_with_one_connection_and_no_prepared_cache() {
 }
 
 #[database::test]
-async fn lock_timeout_is_transient_and_uses_no_id() {
+async fn lock_timeout_is_transient() {
     let database = Database::create().await;
     let registry = database.schemas().await;
     let impatient = Schemas::new(database.impatient_pool().await);
-    avro(&impatient, "s", "1").await.unwrap();
+    let first = avro(&impatient, "s", "1").await.unwrap();
     let mut open = database.pool.begin().await.unwrap();
-    let count = "UPDATE acemq_schema_registry_seq SET last_id = last_id + 1";
-    sqlx::query(count).execute(&mut *open).await.unwrap();
+    let insert = insert_statement(&id_of("2").to_string(), "2", "'2026-09-26 00:00:00'");
+    sqlx::query(sqlx::AssertSqlSafe(insert)).execute(&mut *open).await.unwrap();
     let error = avro(&impatient, "s", "2").await.unwrap_err();
     assert!(error.is_transient(), "{error}");
     // Existing schemas can still be read and registered.
-    assert_eq!(avro(&impatient, "s", "1").await.unwrap(), 1);
-    assert_eq!(known(&impatient, 1).await.unwrap().definition, "1");
+    assert_eq!(avro(&impatient, "s", "1").await.unwrap(), first);
+    assert_eq!(known(&impatient, first).await.unwrap().definition, "1");
     open.rollback().await.unwrap();
-    assert_eq!(avro(&registry, "s", "2").await.unwrap(), 2);
+    assert_eq!(avro(&registry, "s", "2").await.unwrap(), id_of("2"));
 }
 
 /// The network is slow enough that each cancellation hits a different step.
 #[database::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cancelled_register_keeps_connection_and_no_id_gap() {
+async fn cancelled_register_keeps_connection_and_version_order() {
     let database = Database::create().await;
     database.schemas().await;
     let (proxy, pool) = database.distant_pool().await;
@@ -83,7 +83,7 @@ async fn cancelled_register_keeps_connection_and_no_id_gap() {
         let id = avro(&registry, "s", &definition)
             .await
             .unwrap_or_else(|error| panic!("after {step} steps: {error}"));
-        assert_eq!(u64::from(id), step + 1);
+        assert_eq!(u64::from(known(&registry, id).await.unwrap().version), step + 1);
         assert!(begun.elapsed() < Duration::from_secs(10), "after {step} steps");
     }
 }

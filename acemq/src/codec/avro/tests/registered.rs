@@ -89,7 +89,7 @@ async fn schema_id_in_body_is_resolved_via_registry() {
     let reader = AvroReader::new(registry.clone()).values();
     for n in 0..3 {
         let body = write_f(&avro, n).await.unwrap();
-        assert_eq!(body[..5], [0, 0, 0, 0, 1]);
+        assert_eq!(body[..5], frame::of_schema(SchemaId::of(&schema).get()));
         assert_eq!(body.len(), 6);
         let read = read_f(&reader, body).await.unwrap();
         assert_eq!(read, json!({"f": n}));
@@ -135,23 +135,23 @@ async fn each_body_decodes_with_its_writer_schema() {
 async fn unknown_schema_id_is_permanent_and_not_cached() {
     let registry = Counting::default();
     let reader = AvroReader::new(registry.clone()).values();
-    let decode = async |body: &'static [u8]| read_f(&reader, body).await;
-    for (body, id) in
-        [(b"\0\0\0\0\x01\x02", "schema 1;"), (b"\0\xff\xff\xff\xff\x02", "schema 4294967295;")]
-    {
-        let error = decode(body).await.unwrap_err();
+    let decode = async |id| read_f(&reader, [&frame::of_schema(id)[..], b"\x02"].concat()).await;
+    let later = SchemaId::of(&one(r#""long""#)).get();
+    for id in [1, later, u32::MAX] {
+        let error = decode(id).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Decode);
         assert!(!error.is_transient());
         let text = error.to_string();
-        assert!(text.contains(id) && text.contains("use another registry"), "{text}");
+        let id = format!("schema {id};");
+        assert!(text.contains(&id) && text.contains("use another registry"), "{text}");
     }
     let asked = registry.asked();
-    assert_eq!(decode(b"\0\0\0\0\0\x02").await.unwrap_err().kind(), ErrorKind::Decode);
+    assert_eq!(decode(0).await.unwrap_err().kind(), ErrorKind::Decode);
     assert_eq!(registry.asked(), asked, "no schema has id 0");
 
     let avro = Avro::registered(&one(r#""long""#), registry.clone()).unwrap();
     write_f(&avro, 1).await.unwrap();
-    assert_eq!(decode(b"\0\0\0\0\x01\x02").await.unwrap(), json!({"f": 1}));
+    assert_eq!(decode(later).await.unwrap(), json!({"f": 1}));
 }
 
 #[tokio::test]
@@ -198,23 +198,24 @@ async fn unresponsive_registry_times_out_as_transient() {
     }
 }
 
-const A_JSON_SCHEMA: &str = "cannot read a registered Avro body: its schema, 1 (subject \"a\", \
+const A_JSON_SCHEMA: &str = "cannot read a registered Avro body: its schema, ID (subject \"a\", \
     version 1), has format json-schema; use a codec for that format";
-const NO_JSON: &str = "cannot read a registered Avro body: its schema, 2 (subject \"b\", \
+const NO_JSON: &str = "cannot read a registered Avro body: its schema, ID (subject \"b\", \
     version 1), is invalid; fix it in the registry, restart this consumer and replay the message";
 
 #[tokio::test]
 async fn invalid_registered_schema_is_decode_error() {
     let registry = MemorySchemaRegistry::new();
-    registry.register("a", &SchemaFormat::JsonSchema, r#""string""#).await.unwrap();
-    registry.register("b", &SchemaFormat::Avro, "not JSON").await.unwrap();
+    let other = registry.register("a", &SchemaFormat::JsonSchema, r#""string""#).await.unwrap();
+    let invalid = registry.register("b", &SchemaFormat::Avro, "not JSON").await.unwrap();
     let reader = AvroReader::new(registry).values();
-    for (body, fault) in [(b"\0\0\0\0\x01", A_JSON_SCHEMA), (b"\0\0\0\0\x02", NO_JSON)] {
-        let error = read_f(&reader, &body[..]).await.unwrap_err();
+    let body = |id: SchemaId| frame::of_schema(id.get()).to_vec();
+    for (id, fault) in [(other, A_JSON_SCHEMA), (invalid, NO_JSON)] {
+        let error = read_f(&reader, body(id)).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Decode);
-        assert_eq!(error.to_string(), fault);
+        assert_eq!(error.to_string(), fault.replace("ID", &id.to_string()));
     }
-    let error = read_f(&reader, &b"\0\0\0\0\x02"[..]).await.unwrap_err();
+    let error = read_f(&reader, body(invalid)).await.unwrap_err();
     let cause = std::error::Error::source(&error).unwrap().to_string();
     assert!(cause.starts_with("cannot read an Avro schema: invalid JSON: expected "), "{cause}");
     assert!(cause.contains("at line 1 column 2"), "{cause}");
