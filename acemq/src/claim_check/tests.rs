@@ -311,7 +311,7 @@ async fn shared_store_works_with_claim_check() {
 
 #[cfg(feature = "encryption")]
 #[tokio::test]
-async fn claim_check_nests_with_encryption_both_ways() {
+async fn claim_check_is_written_around_encryption_and_read_either_way() {
     use crate::encryption::{Encrypted, Keyring};
 
     let keys = Keyring::new("2026-01", [7; 32]).unwrap();
@@ -327,11 +327,13 @@ async fn claim_check_nests_with_encryption_both_ways() {
     assert_eq!(around.decode(body, content_type).await.unwrap(), secret);
 
     let inside = ClaimCheck::new(Text, store.clone()).threshold(0);
-    let around = Encrypted::new(inside.clone(), keys);
-    let body = around.encode(secret).await.unwrap();
-    assert_eq!(ClaimCheck::key_of(&body), None);
-    assert_eq!(Decode::<String>::decode(&around, body, content_type).await.unwrap(), secret);
-    assert_eq!(store.len(), 2);
+    // Earlier releases could write this order.
+    let raw = Encrypted::new(crate::codec::RawBytes::default(), keys.clone());
+    let body = raw.encode(&inside.encode(secret).await.unwrap()).await.unwrap();
+    let either = (around, Encrypted::new(inside, keys));
+    assert_eq!(Decode::<String>::decode(&either, body, content_type).await.unwrap(), secret);
+    either.encode(secret).await.unwrap();
+    assert_eq!(store.len(), 3);
 }
 
 #[tokio::test]

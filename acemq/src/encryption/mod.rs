@@ -1,9 +1,9 @@
 //! End-to-end encryption of message bodies with AES-GCM.
 //!
 //! [`Encrypted`] wraps a codec and takes its keys from a [`Keyring`]. Name it as an event's
-//! [codec](crate::Connect::event_codec). The client then encrypts that event wherever it sends or
-//! records it, and its subscriptions decrypt it. Each body carries its key ID, so keys can be
-//! rotated while messages are in flight.
+//! [codec](crate::Connect::event_codec), and mark the event as [`confidential!`](crate::confidential).
+//! The client then encrypts that event wherever it sends or records it, and its subscriptions decrypt
+//! it. Each body carries its key ID, so keys can be rotated while messages are in flight.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -11,12 +11,13 @@
 //! use acemq::{Event, Json, encryption::{Encrypted, Keyring}};
 //!
 //! #[derive(serde::Serialize, serde::Deserialize)]
+//! #[serde(remote = "Self")]
 //! struct Diagnosed(String);
 //!
 //! impl Event for Diagnosed {
 //!     const EXCHANGE: &str = "clinic";
 //!     const TYPE: &str = "patient.diagnosed";
-//!     const CUSTOM_CODEC: bool = true;
+//!     acemq::confidential!(Diagnosed);
 //! }
 //!
 //! let key = Keyring::generate_key()?; // in production, load it from a secret store

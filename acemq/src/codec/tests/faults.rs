@@ -91,9 +91,10 @@ fn frame_hint_is_given_around_and_inside_encryption() {
     assert_eq!(error, format!("cannot decrypt the body: {CHECKED}"));
 
     let store = crate::claim_check::MemoryClaimCheckStore::new();
+    let raw = crate::encryption::Encrypted::new(super::RawBytes::default(), keys.clone());
     let inside =
         crate::encryption::Encrypted::new(crate::claim_check::ClaimCheck::new(Json, store), keys);
-    let body = inside.encode(&1).now_or_never().unwrap().unwrap();
+    let body = raw.encode(FRAMES[0].0).now_or_never().unwrap().unwrap();
     let error = Decode::<u64>::decode(&codec, body.clone(), None).now_or_never().unwrap();
     assert!(error.unwrap_err().to_string().ends_with(CHECKED));
     // With the wrapper in place, the inner error is withheld as usual.

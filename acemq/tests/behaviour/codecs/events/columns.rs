@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use acemq::{
-    BoxError, Client, Error, ErrorKind, Event as _, Json,
+    BoxError, Client, Error, ErrorKind, Json,
     claim_check::{ClaimCheck, MemoryClaimCheckStore},
     codec::{Avro, RawBytes},
     publish::{PublishContext, PublishInterceptor},
@@ -15,7 +15,7 @@ use tokio::{sync::mpsc::unbounded_channel, time::sleep};
 
 use super::{
     codec,
-    paths::{KEY, Noted, Path, Reader, Scene, TRIGGER, Writer},
+    paths::{KEY, Note, Noted, NotedInConfidence, Path, Reader, Scene, TRIGGER, Writer},
 };
 use crate::{consumer::fixture::SOON, support::Broker};
 
@@ -23,7 +23,7 @@ const SCHEMA: &str =
     r#"{"type": "record", "name": "Noted", "fields": [{"name": "text", "type": "string"}]}"#;
 
 /// Enough for a timer, a recurring message and a retry.
-const SETTLED: Duration = Duration::from_secs(5);
+pub(super) const SETTLED: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Column {
@@ -71,20 +71,27 @@ impl Column {
 
     /// Returns the cell of `path` in this column.
     pub(super) async fn observe(self, path: Path, broker: &Broker) -> &'static str {
+        match self {
+            Self::Encrypted => self.observe_with::<NotedInConfidence>(path, broker).await,
+            _ => self.observe_with::<Noted>(path, broker).await,
+        }
+    }
+
+    async fn observe_with<E: Note>(self, path: Path, broker: &Broker) -> &'static str {
         let (log, _guard) = testkit::logs::of_this_thread();
         let mq = self.client(broker).await;
         let cell = match path {
-            Path::Writer(writer) => self.publish(writer, &mq, broker, &log).await,
-            Path::Reader(reader) => self.read(reader, &mq, broker, &log).await,
+            Path::Writer(writer) => self.publish::<E>(writer, &mq, broker, &log).await,
+            Path::Reader(reader) => self.read::<E>(reader, &mq, broker, &log).await,
         };
         mq.close().await.unwrap();
         cell
     }
 
-    async fn client(self, broker: &Broker) -> Client {
+    pub(super) async fn client(self, broker: &Broker) -> Client {
         let connect = acemq::connect(&*broker.url).intercept_publish(Marking);
         let connect = match self {
-            Self::Encrypted => connect.event_codec::<Noted>(codec()),
+            Self::Encrypted => connect.event_codec::<NotedInConfidence>(codec()),
             Self::OtherFormat => connect.event_codec::<Noted>(
                 Avro::registered(SCHEMA, MemorySchemaRegistry::new()).unwrap(),
             ),
@@ -101,10 +108,10 @@ impl Column {
 
     /// A client that has the event's codec.
     async fn encoding(self, mq: &Client, broker: &Broker) -> Client {
-        if self == Self::MissingCodec { Self::Encrypted.client(broker).await } else { mq.clone() }
+        if self == Self::MissingCodec { Self::OtherFormat.client(broker).await } else { mq.clone() }
     }
 
-    async fn publish(
+    async fn publish<E: Note>(
         self,
         writer: Writer,
         mq: &Client,
@@ -114,7 +121,7 @@ impl Column {
         let memory = broker.memory.as_ref().unwrap();
         let encoding = self.encoding(mq, broker).await;
         let mut scene = Scene::new(mq, encoding, self != Self::AllowUnroutable).await;
-        let outcome = writer.publish(&mut scene).await;
+        let outcome = writer.publish::<E>(&mut scene).await;
         sleep(SETTLED).await;
         let trigger = serde_json::to_vec(TRIGGER).unwrap();
         let mut events = memory.published();
@@ -141,7 +148,7 @@ impl Column {
         }
         let [event] = &*events else { panic!("{writer:?}, {self:?}: {events:#?}") };
         if warns(log) {
-            assert_eq!(**event.body(), serde_json::to_vec(&Noted::new()).unwrap());
+            assert_eq!(**event.body(), serde_json::to_vec(&E::new()).unwrap());
             return "warning";
         }
         let envelope = event.envelope();
@@ -151,7 +158,7 @@ impl Column {
                 return if is_marked { "run" } else { "bypassed" };
             }
             Self::OrderingKey => envelope.ordering_key() == Some(KEY),
-            _ => serde_json::from_slice::<Noted>(event.body()).is_err(),
+            _ => serde_json::from_slice::<E>(event.body()).is_err(),
         };
         match (is_used, writer) {
             (true, Writer::Forward) => "kept",
@@ -160,7 +167,7 @@ impl Column {
         }
     }
 
-    async fn read(
+    async fn read<E: Note>(
         self,
         reader: Reader,
         mq: &Client,
@@ -172,15 +179,15 @@ impl Column {
         }
         let encoding = self.encoding(mq, broker).await;
         let (seen, handled) = unbounded_channel();
-        let (queue, _running) = match reader.start(mq, broker, seen).await {
+        let (queue, _running) = match reader.start::<E>(mq, broker, seen).await {
             Ok(started) => started,
             Err(error) => return refusal(&error),
         };
         let is_warned = warns(log);
 
         // Straight to the queue, because other tests share the event's exchange on RabbitMQ.
-        let record = encoding.record(&Noted::new()).await.unwrap();
-        let direct = mq.publisher("", queue).message_type(Noted::TYPE);
+        let record = encoding.record(&E::new()).await.unwrap();
+        let direct = mq.publisher("", queue).message_type(E::TYPE);
         let direct = direct.codec(RawBytes::of_type(record.content_type()));
         direct.send(record.body()).reply_to("nobody").await.unwrap();
         let has_failed = || {

@@ -3,9 +3,11 @@
 //! A new way to publish or read a payload adds a [`Path`] to a row of [`TABLE`]. If it behaves like
 //! none of them, it gets a row of its own, with the reason.
 
+use tokio::time::sleep;
+
 use super::{
-    columns::Column,
-    paths::{Path, Reader, Writer},
+    columns::{Column, SETTLED},
+    paths::{NotedInConfidence, Path, Reader, Scene, TEXT, Writer},
 };
 use crate::support::Broker;
 
@@ -116,6 +118,34 @@ async fn check(is_selected: impl Fn(Path) -> bool, broker: impl Fn() -> Broker) 
 #[tokio::test(start_paused = true)]
 async fn publishing_paths_match_table() {
     check(|path| matches!(path, Path::Writer(_)), Broker::memory).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_without_codec_publishes_no_confidential_event_as_plaintext() {
+    let mut exposing = Vec::new();
+    for &path in TABLE.iter().flat_map(|row| row.paths) {
+        let Path::Writer(writer) = path else { continue };
+        let broker = Broker::memory();
+        let (mq, encoding) = (broker.client().await, Column::Encrypted.client(&broker).await);
+        let mut scene = Scene::new(&mq, encoding, true).await;
+        let outcome = writer.publish::<NotedInConfidence>(&mut scene).await;
+        sleep(SETTLED).await;
+
+        let published = broker.memory.as_ref().unwrap().published();
+        if published.iter().any(|message| String::from_utf8_lossy(message.body()).contains(TEXT)) {
+            exposing.push(writer);
+            continue;
+        }
+        // A step or responder fails later, and its input is dead-lettered.
+        let reasons =
+            published.iter().filter_map(|message| message.envelope().error().map(str::to_owned));
+        let mut errors = outcome.err().map(|error| error.to_string()).into_iter().chain(reasons);
+        assert!(
+            writer == Writer::Forward || errors.any(|error| error.contains("codec")),
+            "{writer:?}"
+        );
+    }
+    assert_eq!(exposing, []);
 }
 
 #[tokio::test(start_paused = true)]
