@@ -382,3 +382,20 @@ fn nested_option_is_rejected_when_ambiguous() {
     assert!(say(vec![Some(None::<i64>)]).is_empty());
     assert_eq!(say(Some(Some(1_i64))), say(1_i64));
 }
+
+#[test]
+fn some_of_null_is_rejected_where_it_would_be_read_as_none() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Marker;
+
+    // XML writes `<value></value>` for unit, and `<value/>` for `None`.
+    let only_xml = all_but(&["json", "toml", "yaml"]);
+    assert_eq!(say(Some(())), only_xml);
+    assert_eq!(say(Some(Marker)), only_xml);
+    for format in formats().into_iter().filter(|format| format.to_string() != "xml") {
+        let error = write(format, Some(serde_json::Value::Null)).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Encode, "{format}: {error}");
+    }
+    assert_eq!(say(Some(vec![()])), all_but(&["toml"]));
+    assert_eq!(say(()), all_but(&["toml"]));
+}
