@@ -106,12 +106,7 @@ pub(crate) fn check_syntax(body: &[u8], content_type: &str) -> std::result::Resu
         Some(codec.decode(body, content_type).now_or_never()?.err()?.to_string())
     }
     fault(&Json, body, content_type)
-        .or_else(|| {
-            // The codec's error has no line.
-            let fault = fault(&Toml, body, content_type)?;
-            let placed = str::from_utf8(body).map(parse_toml::<IgnoredAny>);
-            Some(placed.ok().and_then(std::result::Result::err).unwrap_or(fault))
-        })
+        .or_else(|| fault(&Toml, body, content_type))
         .or_else(|| fault(&Xml::default(), body, content_type))
         .or_else(|| fault(&Yaml, body, content_type))
         .map_or(Ok(()), Err)

@@ -51,7 +51,6 @@ pub(crate) fn without_plaintext(error: Error) -> Error {
 /// Returns what one of serde's standard errors says about the target type. `text` has passed
 /// [`without_values`].
 pub(super) fn expectation(text: &str) -> Option<String> {
-    // TOML's next line is a path, which can contain the keys of a map.
     let line = text.lines().next()?;
     for fault in ["missing field `", "duplicate field `"] {
         if let Some((field, _)) = line.strip_prefix(fault).and_then(|rest| rest.split_once('`')) {
@@ -79,7 +78,10 @@ pub(super) fn without_values(text: &str) -> String {
     let text = within(&text, "unknown variant `", "`, expected ", |_| "…");
     let text = within(&text, "unknown variant `", "`, there are no variants", |_| "…");
     let text = within(&text, "unknown field `", "`, expected ", |_| "…");
-    within(&text, "unknown field `", "`, there are no fields", |_| "…")
+    let text = within(&text, "unknown field `", "`, there are no fields", |_| "…");
+    // The `toml` crate has its own wording for the content of an enum variant.
+    let text = within(&text, "unexpected keys in table: ", ", available keys: ", |_| "…");
+    within(&text, "`, but was `", "`", |_| "…")
 }
 
 /// Replaces the text between `from` and the last `to`. The value itself may contain `to`.

@@ -175,3 +175,55 @@ fn yaml_limit_errors_use_acemq_wording() {
         assert!(said.starts_with(fault), "{said}");
     }
 }
+
+#[cfg(all(feature = "toml", feature = "xml", feature = "yaml"))]
+#[test]
+fn decode_errors_quote_no_key_tag_or_markup() {
+    use std::collections::BTreeMap;
+
+    #[derive(Debug, serde::Deserialize)]
+    #[expect(dead_code, reason = "it is only decoded")]
+    struct Account {
+        balances: Option<BTreeMap<String, u8>>,
+        owners: Option<BTreeMap<String, BTreeMap<String, u8>>>,
+        payments: Option<BTreeMap<String, Payment>>,
+        payment: Option<Payment>,
+    }
+
+    #[derive(Debug, serde::Deserialize)]
+    #[expect(dead_code, reason = "it is only decoded")]
+    enum Payment {
+        Card { number: u8 },
+        Split(u8, u8),
+    }
+
+    let bodies = [
+        (Format::Xml, "<a><note>Ann <ann@example.com></note></a>"),
+        (Format::Xml, "<a></a></ann@example.com>"),
+        (Format::Xml, "<a link='?to=1&ann@example.com;'/>"),
+        (Format::Xml, "<a><balances><ann>1</ann><ann>2</ann></balances></a>"),
+        (Format::Xml, "<a><balances><ann><b/></ann></balances></a>"),
+        (Format::Xml, "<a><balances><ann xsi:nil='true'/></balances></a>"),
+        (Format::Xml, "<a><owners><ann>text</ann></owners></a>"),
+        (Format::Xml, "<a><payments><ann><Card/><Split/></ann></payments></a>"),
+        (Format::Toml, "[balances]\n'ann@example.com' = 'none'"),
+        (Format::Toml, "[balances]\n'ann@example.com' = 1\n'ann@example.com' = 2"),
+        (Format::Toml, "[payment.Card]\n'ann@example.com' = 1"),
+        (Format::Toml, "[payment.Split]\n'ann@example.com' = 1"),
+        (Format::Yaml, "balances:\n  ann@example.com: 1\n  ann@example.com: 2"),
+        (Format::Yaml, "note: !ann@example.com"),
+        (Format::Yaml, "payment: !ann Card"),
+        (Format::Yaml, "payment: !!ann Card"),
+        (Format::Yaml, "payment: ann@example.com"),
+        (Format::Yaml, "!ann payment: 1"),
+        (Format::Yaml, "note: *ann"),
+    ];
+    let errors =
+        bodies.map(|(format, body)| read::<Account>(&format, body.as_bytes()).unwrap_err());
+    let texts = errors.iter().map(ToString::to_string);
+    let quoting: Vec<_> = texts.filter(|text| text.replace("cannot", "").contains("ann")).collect();
+    assert!(quoting.is_empty(), "{quoting:#?}");
+
+    let error = read::<Account>(&Format::Toml, b"\n[balances]\nann = 'none'").unwrap_err();
+    assert!(error.to_string().ends_with("expected u8 at line 3 column 7"), "{error}");
+}

@@ -399,3 +399,85 @@ fn some_of_null_is_rejected_where_it_would_be_read_as_none() {
     assert_eq!(say(Some(vec![()])), all_but(&["toml"]));
     assert_eq!(say(()), all_but(&["toml"]));
 }
+
+/// Returns the formats in which a written value is read as a `T`. The others must report a mismatch.
+fn read_as<T: DeserializeOwned + Send>(value: impl Serialize + Sync) -> Vec<String> {
+    let is_read = |format: &Format| match read::<T>(*format, write(*format, &value).unwrap()) {
+        Ok(_) => true,
+        Err(error) => {
+            assert!(error.is_mismatch(), "{format}: {error}");
+            false
+        }
+    };
+    formats().into_iter().filter(is_read).map(|format| format.to_string()).collect()
+}
+
+#[test]
+fn items_beyond_fixed_length_fail_to_decode() {
+    #[derive(Deserialize)]
+    #[expect(dead_code, reason = "it is only decoded")]
+    struct Point(u8, u8);
+
+    let three = [1, 2, 3];
+    let nested = BTreeMap::from([("Ok", BTreeMap::from([("key", three)]))]);
+    let readers = [
+        read_as::<(u8, u8)>(three),
+        read_as::<[u8; 2]>(three),
+        read_as::<[u8; 1]>(three),
+        read_as::<Option<Point>>(three),
+        read_as::<Colour>(BTreeMap::from([("Mixed", three)])),
+        read_as::<Vec<Payload<Point>>>([Payload { value: three }]),
+        read_as::<Result<BTreeMap<String, Point>, ()>>(nested),
+    ];
+    assert!(readers.iter().all(Vec::is_empty), "{readers:?}");
+    assert_eq!(read_as::<(u8, u8, u8)>(three), all());
+}
+
+#[test]
+fn number_beyond_f32_fails_to_decode() {
+    let readers =
+        [read_as::<f32>(1e300), read_as::<Option<f32>>(-1e300), read_as::<Vec<f32>>([1.0, 1e39])];
+    assert!(readers.iter().all(Vec::is_empty), "{readers:?}");
+    assert_eq!(say(f32::MAX), all());
+    assert_eq!(read_as::<f32>(3), all());
+}
+
+#[test]
+fn empty_list_is_not_read_as_default_of_its_field() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Notice {
+        #[serde(default = "email")]
+        channels: Vec<String>,
+    }
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Flattened {
+        #[serde(flatten)]
+        notice: Notice,
+    }
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum Delivery {
+        Notify {
+            #[serde(default = "email")]
+            channels: Vec<String>,
+        },
+    }
+
+    fn email() -> Vec<String> {
+        vec!["email".to_owned()]
+    }
+
+    let silent = || Notice { channels: Vec::new() };
+    assert_eq!(say(silent()), all());
+    assert_eq!(say(vec![silent()]), all());
+    assert_eq!(say(vec![silent(), Notice { channels: email() }, silent()]), all());
+    assert_eq!(say(Flattened { notice: silent() }), all());
+    assert_eq!(say(Delivery::Notify { channels: Vec::new() }), all());
+    for format in formats() {
+        let optional = read(format, write(format, [0_u8; 0].as_slice()).unwrap());
+        assert_eq!(optional.ok(), Some(Some(Vec::<u8>::new())), "{format}");
+        let untyped: serde_json::Value = read(format, write(format, silent()).unwrap()).unwrap();
+        assert_eq!(untyped, serde_json::json!({ "channels": [] }), "{format}");
+    }
+}

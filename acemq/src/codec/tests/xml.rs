@@ -38,7 +38,7 @@ struct Line {
 #[test]
 fn root_element_uses_type_name_or_override() {
     let order = Order::default();
-    let inside = "<id>0</id><note/><paid>false</paid>";
+    let inside = "<id>0</id><note/><?acemq-empty-list lines?><paid>false</paid>";
     assert_eq!(write(&Xml::new(), &order).unwrap(), format!("<Order>{inside}</Order>"));
     let named = Xml::new().root("order-placed");
     assert_eq!(write(&named, &order).unwrap(), format!("<order-placed>{inside}</order-placed>"));
@@ -128,6 +128,20 @@ fn absent_list_is_empty_and_absent_field_is_error() {
     }
     let settings: Settings = read("<s/>").unwrap();
     assert_eq!(settings, Settings { hosts: vec![], threads: 8, names: localhost() });
+}
+
+#[test]
+fn mark_of_empty_list_yields_to_items_and_is_ignored_elsewhere() {
+    const MARK: &str = "<?acemq-empty-list lines?>";
+    let line = "<lines><sku>a</sku><count>1</count></lines>";
+    let body = format!("{MARK}<o><?other?><id>1{MARK}</id>{MARK}{line}{MARK}<paid>1</paid></o>");
+    assert_eq!(read::<Order>(&body).unwrap().lines.len(), 1);
+
+    // An earlier release wrote the second order.
+    let fields = "<id>0</id><paid>0</paid>";
+    let body = format!("<m><a>{fields}{MARK}{MARK}</a><b>{fields}</b></m>");
+    let orders: BTreeMap<String, Order> = read(&body).unwrap();
+    assert_eq!(Vec::from_iter(orders.into_values()), [Order::default(), Order::default()]);
 }
 
 #[test]

@@ -1,6 +1,10 @@
 //! The XML deserializer.
 
-use std::{any::type_name, cell::RefCell, collections::BTreeMap};
+use std::{
+    any::type_name,
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess,
@@ -17,6 +21,9 @@ use super::{
 /// The key for text next to attributes or elements.
 const TEXT: &str = "$text";
 
+/// Stands in errors for an element that is no field or variant. Its name may be a map's key.
+const UNNAMED: &str = "…";
+
 /// The fields to decode as empty lists when absent, as `(type, field)` pairs.
 type EmptyLists = Vec<(&'static str, &'static str)>;
 
@@ -25,16 +32,22 @@ type ItemTypes = RefCell<BTreeMap<&'static str, Target>>;
 
 /// Deserializes a document.
 ///
-/// An empty list has no elements, and serde reports it as a missing field. Decoding then restarts
-/// with that field as an empty list, at most once per field. Probing the item type of a list also
-/// restarts, once per list type.
+/// Other writers do not mark an empty list, and serde reports it as a missing field. Decoding then
+/// restarts with that field as an empty list, at most once per field. Probing the item type of a list
+/// also restarts, once per list type.
 pub(super) fn value<T: DeserializeOwned>(document: &Document<'_>) -> Result<T, Fault> {
     let mut lists = EmptyLists::new();
     let item_types = ItemTypes::default();
     loop {
         let known = item_types.borrow().len();
-        let root =
-            Content { document, lists: &lists, item_types: &item_types, nodes: &[0], item: false };
+        let root = Content {
+            document,
+            lists: &lists,
+            item_types: &item_types,
+            nodes: &[0],
+            name: document.node(0).name,
+            role: Role::Value,
+        };
         match T::deserialize(root) {
             _ if item_types.borrow().len() > known => {}
             Err(Fault::Missing { of: Some(of), field }) if !lists.contains(&(of, field)) => {
@@ -52,30 +65,43 @@ struct Content<'d> {
     lists: &'d EmptyLists,
     item_types: &'d ItemTypes,
     nodes: &'d [usize],
-    /// Whether this is a list item.
-    item: bool,
+    /// What errors call the elements.
+    name: &'d str,
+    role: Role,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Role {
+    Value,
+    /// An item of a list.
+    Item,
+    /// A list that is marked as empty. Unlike an absent one, it is not `None`.
+    MarkedList,
 }
 
 impl<'d> Content<'d> {
-    fn of(self, nodes: &'d [usize], item: bool) -> Self {
-        Self { nodes, item, ..self }
+    fn of(self, nodes: &'d [usize], role: Role) -> Self {
+        Self { nodes, role, ..self }
+    }
+
+    /// Lets errors quote `name` if the target type has it.
+    fn named(self, name: &'d str, known: &[&str]) -> Self {
+        Self { name: if known.contains(&name) { name } else { UNNAMED }, ..self }
     }
 
     fn only(&self) -> Result<(usize, &'d XmlNode<'d>), Fault> {
         match *self.nodes {
             [node] => Ok((node, self.document.node(node))),
-            [] => Err(Fault::new("an element is missing")),
-            [node, ..] => {
-                let name = self.document.node(node).name;
-                Err(Fault::new(format!("duplicate element `{name}`")))
-            }
+            [] => Err(Fault::new("expected an element, found an empty list")),
+            _ => Err(Fault::new(format!("duplicate element `{}`", self.name))),
         }
     }
 
     /// Keeps an explicit null from being read as an empty string, list or struct.
     fn reject_nil(&self) -> Result<(), Fault> {
-        let (_, XmlNode { name, nil, .. }) = self.only()?;
-        if *nil && self.is_nothing() {
+        let (_, node) = self.only()?;
+        if node.nil && self.is_nothing() {
+            let name = self.name;
             return Err(Fault::new(format!("element `{name}` is nil; use an `Option`")));
         }
         Ok(())
@@ -85,7 +111,7 @@ impl<'d> Content<'d> {
         self.reject_nil()?;
         let (index, node) = self.only()?;
         if self.document.elements(index).next().is_some() {
-            let name = node.name;
+            let name = self.name;
             return Err(Fault::new(format!(
                 "element `{name}`: expected a value, found child elements"
             )));
@@ -96,15 +122,20 @@ impl<'d> Content<'d> {
     /// Whether it is absent, `<name/>` or nil.
     fn is_nothing(&self) -> bool {
         match *self.nodes {
-            [] => true,
+            [] => self.role != Role::MarkedList,
             [node] => self.document.is_null(node),
             _ => false,
         }
     }
 
-    fn fields<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+    /// `known` has the names of a struct's fields, and is empty for a map.
+    fn fields<'de, V: Visitor<'de>>(
+        self,
+        known: &'d [&'d str],
+        visitor: V,
+    ) -> Result<V::Value, Fault> {
         let of = type_name::<V>();
-        let fields = Fields::new(self, of)?;
+        let fields = Fields::new(self, of, known)?;
         visitor.visit_map(fields).map_err(|fault| match fault {
             Fault::Missing { of: None, field } => Fault::Missing { of: Some(of), field },
             fault => fault,
@@ -112,16 +143,23 @@ impl<'d> Content<'d> {
     }
 
     fn list<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
-        if self.item {
+        if self.role == Role::Item {
             return Err(Fault::new("XML cannot represent directly nested lists"));
         }
-        visitor.visit_seq(Items(self))
+        let mut items = Items(self);
+        let value = visitor.visit_seq(&mut items)?;
+        if !items.0.nodes.is_empty() {
+            return Err(Fault::invalid_length(self.nodes.len(), &"fewer items"));
+        }
+        Ok(value)
     }
 
     /// Reads a list in either form: repeated elements, or items inside a wrapper element.
     fn repeated_or_wrapped<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         let element = match *self.nodes {
-            [element] if !self.item && list::may_wrap(self.document, element) => element,
+            [element] if self.role != Role::Item && list::may_wrap(self.document, element) => {
+                element
+            }
             _ => return self.list(visitor),
         };
         let known = self.item_types.borrow().get(type_name::<V>()).copied();
@@ -134,7 +172,7 @@ impl<'d> Content<'d> {
         }
         self.reject_nil()?;
         let items: Vec<_> = self.document.elements(element).collect();
-        self.of(&items, false).list(visitor)
+        self.of(&items, Role::Value).list(visitor)
     }
 }
 
@@ -172,8 +210,10 @@ impl<'de> Deserializer<'de> for Content<'_> {
             self.list(visitor)
         } else if self.is_nothing() {
             visitor.visit_unit()
-        } else if self.document.children(self.nodes[0]).next().is_some() {
-            self.fields(visitor)
+        } else if self.document.children(self.nodes[0]).next().is_some()
+            || self.document.empty_lists(self.nodes[0]).next().is_some()
+        {
+            self.fields(&[], visitor)
         } else {
             self.scalar()?.deserialize_any(visitor)
         }
@@ -230,7 +270,7 @@ impl<'de> Deserializer<'de> for Content<'_> {
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         self.reject_nil()?;
-        self.fields(visitor)
+        self.fields(&[], visitor)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -243,7 +283,7 @@ impl<'de> Deserializer<'de> for Content<'_> {
         if !fields.contains(&"nil") {
             self.reject_nil()?;
         }
-        self.fields(visitor)
+        self.fields(fields, visitor)
     }
 
     /// A variant with data is a child element. A unit variant is this element's text.
@@ -265,10 +305,11 @@ impl<'de> Deserializer<'de> for Content<'_> {
         };
         let variant = self.document.node(first).name;
         if inside.iter().any(|&other| self.document.node(other).name != variant) {
-            let name = node.name;
+            let name = self.name;
             return Err(Fault::new(format!("the element `{name}` holds more than one variant")));
         }
-        visitor.visit_enum(Variant { name: variant, content: self.of(&inside, false) })
+        let content = self.of(&inside, Role::Value).named(variant, variants);
+        visitor.visit_enum(Variant { name: variant, content })
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
@@ -288,7 +329,7 @@ impl<'de> SeqAccess<'de> for Items<'_> {
     ) -> Result<Option<T::Value>, Fault> {
         let Some((first, rest)) = self.0.nodes.split_first() else { return Ok(None) };
         self.0.nodes = rest;
-        seed.deserialize(self.0.of(std::slice::from_ref(first), true)).map(Some)
+        seed.deserialize(self.0.of(std::slice::from_ref(first), Role::Item)).map(Some)
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -304,7 +345,11 @@ struct Fields<'d> {
     at: usize,
     /// The text next to attributes or child elements, if any.
     text: Option<&'d str>,
+    /// The lists that are marked as empty. Those before `next_marked` have been visited.
+    marked: Vec<&'d str>,
+    next_marked: usize,
     of: &'static str,
+    known: &'d [&'d str],
     /// The index of the next entry of [`EmptyLists`] to check.
     lists: usize,
     next: NextValue<'d>,
@@ -325,26 +370,48 @@ fn by_name(document: &Document<'_>, parent: usize) -> Vec<usize> {
     nodes.into_iter().map(|(_first, node)| node).collect()
 }
 
+/// The lists that an element marks as empty, and of which it has no items either.
+fn marked_lists<'d>(document: &'d Document<'d>, parent: usize) -> Vec<&'d str> {
+    let mut names: BTreeSet<_> = document.empty_lists(parent).collect();
+    for child in document.children(parent) {
+        names.remove(document.node(child).name);
+    }
+    names.into_iter().collect()
+}
+
 /// The value that comes next.
 #[derive(Clone, Copy)]
 enum NextValue<'d> {
     Nodes(usize),
     Text(&'d str),
+    MarkedList,
     EmptyList(&'static str),
 }
 
 impl<'d> Fields<'d> {
-    fn new(content: Content<'d>, of: &'static str) -> Result<Self, Fault> {
+    fn new(content: Content<'d>, of: &'static str, known: &'d [&'d str]) -> Result<Self, Fault> {
         let (index, node) = content.only()?;
         let nodes = by_name(content.document, index);
         let text = Some(&*node.text).filter(|text| !text.trim().is_empty());
         if text.is_some() && nodes.is_empty() {
-            let name = node.name;
+            let name = content.name;
             return Err(Fault::new(format!(
                 "element `{name}`: expected child elements, found text"
             )));
         }
-        Ok(Self { content, nodes, at: 0, text, of, lists: 0, next: NextValue::Nodes(0) })
+        let marked = marked_lists(content.document, index);
+        Ok(Self {
+            content,
+            nodes,
+            at: 0,
+            text,
+            marked,
+            next_marked: 0,
+            of,
+            known,
+            lists: 0,
+            next: NextValue::Nodes(0),
+        })
     }
 
     fn name(&self, at: usize) -> Option<&'d str> {
@@ -362,11 +429,16 @@ impl<'d> Fields<'d> {
             self.next = NextValue::Text(text);
             return Some(TEXT);
         }
+        if let Some(&name) = self.marked.get(self.next_marked) {
+            self.next_marked += 1;
+            self.next = NextValue::MarkedList;
+            return Some(name);
+        }
         while let Some(&(of, field)) = self.content.lists.get(self.lists) {
             self.lists += 1;
             let absent =
                 || !self.nodes.iter().any(|&node| self.content.document.node(node).name == field);
-            if of == self.of && absent() {
+            if of == self.of && absent() && !self.marked.contains(&field) {
                 self.next = NextValue::EmptyList(field);
                 return Some(field);
             }
@@ -388,13 +460,15 @@ impl<'de> MapAccess<'de> for Fields<'_> {
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Fault> {
         match self.next {
             NextValue::Nodes(end) => {
+                let name = self.name(self.at).unwrap_or(UNNAMED);
                 let nodes = &self.nodes[self.at..end];
                 self.at = end;
-                seed.deserialize(self.content.of(nodes, false))
+                seed.deserialize(self.content.of(nodes, Role::Value).named(name, self.known))
             }
+            NextValue::MarkedList => seed.deserialize(self.content.of(&[], Role::MarkedList)),
             NextValue::Text(text) => seed.deserialize(Scalar::<Fault>::new(text)),
             NextValue::EmptyList(field) => seed
-                .deserialize(self.content.of(&[], false))
+                .deserialize(self.content.of(&[], Role::Value))
                 .map_err(|_| Fault::Missing { of: Some(self.of), field }),
         }
     }
@@ -439,9 +513,9 @@ impl<'de> VariantAccess<'de> for Content<'_> {
 
     fn struct_variant<V: Visitor<'de>>(
         self,
-        _fields: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault> {
-        self.fields(visitor)
+        self.fields(fields, visitor)
     }
 }

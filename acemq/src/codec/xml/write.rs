@@ -9,7 +9,7 @@ use serde::ser::{
 
 use super::{
     super::{guard::is_field, scalar},
-    Fault,
+    EMPTY_LIST, Fault,
     text::{check_name, escape, special},
 };
 
@@ -27,7 +27,7 @@ pub(super) fn document<T: Serialize>(value: &T, root: Option<&str>) -> Result<St
 #[derive(Clone, Copy)]
 struct Place {
     root: bool,
-    /// Whether this is a struct field. Only there can an empty list be omitted and decoded again.
+    /// Whether this is a struct field. Only there can every reader decode an empty list.
     field: bool,
     in_list: bool,
     in_some: bool,
@@ -270,10 +270,14 @@ impl List<'_> {
     }
 
     fn finish(self) -> Result<(), Fault> {
-        if self.empty && !self.place.field {
-            return Err(Fault::new(
-                "XML can represent an empty list only as a struct field; omit the value",
-            ));
+        if self.empty {
+            if !self.place.field {
+                return Err(Fault::new(
+                    "XML can represent an empty list only as a struct field; omit the value",
+                ));
+            }
+            check_name(self.name)?;
+            self.out.extend(["<?", EMPTY_LIST, " ", self.name, "?>"]);
         }
         if let Some(outer) = self.outer {
             close(self.out, outer);

@@ -64,6 +64,25 @@ async fn yaml_round_trips_with_python() {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn bare_yaml_strings_of_python_need_a_string_field() {
+    let texts = ["y", "n", "1e3", "09", "yes"];
+    let body = OtherSide::start().write("yaml", json!(texts), json!({}));
+    let typed: Vec<String> = Yaml.decode(body.clone(), None).await.unwrap();
+    assert_eq!(typed, texts);
+    let untyped: Value = Yaml.decode(body, None).await.unwrap();
+    assert_eq!(untyped, json!([true, false, 1000.0, 9.0, "yes"]));
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn python_ignores_mark_of_empty_xml_list() {
+    let body = Xml::new().encode(&Order { lines: Vec::new(), ..order() }).await.unwrap();
+    let read = OtherSide::start().read("xml", &body, json!({}));
+    assert_eq!((&read["orderId"], read.get("lines")), (&as_json()["orderId"], None));
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn toml_round_trips_with_python() {
     both_ways("toml", Toml, as_json()).await;
 }
