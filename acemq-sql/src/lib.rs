@@ -6,7 +6,7 @@
 //! ```
 //! # #[cfg(feature = "sqlite")]
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> anyhow::Result<()> {
-//! use acemq::{Event, Message, OutboxRelay, consume::Router, outbox::RelayOrder};
+//! use acemq::{Event, Message, OutboxRelay, consume::Router};
 //! use acemq_sql::{SqliteIdempotency, SqliteOutbox, SqliteTx}; // or Postgres…, MySql…
 //!
 //! #[derive(serde::Serialize, serde::Deserialize)]
@@ -35,7 +35,7 @@
 //!
 //! let mq = acemq::connect("memory://sql-example").await?; // or amqp://user:password@host
 //! let _billing = mq.subscribe("billing", Router::new().on_event(charge)).in_transaction(inbox).await?;
-//! let _relay = OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::PerOrderingKey).start();
+//! let _relay = OutboxRelay::builder(&mq, outbox.clone()).start();
 //!
 //! let placed = mq.record(&OrderPlaced { id: 1 }).await?;
 //! let mut tx = pool.begin().await?;

@@ -6,7 +6,7 @@ metadata:
   labels:
     app.kubernetes.io/name: acemq-relay
 spec:
-  # Relaxed relays share the work. With another --order, one is active and the other stands by.
+  # The relays share the work. Once records have ordering keys, one is active and the other stands by.
   replicas: 2
   selector:
     matchLabels:

@@ -232,18 +232,37 @@ async fn relay_waits_for_late_broker() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ"]
-async fn keyed_records_warn_only_in_relaxed_order() {
+async fn failed_record_blocks_its_key_unless_order_is_relaxed() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
-        let database = Database::sqlite();
-        database.with_table().await;
-        for order in ["relaxed", "per-ordering-key"] {
+        for (order, left) in [(vec![], 2), (vec!["--order", "relaxed"], 1)] {
+            let database = Database::sqlite();
+            database.with_table().await;
             database.add(&broker.queue, 2).await;
             let keys = r#"UPDATE acemq_outbox SET headers = '{"x-acemq-ordering-key":"a"}'"#;
             database.run(keys).await;
-            let ended = relay(&broker, &database, ["--once", "--order", order]).ended();
+            let first = "SELECT id FROM acemq_outbox ORDER BY created_at, id LIMIT 1";
+            let misroute = format!("UPDATE acemq_outbox SET routing_key = '' WHERE id = ({first})");
+            database.run(&misroute).await;
+            let ended = relay(&broker, &database, ["--once"]).args(order).ended();
+            assert!(ended.text().contains(&format!("{left} left")), "{ended:?}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ and PostgreSQL"]
+async fn coarse_times_warn_from_first_keyed_record() {
+    on_every_broker("relay", async |broker: Arc<Broker>| {
+        let database = Database::postgres().await;
+        database.with_table().await;
+        database.run("ALTER TABLE acemq_outbox ALTER created_at TYPE TIMESTAMPTZ(0)").await;
+        for (headers, warns) in [("{}", false), (r#"{"x-acemq-ordering-key":"a"}"#, true)] {
+            database.add(&broker.queue, 1).await;
+            database.run(&format!("UPDATE acemq_outbox SET headers = '{headers}'")).await;
+            let ended = relay(&broker, &database, ["--once"]).ended();
             assert_eq!(ended.code, Some(0), "{ended:?}");
-            let warns = ended.stderr.contains("--order per-ordering-key");
-            assert_eq!(warns, order == "relaxed", "{ended:?}");
+            assert_eq!(ended.stderr.contains("fractional digits"), warns, "{ended:?}");
         }
     })
     .await;

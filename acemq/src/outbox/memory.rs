@@ -4,13 +4,22 @@ mod recurring;
 mod rows;
 mod timers;
 
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::rows::{RecordRow, Rows};
 use super::{
+    order::RelayOrder,
     record::OutboxRecord,
     store::{ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock},
     traits::{Discard, OutboxCounts, OutboxStore, StuckRecord},
@@ -60,6 +69,8 @@ pub struct MemoryOutboxStore {
     rows: Arc<Mutex<Rows>>,
     /// The leader lock.
     leader: Arc<tokio::sync::Mutex<()>>,
+    /// Whether this clone has claimed by ordering key.
+    is_by_key: AtomicBool,
 }
 
 impl MemoryOutboxStore {
@@ -73,6 +84,7 @@ impl MemoryOutboxStore {
             signal: OutboxSignal::new(),
             rows: Arc::default(),
             leader: Arc::default(),
+            is_by_key: AtomicBool::new(false),
         }
     }
 
@@ -152,6 +164,7 @@ impl Clone for MemoryOutboxStore {
             signal: self.signal.clone(),
             rows: Arc::clone(&self.rows),
             leader: Arc::clone(&self.leader),
+            is_by_key: AtomicBool::new(false),
         }
     }
 }
@@ -172,6 +185,7 @@ impl OutboxStore for MemoryOutboxStore {
 
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<ClaimedRecord>> {
         let now = self.clock.now();
+        self.is_by_key.fetch_or(request.order == RelayOrder::PerOrderingKey, Ordering::Relaxed);
         let lease_end = Instant::now() + request.lease.min(CENTURY);
         let token = format!("{}/{}", self.name, Uuid::new_v4().simple());
         let mut rows = self.rows.lock();
@@ -337,11 +351,13 @@ impl OutboxStore for MemoryOutboxStore {
 
     async fn other_relays(&self) -> Result<Vec<String>> {
         let now = self.clock.now();
+        let is_by_key = self.is_by_key.load(Ordering::Relaxed);
         let rows = self.rows.lock();
         let holders: BTreeSet<&str> = rows
             .by_id
             .values()
             .filter(|row| row.published_at.is_none() && !row.is_free(now))
+            .filter(|row| !is_by_key || row.record.ordering_key().is_some())
             .filter_map(|row| row.locked_by.as_deref()?.split('/').next())
             .filter(|name| *name != self.name)
             .collect();

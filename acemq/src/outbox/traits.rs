@@ -142,7 +142,8 @@ pub trait OutboxStore: Send + Sync + 'static {
     /// Acquires the leader lock. Returns `None` if another relay still holds it after `wait`.
     ///
     /// # Errors
-    /// [`ErrorKind::Unsupported`] by default, which rules out the ordered modes.
+    /// [`ErrorKind::Unsupported`] by default, which rules out the ordered modes. Records with an
+    /// ordering key then fail, unless the relay's order is set to `Relaxed`.
     fn lead(&self, _wait: Duration) -> impl Future<Output = Result<Option<RelayLock>>> + Send {
         async { Err(unsupported("acquire the leader lock for an ordered relay")) }
     }
@@ -229,8 +230,11 @@ pub trait OutboxStore: Send + Sync + 'static {
         async { Err(unsupported("purge the published records")) }
     }
 
-    /// Returns the names of other relays with unexpired claims. The relay calls this periodically
-    /// and logs a warning if there are any.
+    /// Returns the names of other relays with unexpired claims. The relay calls this periodically,
+    /// and a leader logs a warning if there are any.
+    ///
+    /// A store that claims [by ordering key](crate::outbox::RelayOrder::PerOrderingKey) should list only
+    /// the holders of records that have one. Default relays publish the others without the lock.
     fn other_relays(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
         async { Ok(Vec::new()) }
     }

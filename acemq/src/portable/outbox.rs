@@ -52,8 +52,9 @@ const SCHEMA: Schema = Schema {
 
 /// An outbox on any SQL database. See the [module](super) for an example.
 ///
-/// Its relay must keep the default [order](crate::outbox::RelayOrder::Relaxed). List, retry and
-/// discard stuck records through [`OutboxStore`](crate::outbox::OutboxStore).
+/// It cannot keep order, so a record with an ordering key fails unless the relay's order is set to
+/// [`Relaxed`](crate::outbox::RelayOrder::Relaxed). List, retry and discard stuck records through
+/// [`OutboxStore`](crate::outbox::OutboxStore).
 ///
 /// Before a relay's first claim, it tries its table with a throwaway row. It fails with
 /// [`ErrorKind::Config`] if the client or the table would give wrong results.

@@ -64,7 +64,7 @@ pub(crate) struct Relay {
 const EXAMPLES: &str = "\
 Examples:
   acemq relay
-  acemq relay --table acemq_outbox --table billing.acemq_outbox --order per-ordering-key
+  acemq relay --table acemq_outbox --table billing.acemq_outbox
   acemq relay --purge-age 7d --wait --json
   acemq relay --listen 0.0.0.0:9464
   acemq relay --once

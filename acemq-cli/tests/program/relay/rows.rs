@@ -64,7 +64,7 @@ async fn documented_insert_keeps_order_and_sets_properties() {
         for database in Database::all().await {
             database.with_table().await;
             insert(&database, &broker.queue, &headers).await;
-            relay(&broker, &database, ["--once", "--order", "per-ordering-key"]).ended().done();
+            relay(&broker, &database, ["--once"]).ended().done();
 
             let (sender, mut received) = tokio::sync::mpsc::unbounded_channel();
             let handler = move |message: Message<u32>| {

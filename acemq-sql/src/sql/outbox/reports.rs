@@ -99,15 +99,25 @@ impl<S: OutboxSyntax> Builder<'_, S> {
 
     /// Relays claim the oldest rows, so only those are scanned.
     pub(super) fn holders(&self) -> Option<Arc<str>> {
+        self.holders_among("", "")
+    }
+
+    pub(super) fn key_holders(&self) -> Option<Arc<str>> {
+        self.holders_among(", headers", &format!(" AND {} <> ''", self.syntax.ordering_key()))
+    }
+
+    /// `filter` is a further condition with its `AND`, and `columns` are the further ones that it reads.
+    fn holders_among(&self, columns: &str, filter: &str) -> Option<Arc<str>> {
         let Self { syntax, terms, table, scan, claimed, .. } = self;
         let due = syntax.due(terms, self.max_attempts);
         let head = format!(
-            "SELECT locked_by, locked_until FROM {table} WHERE {due} {} LIMIT 5000",
+            "SELECT locked_by, locked_until{columns} FROM {table} WHERE {due} {} LIMIT 5000",
             terms.oldest_first
         );
         let holder = syntax.text("locked_by");
         (terms.lease == Leasing::Fenced).then(|| {
-            format!("{scan}SELECT DISTINCT {holder} FROM ({head}) AS head WHERE {claimed}").into()
+            format!("{scan}SELECT DISTINCT {holder} FROM ({head}) AS head WHERE {claimed}{filter}")
+                .into()
         })
     }
 }

@@ -17,6 +17,9 @@ use crate::{
     },
 };
 
+/// The log target of warnings about order, which the CLI shows by default.
+pub(super) const ORDER_LOG: &str = "acemq::outbox::relay::order";
+
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// A record that commits while the query starts can be slightly ahead of the query's time.
@@ -75,9 +78,8 @@ impl ClockWatch {
         let next_check = received + interval;
         *self.0.lock() = Some(Reading { database_time: now, received, next_check });
         if let Some(finding) = finding {
-            // The CLI shows this target by default.
             tracing::warn!(
-                target: "acemq::outbox::relay::order",
+                target: ORDER_LOG,
                 %table,
                 "{finding}, so records may be published out of order; let NTP slew the clocks of \
                  the database's hosts instead of stepping them"

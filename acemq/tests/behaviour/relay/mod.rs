@@ -2,6 +2,7 @@
 
 mod adding;
 mod closing;
+mod default_order;
 mod delayed;
 mod faults;
 mod fixture;

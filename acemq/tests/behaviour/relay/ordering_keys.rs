@@ -32,16 +32,3 @@ async fn failed_record_blocks_its_ordering_key_across_routing_keys() {
     assert_eq!(payloads(&broker, "orders"), ["3", "2"]);
     relay.close().await.unwrap();
 }
-
-#[tokio::test]
-async fn relaxed_relay_warns_once_about_ordering_keys() {
-    let (log, _guard) = testkit::logs::of_this_thread();
-    let broker = MemoryBroker::new();
-    let mq = connected(&broker).await;
-    let (outbox, orders) = (MemoryOutboxStore::new(), mq.publisher::<u8>("", "orders"));
-    for number in 0..2 {
-        outbox.add(&orders.record(&number).ordering_key("a").await.unwrap());
-    }
-    assert_eq!(OutboxRelay::builder(&mq, outbox).batch(1).build().drain().await.unwrap(), 2);
-    assert_eq!(log.lines_with(&["WARN", "RelayOrder::PerOrderingKey"]).len(), 1);
-}

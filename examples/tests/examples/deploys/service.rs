@@ -12,7 +12,6 @@ use std::{
 use acemq::{
     Client, Event, HandlerError, Message, OutboxRelay, RetryPolicy, Saga,
     consume::Router,
-    outbox::RelayOrder,
     pipeline::Pipeline,
     saga::{DurableSaga, StepContext},
 };
@@ -259,8 +258,7 @@ impl Replica {
         for steps in versions {
             pipelines.push(pipeline::<F>(&mq, servers, &pool, steps).await);
         }
-        let relay = OutboxRelay::builder(&mq, SqlOutbox::new(pool.clone()));
-        let relay = relay.order(RelayOrder::PerOrderingKey).start();
+        let relay = OutboxRelay::builder(&mq, SqlOutbox::new(pool.clone())).start();
 
         Self {
             mq: mq.clone(),

@@ -12,7 +12,7 @@ use std::{
 use acemq::{
     ErrorKind, Message, OutboxRelay, Queue, RetryPolicy,
     consume::{Router, TransactionClaim, TransactionalStore as _},
-    outbox::{OutboxStore as _, store::ClaimRequest},
+    outbox::{OutboxStore as _, RelayOrder, store::ClaimRequest},
     portable::{PortableInbox, PortableOutbox},
     testing::MemoryBroker,
 };
@@ -50,6 +50,31 @@ async fn pool_of_one_relays_and_purges_several_slices_in_order() -> Result<()> {
     broker.wait_until_idle(DEADLINE).await?;
     ensure!(broker.messages::<String>("orders").await?.iter().map(Message::payload).eq(&bodies));
     ensure!(outbox.purge_published(Duration::ZERO).await? == 520);
+    Ok(mq.close().await?)
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn keyed_record_fails_until_relay_is_set_to_relaxed() -> Result<()> {
+    let server = PostgresDatabase::create().await;
+    let database = postgres::database(server.url());
+    let outbox = PortableOutbox::new(database.clone()).max_attempts(1);
+    outbox.create_table_if_absent().await?;
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await?;
+    mq.declare_queue(&Queue::new("orders")).await?;
+    let keyed = mq.publisher::<u8>("", "orders").record(&1).ordering_key("a").await?;
+    let mut tx = database.begin().await?;
+    outbox.add(&mut tx, &keyed).await?;
+    outbox.add(&mut tx, &record("without a key")?).await?;
+    tx.commit().await?;
+
+    ensure!(OutboxRelay::builder(&mq, outbox.clone()).build().drain().await? == 1);
+    let reason = outbox.stuck(1).await?.pop().and_then(|stuck| stuck.last_error);
+    ensure!(reason.context("the keyed record is stuck")?.contains("RelayOrder::Relaxed"));
+    ensure!(outbox.retry(keyed.id()).await?);
+    let relaxed = OutboxRelay::builder(&mq, outbox).order(RelayOrder::Relaxed).build();
+    ensure!(relaxed.drain().await? == 1);
     Ok(mq.close().await?)
 }
 

@@ -1,6 +1,6 @@
 //! Rotates the database password under an ordered relay, which also connects outside its pool.
 
-use acemq::{OutboxRelay, Queue, health::HealthStatus, outbox::RelayOrder, testing::MemoryBroker};
+use acemq::{OutboxRelay, Queue, health::HealthStatus, testing::MemoryBroker};
 use acemq_sql::PostgresOutbox;
 use testkit::{OwnPostgres, eventually};
 
@@ -23,7 +23,7 @@ async fn relay_follows_rotated_password_without_restart() -> anyhow::Result<()> 
     let broker = MemoryBroker::new();
     let mq = acemq::connect(broker.url()).await?;
     mq.declare_queue(&Queue::new("orders")).await?;
-    let relay = OutboxRelay::builder(&mq, outbox).order(RelayOrder::PerOrderingKey).start();
+    let relay = OutboxRelay::builder(&mq, outbox).start();
 
     let admin = PgPool::connect(&server.url()).await?;
     let place_order = async || {

@@ -227,6 +227,62 @@ async fn continuation_waits_for_abandoned_claim() {
 }
 
 #[database::test]
+async fn continuation_waits_for_relaxed_claim_of_same_store() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    add(&database, &outbox, &keyed(["a1", "b1", "a2", "b2"]).await).await;
+    assert_eq!(ids(&claim(&outbox, 1).await), ["a1"]);
+    assert_eq!(ids(&outbox.claim_batch(1, LEASE).await.unwrap()), ["b1"]);
+    let next = ClaimRequest::new(10, LEASE).order(RelayOrder::PerOrderingKey).continuing();
+    assert_eq!(ids(&outbox.claim(next).await.unwrap()), ["a2"]);
+}
+
+// promise: OB-31
+#[database::test]
+async fn relay_by_ordering_key_lists_only_holders_of_keyed_records() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    assert!(claim(&outbox, 1).await.is_empty());
+    add(&database, &outbox, &keyed(["_1", "a1"]).await).await;
+    for rivals in [0, 1] {
+        outbox.clone().claim_batch(1, LEASE).await.unwrap();
+        assert_eq!(outbox.other_relays().await.unwrap().len(), rivals);
+    }
+}
+
+// promise: OB-12
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_replicas_keep_each_key_in_order() {
+    const KEYS: u32 = 7;
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    let broker = MemoryBroker::new();
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders")).await.unwrap();
+    let orders = mq.publisher::<u32>("", "orders");
+    let mut records = Vec::new();
+    for n in 0..300 {
+        let record = orders.record(&n);
+        let record = if n < 50 { record } else { record.ordering_key((n % KEYS).to_string()) };
+        records.push(record.await.unwrap());
+    }
+    add(&database, &outbox, &records).await;
+
+    let relays = [(); 3].map(|()| OutboxRelay::builder(&mq, outbox.clone()).batch(10).start());
+    // Shorter than the lease, so a batch that a replica did not release fails the test.
+    let is_drained = async || outbox.pending_count().await.unwrap() == 0;
+    eventually("the outbox is drained", LEASE * 3 / 4, is_drained).await;
+    assert_eq!(relays.iter().map(OutboxRelay::published).sum::<u64>(), 300);
+    let messages = broker.messages::<u32>("orders").await.unwrap();
+    for key in 0..KEYS {
+        let sent = messages.iter().map(|message| *message.payload());
+        let sent: Vec<u32> = sent.filter(|n| *n >= 50 && n % KEYS == key).collect();
+        assert!(sent.is_sorted(), "{sent:?}");
+    }
+    mq.close().await.unwrap();
+}
+
+#[database::test]
 async fn unreadable_rows_delay_other_keys_by_one_batch() {
     let database = Database::create().await;
     let outbox = database.outbox().await;

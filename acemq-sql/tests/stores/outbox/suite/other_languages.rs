@@ -242,3 +242,23 @@ async fn ordering_keys_and_delays_are_refused_by_name() {
         }
     }
 }
+
+#[database::test]
+async fn default_relay_fails_only_keyed_row_of_foreign_table() {
+    let database = Database::create().await;
+    for language in ["Java", "Go", "Python"] {
+        let outbox = table(&database, language, &["a", "keyed", "b"]).await.max_attempts(1);
+        let key = r#"headers = '{"x-acemq-ordering-key":"k"}'"#;
+        database.execute(&format!("UPDATE acemq_outbox SET {key} WHERE id = 'keyed'")).await;
+        let broker = MemoryBroker::new();
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        mq.declare_queue(&Queue::new("orders")).await.unwrap();
+        let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+        let is_done = async || relay.published() + relay.failed() == 3;
+        eventually("every row was tried", LEASE / 2, is_done).await;
+        relay.close().await.unwrap();
+        let [stuck] = outbox.stuck(9).await.unwrap().try_into().unwrap();
+        assert_eq!(stuck.id, "keyed", "{language}");
+        assert!(stuck.last_error.unwrap().contains("Relaxed"), "{language}");
+    }
+}
