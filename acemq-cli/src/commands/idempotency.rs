@@ -52,8 +52,8 @@ enum Action {
     Status,
     /// Delete expired and abandoned keys
     ///
-    /// Consumers already ignore these keys, so --yes is not needed. Deletes in batches of 1,000
-    /// with pauses in between.
+    /// A key expires after its inbox's retention, 7 days by default. Once it is deleted, a duplicate
+    /// is handled again. Deletes in batches of 1,000 with pauses in between, and needs no --yes.
     #[command(after_help = "Example:\n  acemq idempotency purge")]
     Purge,
     /// Print the SQL that creates the idempotency table
@@ -92,7 +92,11 @@ fn print(counts: IdempotencyCounts, store: &Store<'_>) -> Result {
         ("confirmed", confirmed, "handled; a duplicate is skipped"),
         ("claimed", claimed, "being handled; a duplicate waits"),
         ("abandoned", abandoned, "its consumer died or was too slow; a duplicate is handled"),
-        ("expired", expired, "past the retention; a duplicate is handled"),
+        (
+            "expired",
+            expired,
+            "past the retention; by default, a duplicate is skipped until a purge",
+        ),
     ] {
         table.row([state.to_owned(), keys.to_string(), meaning.to_owned()]);
     }
@@ -102,7 +106,7 @@ fn print(counts: IdempotencyCounts, store: &Store<'_>) -> Result {
     } else if abandoned + expired > 0 {
         let purge = store.command("purge");
         let keys = counted(abandoned + expired, "key");
-        store.advise(format!("{purge} deletes {keys} that no consumer needs"));
+        store.advise(format!("{purge} deletes {keys} past their lease or retention"));
     }
     Ok(())
 }

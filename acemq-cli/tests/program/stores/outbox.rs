@@ -64,6 +64,18 @@ async fn stuck_rails_records_are_listed_and_retried() {
 }
 
 #[tokio::test]
+async fn retry_and_republish_warn_about_records_past_the_retention() {
+    let database = Database::sqlite();
+    outbox_with_every_state(&database).await;
+    let old = hours_ago(7 * 24);
+    database.run(&format!("UPDATE acemq_outbox SET created_at = {old}")).await;
+    for line in ["outbox retry order-17", "outbox retry --all", "outbox republish --since 9days"] {
+        let transcript = database.transcript(&[line]);
+        assert!(transcript.contains("receivers remember ids for 7 days"), "{transcript}");
+    }
+}
+
+#[tokio::test]
 #[ignore = "needs PostgreSQL, MariaDB and MySQL"]
 async fn records_are_shown_and_searched() {
     for database in Database::all().await {

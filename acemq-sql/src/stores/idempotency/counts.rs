@@ -34,7 +34,8 @@ pub struct IdempotencyCounts {
     pub claimed: u64,
     /// Claimed by a consumer that crashed or outlasted its lease. A purge deletes them.
     pub abandoned: u64,
-    /// Handled and past the retention. A purge deletes them.
+    /// Handled and past the retention. A purge deletes them. Until then, a store whose retention is
+    /// not set still skips their duplicates.
     pub expired: u64,
     /// `Go`, `Python` or `.NET` for that AceMQ library's table, which acemq can only count.
     pub language: Option<&'static str>,

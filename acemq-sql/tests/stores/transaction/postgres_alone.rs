@@ -115,7 +115,7 @@ async fn commit_errors_are_classified() {
 #[ignore = "needs PostgreSQL"]
 async fn timestamp_without_zone_works_in_any_session_zone() {
     let database = Database::create().await;
-    let store = Idempotency::new(database.pool.clone());
+    let store = Idempotency::new(database.pool.clone()).retention(Duration::from_hours(1));
     for statement in store.schema_statements() {
         database.execute(&statement.replace("TIMESTAMPTZ", "timestamp(6)")).await;
     }

@@ -46,7 +46,8 @@ async fn handle_each_order_once(tenant_url: &str) {
     // The name needs quoting, and looks like a placeholder.
     let home = format!("`{tenant}-``$1é`");
     run(admin, format!("CREATE TABLE effects (n INT); CREATE DATABASE {home}")).await.unwrap();
-    let inbox = MySqlIdempotency::new(pool_on(tenant_url, &home).await);
+    let inbox =
+        MySqlIdempotency::new(pool_on(tenant_url, &home).await).retention(Duration::from_hours(1));
     inbox.create_table_if_absent().await.unwrap();
 
     let broker = MemoryBroker::new();

@@ -12,6 +12,7 @@ use std::{
 use acemq::{
     ErrorKind, Message, OutboxRelay, Queue, RetryPolicy,
     consume::{Router, TransactionClaim, TransactionalStore as _},
+    idempotency::IdempotencyStore as _,
     outbox::{OutboxStore as _, RelayOrder, store::ClaimRequest},
     portable::{PortableInbox, PortableOutbox},
     testing::MemoryBroker,
@@ -76,6 +77,28 @@ async fn keyed_record_fails_until_relay_is_set_to_relaxed() -> Result<()> {
     let relaxed = OutboxRelay::builder(&mq, outbox).order(RelayOrder::Relaxed).build();
     ensure!(relaxed.drain().await? == 1);
     Ok(mq.close().await?)
+}
+
+// promise: ID-17
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn old_key_counts_until_purge_unless_retention_is_set() -> Result<()> {
+    let server = PostgresDatabase::create().await;
+    let database = postgres::database(server.url());
+    let inbox = PortableInbox::new(database.clone());
+    inbox.create_table_if_absent().await?;
+    let TransactionClaim::Owned { transaction, hold } = inbox.begin("a", DEADLINE).await? else {
+        bail!("a new key")
+    };
+    inbox.commit(hold, transaction).await?;
+    execute(&database, "UPDATE acemq_portable_inbox SET expires_at = 1").await?;
+
+    ensure!(matches!(inbox.begin("a", DEADLINE).await?, TransactionClaim::AlreadyConfirmed));
+    ensure!(!inbox.claim("a").await?);
+    ensure!(!inbox.clone().retention(DEADLINE).is_confirmed("a").await?);
+    ensure!(inbox.purge_expired().await? == 1);
+    ensure!(inbox.claim("a").await?);
+    Ok(())
 }
 
 #[tokio::test]

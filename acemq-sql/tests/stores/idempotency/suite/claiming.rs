@@ -83,11 +83,25 @@ async fn racing_replicas_have_one_takeover_of_expired_claim() {
     }
 }
 
+// promise: ID-17
+#[database::test]
+async fn default_store_counts_confirmed_key_until_it_is_purged() {
+    let database = Database::create().await;
+    let store = database.idempotency().await;
+    assert_eq!(IdempotencyStore::retention(&store), Some(Duration::from_hours(7 * 24)));
+    store.confirm(&own(&store, "k").await).await.unwrap();
+    expire(&database, "k").await;
+    assert!(store.is_confirmed("k").await.unwrap());
+    assert_eq!(store.try_claim("k").await.unwrap(), Claim::AlreadyConfirmed);
+    assert_eq!(store.purge_expired().await.unwrap(), 1);
+    own(&store, "k").await;
+}
+
 // promise: ID-15, ID-18
 #[database::test]
 async fn takeover_warns_for_claim_but_not_confirmation() {
     let database = Database::create().await;
-    let store = database.idempotency().await;
+    let store = database.idempotency().await.retention(Duration::from_hours(24));
     let (log, _guard) = testkit::logs::of_this_thread();
     own(&store, "dead").await;
     expire(&database, "dead").await;

@@ -53,17 +53,17 @@ async fn batch_commits_new_messages_and_skips_duplicates() {
     shop.write_row("dead", "CLAIMED", PAST).await;
     let (consumer, calls) = start(&shop, &["b", "done", "old", "a", "b", "dead"]).await;
     settled(&consumer, 6).await;
-    assert_eq!(*calls.lock().unwrap(), ["b a", "old", "dead"]);
-    assert_eq!((shop.effects().await, shop.confirmed().await), (4, 4));
-    assert_eq!(consumer.counters().duplicates, 2);
+    assert_eq!(*calls.lock().unwrap(), ["b a", "dead"]);
+    assert_eq!((shop.effects().await, shop.confirmed().await), (3, 3));
+    assert_eq!(consumer.counters().duplicates, 3);
 
     // A batch of duplicates runs no handler.
     for id in ["a", "b", "old", "dead", "done", "a"] {
         shop.send(id).await;
     }
     settled(&consumer, 12).await;
-    assert_eq!(calls.lock().unwrap().len(), 3);
-    assert_eq!(shop.effects().await, 4);
+    assert_eq!(calls.lock().unwrap().len(), 2);
+    assert_eq!(shop.effects().await, 3);
     consumer.close().await.unwrap();
     shop.assert_no_open_transaction(&shop.database.pool).await;
 }

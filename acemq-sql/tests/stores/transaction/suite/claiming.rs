@@ -1,5 +1,7 @@
 //! A transactional consumer with claimed, confirmed and expired keys.
 
+use std::time::Duration;
+
 use acemq::{
     ErrorKind,
     consume::{TransactionClaim, TransactionalStore as _},
@@ -21,7 +23,8 @@ async fn expired_key_is_rehandled_and_takeover_warns() {
     shop.write_row("dead", "CLAIMED", PAST).await;
     shop.write_row("old", "CONFIRMED", PAST).await;
     shop.write_row("done", "CONFIRMED", FUTURE).await;
-    let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handle).await.unwrap();
+    let store = shop.store.clone().retention(Duration::from_hours(24));
+    let consumer = shop.consumer().start_in_transaction(store, handle).await.unwrap();
     for id in ["dead", "old", "done"] {
         shop.send(id).await;
     }
@@ -32,6 +35,24 @@ async fn expired_key_is_rehandled_and_takeover_warns() {
     let taken = log.lines_with(&["WARN", "took over"]);
     assert_eq!(taken.len(), 1, "{taken:?}");
     assert!(taken[0].contains(&shop.key("dead")), "{taken:?}");
+}
+
+// promise: ID-17
+#[database::test]
+async fn default_inbox_skips_old_key_until_it_is_purged() {
+    let shop = Shop::open().await;
+    shop.write_row("old", "CONFIRMED", PAST).await;
+    shop.write_row("dead", "CLAIMED", PAST).await;
+    let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handle).await.unwrap();
+    shop.send("old").await;
+    shop.send("dead").await;
+    settled(&consumer, 2).await;
+    assert_eq!((shop.effects().await, consumer.counters().duplicates), (1, 1));
+
+    assert_eq!(shop.store.purge_expired().await.unwrap(), 1);
+    shop.send("old").await;
+    settled(&consumer, 3).await;
+    assert_eq!(shop.effects().await, 2);
 }
 
 // promise: ID-5, ID-6
