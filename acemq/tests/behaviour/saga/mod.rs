@@ -3,6 +3,7 @@
 mod external;
 #[cfg(feature = "encryption")]
 mod messages;
+mod repeated_id;
 mod stranded;
 
 use std::{

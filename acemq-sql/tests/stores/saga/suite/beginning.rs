@@ -11,7 +11,9 @@ async fn saga_result_is_visible_to_other_process() {
     let result = saga.run("o-1", &1).await.unwrap();
     assert_eq!((result.output(), result.completed().len()), (Some(&4), 3));
     let other = Sagas::new(database.another_pool().await);
-    assert_eq!(three_steps(other.clone()).run("o-1", &9).await.unwrap().output(), Some(&4));
+    assert_eq!(three_steps(other.clone()).run("o-1", &1).await.unwrap().output(), Some(&4));
+    let refused = three_steps(other.clone()).run("o-1", &9).await.unwrap_err();
+    assert_eq!(refused.kind(), acemq::ErrorKind::Conflict);
     let instance = SagaInstances::of("order", &other).find("o-1").await.unwrap().unwrap();
     assert_eq!(instance.status, SagaStatus::Completed);
     assert_eq!(instance.step("reserve").unwrap().made.as_deref(), Some("3"));

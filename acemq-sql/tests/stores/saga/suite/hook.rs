@@ -33,7 +33,7 @@ async fn hook_runs_once_before_compensations_with_typed_cause() {
         assert!(hotel.world.calls().ends_with("failed refund release"), "{}", hotel.world.calls());
         assert_eq!(hotel.database.count("effects WHERE id = 'failed b-1'").await, 1);
         assert_eq!(instance.on_failure.unwrap().status, SagaStepStatus::Done);
-        let result = hotel.saga.run("b-1", &0).await.unwrap();
+        let result = hotel.saga.run("b-1", &100).await.unwrap();
         assert_eq!(result.compensated(), ["charge", "hold"]);
         assert_eq!(result.completed()[0], "hold");
     }
@@ -70,7 +70,7 @@ async fn failing_hook_is_retried_and_then_unresolved() {
     let instance = hotel.until(SagaStatus::Unresolved).await;
     assert_eq!(Vec::from_iter(instance.unresolved().map(|step| &*step.name)), ["on_failure"]);
     assert!(hotel.world.calls().ends_with("failed failed refund release"));
-    assert_eq!(hotel.saga.run("b-1", &0).await.unwrap().unresolved()[0].step(), "on_failure");
+    assert_eq!(hotel.saga.run("b-1", &100).await.unwrap().unresolved()[0].step(), "on_failure");
     assert_eq!(hotel.database.count("effects WHERE id = 'failed b-1'").await, 0);
 
     let retried = hotel.saga.instances().retry_compensation("b-1", "on_failure").await.unwrap();
@@ -133,5 +133,5 @@ async fn step_reads_saga_input_and_mismatch_strands_instance() {
 
     let fixed = quoted().transactional_step("total", adds_input).build().unwrap();
     fixed.fast_forward(LEASE).await.unwrap();
-    assert_eq!(fixed.run("b-1", &0).await.unwrap().output(), Some(&105));
+    assert_eq!(fixed.run("b-1", &100).await.unwrap().output(), Some(&105));
 }

@@ -150,7 +150,7 @@ async fn refusal_past_pivot_halts_and_is_reported() {
     assert!(halted.failure().is_none());
     assert_eq!(ids(&hotel, SagaFilter::new().halted()).await, ["b-1"]);
     assert_eq!(ids(&hotel, SagaFilter::new().retrying().stranded()).await, [""; 0]);
-    let error = hotel.saga.run("b-1", &0).await.unwrap_err();
+    let error = hotel.saga.run("b-1", &100).await.unwrap_err();
     assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Halted, false));
     let operator = hotel.saga.instances();
     assert_eq!(operator.rule_out_pivot("b-1", "").await.unwrap(), SagaResolution::NotUnresolved);
@@ -170,7 +170,7 @@ async fn instance_abandoned_past_pivot_reports_nothing_compensated() {
     let _worker = hotel.ship().await;
     hotel.until_halted().await;
     assert_eq!(hotel.saga.instances().abandon("b-1", "").await.unwrap(), SagaResolution::Done);
-    let result = hotel.saga.run("b-1", &0).await.unwrap();
+    let result = hotel.saga.run("b-1", &100).await.unwrap();
     assert_eq!(result.completed(), ["hold", "charge", "confirmed", "ship"]);
     assert_eq!(result.compensated(), [""; 0]);
 }

@@ -181,7 +181,7 @@ async fn on_timeout_supplies_default_and_later_event_is_too_late() {
         ("b-1", 50, "", NotifyOutcome::TooLate),
         ("b-2", 100, "hold", NotifyOutcome::AlreadyPassed),
     ] {
-        assert_eq!(hotel.saga.run(id, &0).await.unwrap().output(), Some(&output));
+        assert_eq!(hotel.saga.run(id, &100).await.unwrap().output(), Some(&output));
         // Only a check that succeeds commits its writes.
         assert_eq!(hotel.effects(id).await, effects);
         assert_eq!(hotel.confirm(id).await, outcome);
