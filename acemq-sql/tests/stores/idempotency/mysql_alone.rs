@@ -32,3 +32,18 @@ async fn key_table_with_loose_collation_is_rejected() {
         assert!(matches!(store.try_claim("k").await.unwrap(), Claim::Owned(_)));
     }
 }
+
+#[database::test]
+async fn renewal_that_changes_no_row_keeps_claim_without_found_rows() {
+    let database = Database::create().await;
+    database.idempotency().await;
+    // A frozen clock has the same effect as a column that stores whole seconds.
+    let pool = sqlx::mysql::MySqlPoolOptions::new().max_connections(1);
+    let pool = pool.connect_with(database.options().found_rows(false)).await.unwrap();
+    sqlx::raw_sql("SET timestamp = UNIX_TIMESTAMP()").execute(&pool).await.unwrap();
+    let store = Idempotency::new(pool);
+    let Claim::Owned(lease) = store.try_claim("k").await.unwrap() else { panic!("a new key") };
+    assert!(store.renew(&lease).await.unwrap());
+    store.confirm(&lease).await.unwrap();
+    assert!(!store.renew(&lease).await.unwrap());
+}
