@@ -20,6 +20,8 @@ mod neighbours;
 mod outbox;
 mod saga;
 mod schemas;
+#[cfg(feature = "_postgres")]
+mod sending;
 mod sessions;
 mod slow;
 mod support;
