@@ -8,7 +8,7 @@ use lapin::{
     BasicProperties, Connection, ConnectionProperties,
     types::{AMQPValue, FieldTable},
 };
-use testkit::{eventually, logs, unique};
+use testkit::{eventually, unique};
 
 use crate::support::postgres::Database;
 
@@ -36,10 +36,9 @@ fn messages_of(order: u32) -> [(&'static str, BasicProperties); 3] {
     [(PLACED, placed.clone()), (PAID, paid), (PLACED, placed)]
 }
 
-async fn parks_copied_ids_and_reports_missing_ones(is_sharing: bool) {
+async fn parks_copied_and_missing_ids(is_sharing: bool) {
     let url = testkit::amqp4_url();
     let database = Database::create().await;
-    let (log, _guard) = logs::of_this_thread();
     database.execute("CREATE TABLE effects (event text)").await;
     let inbox = database.idempotency().await;
     let mq = acemq::connect(&*url).await.unwrap();
@@ -71,14 +70,14 @@ async fn parks_copied_ids_and_reports_missing_ones(is_sharing: bool) {
     let settled = || consumer.counters().acknowledged + consumer.counters().parked;
     eventually("all are settled", SOON, async || settled() == 154).await;
 
-    assert_eq!((consumer.counters().duplicates, consumer.counters().parked), (50, 50));
-    assert_eq!(database.count(&format!("effects WHERE event = '{PLACED}'")).await, 54);
+    assert_eq!((consumer.counters().duplicates, consumer.counters().parked), (50, 54));
+    assert_eq!(database.count(&format!("effects WHERE event = '{PLACED}'")).await, 50);
     let parked = mq.peek(format!("{name}.parked")).messages().await.unwrap();
-    let reason = parked[0].reason().unwrap();
-    assert!(reason.contains(PLACED) && reason.contains("copied"), "{reason}");
-    for warning in ["name two different events", "has no id"] {
-        assert_eq!(log.lines_with(&["WARN", warning]).len(), 1, "{warning}");
-    }
+    let count = |parts: [&str; 2]| {
+        let reasons = parked.iter().map(|message| message.reason().unwrap());
+        reasons.filter(|reason| parts.iter().all(|part| reason.contains(part))).count()
+    };
+    assert_eq!((count([PLACED, "copied"]), count(["no id", "`allow_missing_ids`"])), (50, 4));
 
     consumer.close().await.unwrap();
     connection.close(200, "OK".into()).await.unwrap();
@@ -92,7 +91,7 @@ async fn parks_copied_ids_and_reports_missing_ones(is_sharing: bool) {
 #[tokio::test]
 #[ignore = "needs RabbitMQ and PostgreSQL"]
 async fn shared_transactions_drop_no_event_in_silence_on_rabbitmq_4() {
-    parks_copied_ids_and_reports_missing_ones(true).await;
+    parks_copied_and_missing_ids(true).await;
 }
 
 mod slow {
@@ -102,6 +101,6 @@ mod slow {
     #[tokio::test]
     #[ignore = "needs RabbitMQ and PostgreSQL"]
     async fn own_transactions_drop_no_event_in_silence_on_rabbitmq_4() {
-        parks_copied_ids_and_reports_missing_ones(false).await;
+        parks_copied_and_missing_ids(false).await;
     }
 }

@@ -113,9 +113,9 @@ impl Prepared {
     pub(crate) async fn declare(&self) -> Result<()> {
         let settings = &self.start.settings;
         // Checked first, because a queue's arguments cannot be changed once it is declared.
-        settings.check()?;
+        self.start.check_settings()?;
         if let Some(failures) = &self.failures {
-            failures.start.settings.check()?;
+            failures.start.check_settings()?;
         }
         if settings.declares {
             let declared = settings.client.declare(&self.topology).await;

@@ -1,8 +1,12 @@
-//! Warnings about setups in which a failed message does not go where its author expects.
+//! Setups in which a message does not go where its author expects.
 
 use std::time::Duration;
 
-use acemq::{HandlerError, Message, Queue, consume::Router};
+use acemq::{
+    ErrorKind, HandlerError, Message, Queue, RetryPolicy,
+    consume::{OnFailure, Router},
+    idempotency::MemoryIdempotencyStore,
+};
 use testkit::logs;
 
 use crate::{on_every_broker, support::Broker};
@@ -69,13 +73,67 @@ on_every_broker! {
 }
 
 #[tokio::test]
-async fn pattern_in_router_warns() {
+async fn pattern_or_repeated_type_in_router_is_refused() {
     let broker = Broker::memory();
     let mq = broker.client().await;
-    let patterns = || Router::new().on("comment.*", accept).ignore("#");
-    let named = ["comment.*", "#", "`mq.consumer`"];
-    assert_one(&warnings_of(mq.subscribe("plain", patterns())).await, &named);
-    assert_one(&warnings_of(mq.subscribe("split", patterns()).partitions(2)).await, &named);
-    let exact = Router::new().on("language.c#", accept);
-    assert_eq!(warnings_of(mq.subscribe("exact", exact)).await, [""; 0]);
+    let router = || Router::new().on("language.c#", accept);
+    for (router, named) in [
+        (router().on("comment.*", accept), ["\"comment.*\"", "`mq.consumer`"]),
+        (router().ignore("#"), ["\"#\"", "`mq.consumer`"]),
+        (router().on("language.c#", accept), ["\"language.c#\"", "its own queue"]),
+    ] {
+        let error = mq.subscribe("comments", router).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+        assert!(named.iter().all(|part| error.to_string().contains(part)), "{error}");
+    }
+    assert_eq!(mq.inspect_queue("comments").await.unwrap(), None);
+    assert_eq!(warnings_of(mq.subscribe("comments", router())).await, [""; 0]);
+}
+
+// promise: ID-21
+#[tokio::test]
+async fn retention_shorter_than_retries_is_refused() {
+    let broker = Broker::memory();
+    let mq = broker.client().await;
+    let hour = Duration::from_secs(3_600);
+    let start = |retention, policy| {
+        let inbox = MemoryIdempotencyStore::new().retention(retention);
+        let subscribe = mq.subscribe("billing", Router::new().on("order.placed", accept));
+        subscribe.retry(policy).consumer(|consumer| consumer.idempotent(inbox))
+    };
+    let error = start(2 * hour, RetryPolicy::fixed(4, hour)).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+    assert!(error.to_string().contains("`retention`"), "{error}");
+    assert_eq!(mq.inspect_queue("billing").await.unwrap(), None);
+
+    let endless = RetryPolicy::fixed(u32::MAX, hour);
+    for policy in [RetryPolicy::fixed(4, hour), endless.give_up_after(3 * hour)] {
+        start(4 * hour, policy).await.unwrap().close().await.unwrap();
+    }
+}
+
+// promise: ID-30
+#[tokio::test]
+async fn rejecting_consumer_with_inbox_needs_key_or_waiver() {
+    let broker = Broker::memory();
+    let mq = broker.client().await;
+    mq.declare_queue(&Queue::new("billing")).await.unwrap();
+    let rejecting = || {
+        let consumer = mq.consumer("billing").reject_failures(OnFailure::skip());
+        consumer.idempotent(MemoryIdempotencyStore::new())
+    };
+    let error = rejecting().start(accept).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+    assert!(error.to_string().contains("`allow_missing_ids`"), "{error}");
+    let keyed = rejecting().idempotency_key(|order: &Message<u32>| order.payload().to_string());
+    keyed.start(accept).await.unwrap().close().await.unwrap();
+}
+
+#[tokio::test]
+async fn waiver_without_effect_is_refused() {
+    let broker = Broker::memory();
+    let mq = broker.client().await;
+    let error = mq.consumer("billing").allow_missing_ids().start(accept).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+    assert!(error.to_string().contains("has no effect"), "{error}");
 }

@@ -238,7 +238,7 @@ async fn store_outage_and_foreign_claim_hold_message_without_copy() {
     let store = MemoryIdempotencyStore::new();
     let spy = Spy::on(store.clone());
     spy.fail(&[Call::Claim]);
-    let consumer = service.consumer(OnFailure::skip()).idempotent(spy.clone());
+    let consumer = service.consumer(OnFailure::skip()).idempotent(spy.clone()).allow_missing_ids();
     let consumer = service.start(consumer, &["healthy"]).await;
     sleep(HOUR).await;
     assert!(matches!(consumer.state(), ConsumerState::Waiting { .. }));

@@ -98,9 +98,10 @@ async fn router_dispatches_by_message_type() {
 #[tokio::test]
 async fn empty_or_duplicate_router_fails_to_start() {
     let (_broker, mq) = orders().await;
-    for router in [Router::new(), Router::new().on("a", cancelled).on("a", cancelled)] {
+    let duplicate = Router::new().on("a", cancelled).on("a", cancelled);
+    for (router, fault) in [(Router::new(), "no handler"), (duplicate, "two handlers")] {
         let error = mq.consumer("orders").route(router).await.unwrap_err();
-        assert!(error.kind() == ErrorKind::Config && error.to_string().contains("`on`"), "{error}");
+        assert!(error.kind() == ErrorKind::Config && error.to_string().contains(fault), "{error}");
     }
 }
 

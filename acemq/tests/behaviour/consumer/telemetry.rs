@@ -180,22 +180,6 @@ async fn deliveries_waiting_for_store_are_gauged() {
     drop(consumer);
 }
 
-// promise: ID-21
-#[tokio::test]
-async fn retention_shorter_than_retries_logs_warning() {
-    let broker = Broker::memory();
-    let fixture = Fixture::new(&broker).await;
-    let (log, _guard) = testkit::logs::of_this_thread();
-    let hour = Duration::from_secs(3_600);
-    for (retention, warned) in [(4 * hour, false), (2 * hour, true)] {
-        let store = MemoryIdempotencyStore::new().retention(retention);
-        let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store);
-        let policy = RetryPolicy::fixed(4, hour);
-        let _consumer = builder.retry(policy).start(recorder().0).await.unwrap();
-        assert_eq!(!log.lines_with(&["WARN", "retention is shorter"]).is_empty(), warned);
-    }
-}
-
 // promise: ID-15
 #[tokio::test(start_paused = true)]
 async fn consumer_warns_on_expired_claim_takeover() {

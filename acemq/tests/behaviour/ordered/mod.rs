@@ -3,6 +3,7 @@
 mod by_key;
 mod classic;
 mod declaring;
+mod delivery_limit;
 mod failing;
 mod key_on_messages;
 mod keyless;

@@ -74,18 +74,17 @@ async fn ordered_steps_keep_order_of_key_through_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ordered_step_after_unordered_one_warns() {
-    let (log, _guard) = testkit::logs::of_this_thread();
+async fn ordered_step_after_unordered_one_is_refused() {
     let (fixture, seen) = in_memory().await;
     let steps = |name| Pipeline::<String>::builder(&fixture.mq, name).with_state(seen.clone());
     let safe = steps("safe").filter("a", pass).ordered().filter("b", pass).ordered();
     let _safe = safe.last("c", note).start().await.unwrap();
-    assert_eq!(log.lines_with(&["WARN", "unordered"]), [""; 0]);
 
     let mixed = steps("mixed").filter("a", pass).ordered().filter("b", pass);
-    let _mixed = mixed.last("c", note).ordered().start().await.unwrap();
-    let warnings = log.lines_with(&["WARN", r#"step="c""#, r#"unordered=["b"]"#]);
-    assert_eq!(warnings.len(), 1, "{log:?}");
+    let error = mixed.last("c", note).ordered().start().await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+    assert!(error.to_string().contains(r#""c" follows the unordered step "b""#), "{error}");
+    assert!(!fixture.mq.exchange_exists("mixed").await.unwrap());
 }
 
 #[tokio::test(start_paused = true)]

@@ -232,7 +232,7 @@ on_every_rabbitmq! {
         let channel = other.create_channel().await.unwrap();
         let mut headers = FieldTable::default();
         headers.insert("x-acemq-correlation".into(), AMQPValue::LongString("checkout".into()));
-        let properties = BasicProperties::default().with_headers(headers).with_priority(7);
+        let properties = BasicProperties::default().with_message_id("a".into()).with_headers(headers).with_priority(7);
         let properties = properties.with_correlation_id("\0\0\0\x01".into()).with_app_id("shop\0".into());
         let (exchange, step) = (service.fixture.name.as_str().into(), "check".into());
         let publish = channel.basic_publish(exchange, step, BasicPublishOptions::default(), br#""x""#, properties);
@@ -250,7 +250,7 @@ on_every_rabbitmq! {
         let channel = relay.create_channel().await.unwrap();
         let mut headers = FieldTable::default();
         headers.insert("x-acemq-property-expiration".into(), AMQPValue::LongLongInt(60_000));
-        let properties = BasicProperties::default().with_headers(headers);
+        let properties = BasicProperties::default().with_message_id("a".into()).with_headers(headers);
         let (exchange, step) = (service.fixture.name.as_str().into(), "check".into());
         let publish = channel.basic_publish(exchange, step, BasicPublishOptions::default(), br#""x""#, properties);
         publish.await.unwrap().await.unwrap();

@@ -41,9 +41,15 @@ const CHANGES: [(&str, &str, &str); 2] = [
 on_every_broker! {
     // promise: OR-10
     async fn ordered_key_waits_for_the_release_that_reads_it(broker: Broker) {
+        // One process may run two routers on a queue only at different addresses.
+        let proxy = match broker.memory {
+            Some(_) => None,
+            None => Some(testkit::Proxy::in_front_of(&broker.url).await),
+        };
+        let url = proxy.as_ref().map_or_else(|| broker.url.clone(), |it| it.url_for(&broker.url));
         for (message_type, body, reported) in CHANGES {
             let (queue, handled) = (queue_on(&broker), Log::default());
-            let (old, new) = (broker.client().await, broker.client().await);
+            let (old, new) = (broker.client().await, acemq::connect(&*url).await.unwrap());
             let active = old_release(&old, &queue, &handled).ordered().await.unwrap();
             let _standby = new_release(&new, &queue, &handled).ordered().await.unwrap();
             send_to(&new, &queue, Changed('a', 1)).await;

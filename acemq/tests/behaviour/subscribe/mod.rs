@@ -274,7 +274,7 @@ on_every_broker! {
         let mq = broker.client().await;
         let name = queue_on(&broker);
         let existing = Queue::new(&name);
-        mq.declare_queue(&existing).await.unwrap();
+        broker.client().await.declare_queue(&existing).await.unwrap();
         send_to(&mq, &name, Changed('a', 1)).await;
 
         for subscribe in [direct(&mq, &name), direct(&mq, &name).ordered()] {

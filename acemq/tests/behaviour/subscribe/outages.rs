@@ -153,7 +153,7 @@ async fn outage_of_all_replicas_requeues_once() {
 // promise: OR-11
 #[tokio::test(start_paused = true)]
 async fn hand_over_waits_until_no_redelivered_message_is_held() {
-    let (_broker, mq) = client().await;
+    let (broker, mq) = client().await;
     let (store, handled) = (Remote::default(), Log::default());
     let slow = async |_: Message<Changed>| -> Handled {
         sleep(SOON - Duration::from_secs(1)).await;
@@ -169,7 +169,9 @@ async fn hand_over_waits_until_no_redelivered_message_is_held() {
     drop(crashed);
     let active = start().await;
     eventually("it is redelivered", SOON, async || active.counters().in_flight == 1).await;
-    let _standby = replica(&mq, "billing", &Remote::default(), &handled).ordered().await.unwrap();
+    let other = acemq::connect(broker.url()).await.unwrap();
+    let _standby =
+        replica(&other, "billing", &Remote::default(), &handled).ordered().await.unwrap();
 
     store.0.store(true, Ordering::SeqCst);
     send_to(&mq, "billing", Changed('b', 1)).await;

@@ -182,6 +182,7 @@ impl Handler {
             Self::RejectingInTransaction => {
                 let router = Router::with_state(code.clone()).on(TYPE, handle_in_transaction);
                 let subscribe = mq.subscribe(queue, router).consumer(rejecting(THREE_ATTEMPTS));
+                let subscribe = subscribe.consumer(ConsumerBuilder::allow_missing_ids);
                 Box::new(subscribe.in_transaction(Store::new()).await?)
             }
             Self::RetryingForever => Box::new(subscribe().consumer(rejecting(FOREVER)).await?),

@@ -40,6 +40,7 @@ async fn database_outage_in_transaction_rejects_nothing() -> Result<()> {
     let consumer = mq
         .subscribe("billing", Router::with_state(is_cut.clone()).on("order.placed", book))
         .consumer(|consumer| consumer.reject_failures(OnFailure::skip()))
+        .consumer(|consumer| consumer.allow_missing_ids())
         .in_transaction(inbox)
         .await?;
     mq.send_to_queue("billing", &1).message_type("order.placed").await?;

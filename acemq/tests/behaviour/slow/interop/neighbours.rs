@@ -6,12 +6,14 @@ use std::{
 };
 
 use acemq::{
-    Client, Consumer, Exchange, HandlerError, Message, RetryPolicy, Subscribe, Topology,
-    consume::Router, idempotency::MemoryIdempotencyStore,
+    Client, Consumer, ConsumerBuilder, Exchange, HandlerError, Message, RetryPolicy, Subscribe,
+    Topology,
+    consume::{OnFailure, Router},
+    idempotency::MemoryIdempotencyStore,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
-use testkit::{eventually, logs};
+use testkit::eventually;
 
 use super::peer::Peer;
 use crate::{
@@ -96,10 +98,14 @@ impl Shop {
 
     async fn bound(&self, subscribe: Subscribe<Handled>) -> Consumer {
         let consumer = subscribe.await.unwrap();
+        self.bind().await;
+        consumer
+    }
+
+    async fn bind(&self) {
         let exchange = Exchange::topic(&*self.exchange);
         let topology = Topology::from(exchange).bind(&*self.queue, &*self.exchange, "#");
         self.mq.declare(&topology).await.unwrap();
-        consumer
     }
 
     async fn start(&self, events: &[&'static str]) -> Consumer {
@@ -143,7 +149,6 @@ fn with_acemq_type(id: &str, message_type: &str) -> Value {
 #[ignore = "needs RabbitMQ and Python"]
 async fn event_with_copied_id_is_parked_on_rabbitmq_4() {
     in_shop(async |mut shop| {
-        let (log, _guard) = logs::of_this_thread();
         let consumer = shop.start(&[PLACED, PAID]).await;
         let class = |id| json!({ "message_id": id, "type": "com.shop.OrderPlaced" });
         for (placed, paid) in [
@@ -164,7 +169,6 @@ async fn event_with_copied_id_is_parked_on_rabbitmq_4() {
                 assert!(reason.contains(part), "{reason}");
             }
         }
-        assert_eq!(log.lines_with(&["WARN", "name two different events"]).len(), 1);
     })
     .await;
 }
@@ -182,7 +186,33 @@ async fn copied_type_hides_no_event_and_halts_no_key_on_rabbitmq_4() {
         shop.publish(PAID, ORDER, with_acemq_type("b", PLACED)).await;
         shop.publish(PLACED, ORDER, with_acemq_type("b", PLACED)).await;
         assert_eq!(settled(&consumer, 4).await, (0, 2));
+        assert_eq!(shop.handled(), [PLACED; 2]);
         assert!(shop.reasons(".parked", 2).await.iter().all(|reason| reason.contains("copied")));
+    })
+    .await;
+}
+
+// promise: ID-29
+#[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
+async fn copied_type_with_new_id_reaches_no_handler_on_rabbitmq_4() {
+    in_shop(async |mut shop| {
+        let without_inbox = Router::with_state(Arc::clone(&shop.handled)).ignore(PAID).on(
+            PLACED,
+            async |handled: Handled, _: Message<Value>| {
+                handled.lock().unwrap().push(PLACED);
+                anyhow::Ok(())
+            },
+        );
+        let subscriptions =
+            [shop.subscribe(&[PLACED, PAID]), shop.mq.subscribe(&shop.queue, without_inbox)];
+        for (id, subscribe) in ["a", "b"].into_iter().zip(subscriptions) {
+            let consumer = shop.bound(subscribe).await;
+            shop.publish(PAID, ORDER, with_acemq_type(id, PLACED)).await;
+            assert_eq!(settled(&consumer, 1).await, (0, 1));
+            consumer.close().await.unwrap();
+        }
+        assert_eq!(shop.handled(), [""; 0]);
     })
     .await;
 }
@@ -198,7 +228,7 @@ async fn duplicate_is_skipped_after_retry_replay_or_rename_on_rabbitmq_4() {
             (PAID, json!({ "message_id": "a", "headers": { "first": "fails" } })),
             (PAID, json!({ "message_id": "b", "headers": { "first": "dies" } })),
             // Their publisher sets another type on purpose.
-            (PLACED, with_acemq_type("c", V2)),
+            ("order.opened", with_acemq_type("c", V2)),
             ("eu.placed", with_acemq_type("d", V2)),
         ];
         for (key, properties) in messages.clone() {
@@ -215,11 +245,11 @@ async fn duplicate_is_skipped_after_retry_replay_or_rename_on_rabbitmq_4() {
         }
         shop.publish("us.placed", ORDER, with_acemq_type("d", V2)).await;
         // Its type is another, although its routing key is the same.
-        shop.publish(PLACED, ORDER, with_acemq_type("c", PLACED)).await;
+        shop.publish("order.opened", ORDER, with_acemq_type("c", PLACED)).await;
         assert_eq!(settled(&consumer, 10).await, (5, 1));
         consumer.close().await.unwrap();
 
-        // The next release has renamed one event, and dropped the routing key of another.
+        // The next release has renamed one event, and dropped another.
         let consumer = shop.start(&["order.settled", V2]).await;
         shop.publish("order.settled", ORDER, json!({ "message_id": "a" })).await;
         shop.publish(PLACED, ORDER, with_acemq_type("c", V2)).await;
@@ -234,21 +264,23 @@ async fn duplicate_is_skipped_after_retry_replay_or_rename_on_rabbitmq_4() {
 // promise: ID-30
 #[tokio::test]
 #[ignore = "needs RabbitMQ and Python"]
-async fn inbox_reports_messages_without_id_or_key_on_rabbitmq_4() {
+async fn inbox_parks_message_without_id_or_key_on_rabbitmq_4() {
     in_shop(async |mut shop| {
-        let (log, _guard) = logs::of_this_thread();
         let metrics = Metrics::of_this_thread();
-        let reported = || (log.lines_with(&["WARN", "has no id"]).len(), metrics.value(WITHOUT_ID));
         let consumer = shop.start(&[PLACED]).await;
-        shop.publish(PLACED, ORDER, json!({ "message_id": "a" })).await;
-        settled(&consumer, 1).await;
-        assert_eq!(reported(), (0, 0.0));
-        let fails = json!({ "headers": { "first": "fails" } });
-        for properties in [json!({}), json!({ "message_id": "" }), fails] {
+        for properties in [json!({ "message_id": "a" }), json!({}), json!({ "message_id": "" })] {
             shop.publish(PLACED, ORDER, properties).await;
         }
-        settled(&consumer, 4).await;
-        assert_eq!(reported(), (1, 3.0));
+        assert_eq!(settled(&consumer, 3).await, (0, 2));
+        assert_eq!((shop.handled().len(), metrics.value(WITHOUT_ID)), (1, 2.0));
+        assert!(shop.reasons(".parked", 2).await[0].contains("`idempotency_key`"));
+
+        // Each parked message has got an id.
+        eventually("they are replayed", SOON, async || {
+            let _ = shop.mq.replay(&*shop.queue).parked().await.unwrap();
+            shop.handled().len() == 3
+        })
+        .await;
         consumer.close().await.unwrap();
 
         let order_of = |message: &Message<()>| {
@@ -267,8 +299,43 @@ async fn inbox_reports_messages_without_id_or_key_on_rabbitmq_4() {
         let without_inbox = shop.mq.consumer::<Value>(&*shop.queue);
         let consumer = without_inbox.start(async |_| Ok(())).await.unwrap();
         shop.publish(PLACED, ORDER, json!({})).await;
-        settled(&consumer, 1).await;
-        assert_eq!(reported(), (1, 3.0));
+        assert_eq!(settled(&consumer, 1).await, (0, 0));
+        assert_eq!(metrics.value(WITHOUT_ID), 2.0);
+    })
+    .await;
+}
+
+// promise: ID-30
+#[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
+async fn partition_parks_message_without_id_on_rabbitmq_4() {
+    in_shop(async |mut shop| {
+        let consumer = shop.subscribe(&[PLACED]).partitions(1).await.unwrap();
+        shop.bind().await;
+        shop.publish(PLACED, ORDER, json!({})).await;
+        assert_eq!(settled(consumer.partition(0).unwrap(), 1).await, (0, 1));
+        consumer.close().await.unwrap();
+        for suffix in [".p0", ".p0.dlq", ".p0.parked", ".partitions"] {
+            shop.mq.delete_queue(&format!("{}{suffix}", shop.queue)).await.unwrap();
+        }
+    })
+    .await;
+}
+
+// promise: ID-30
+#[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
+async fn allowed_message_without_id_is_handled_on_rabbitmq_4() {
+    in_shop(async |mut shop| {
+        let allowing = || shop.subscribe(&[PLACED]).consumer(ConsumerBuilder::allow_missing_ids);
+        let rejecting = allowing().consumer(|it| it.reject_failures(OnFailure::skip()));
+        for subscribe in [allowing(), rejecting] {
+            let consumer = shop.bound(subscribe).await;
+            shop.publish(PLACED, ORDER, json!({})).await;
+            assert_eq!(settled(&consumer, 1).await, (0, 0));
+            consumer.close().await.unwrap();
+        }
+        assert_eq!(shop.handled(), [PLACED; 2]);
     })
     .await;
 }
@@ -278,7 +345,8 @@ async fn inbox_reports_messages_without_id_or_key_on_rabbitmq_4() {
 async fn spring_batch_is_parked_as_such_on_rabbitmq_4() {
     in_shop(async |mut shop| {
         let _consumer = shop.start(&[PAID]).await;
-        let batch = json!({ "headers": { "springBatchFormat": "lengthHeader4" } });
+        let batch =
+            json!({ "message_id": "a", "headers": { "springBatchFormat": "lengthHeader4" } });
         shop.publish(PAID, "\0\0\0\u{2}{}\0\0\0\u{2}{}", batch).await;
         let reasons = shop.reasons(".parked", 1).await;
         assert!(reasons[0].contains("BatchingRabbitTemplate"), "{reasons:?}");
