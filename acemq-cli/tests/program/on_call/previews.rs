@@ -49,7 +49,7 @@ async fn import_and_replay_warn_about_messages_past_the_retention() {
             })
         };
         let warning = "1 message may be older than receivers remember";
-        let input = format!("{}\n{}\n", line("old", 25), line("new", 23));
+        let input = format!("{}\n{}\n", line("old", 7 * 24 + 1), line("new", 7 * 24 - 1));
         let imported = site.command("dlq import QUEUE -").fed(input).done();
         assert!(imported.stderr.contains(warning), "{imported:?}");
         site.fails(0, "dlq replay QUEUE --dry-run", warning);
@@ -69,12 +69,15 @@ async fn publish_envelopes_warns_about_messages_past_the_retention() {
             humantime::format_rfc3339_millis(sent).to_string()
         };
         for (message, warns) in [
-            (json!({ "body": 1, "id": "old", "first_seen": ago(25) }), true),
+            (json!({ "body": 1, "id": "old", "first_seen": ago(7 * 24 + 1) }), true),
             (json!({ "body": 1, "id": "foreign", "properties": { "timestamp": 1 } }), true),
             (json!({ "body": 1, "id": "undated", "queue": "q" }), true),
-            (json!({ "body": 1, "id": "recent", "queue": "q", "first_seen": ago(23) }), false),
+            (
+                json!({ "body": 1, "id": "recent", "queue": "q", "first_seen": ago(7 * 24 - 1) }),
+                false,
+            ),
             (json!({ "body": 1, "id": "new" }), false),
-            (json!({ "body": 1, "first_seen": ago(25) }), false),
+            (json!({ "body": 1, "first_seen": ago(7 * 24 + 1) }), false),
         ] {
             let mut publish = site.command("publish --envelopes --queue QUEUE");
             let stderr = publish.fed(message.to_string()).done().stderr;
