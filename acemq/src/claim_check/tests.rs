@@ -328,7 +328,7 @@ async fn claim_check_is_written_around_encryption_and_read_either_way() {
 
     let inside = ClaimCheck::new(Text, store.clone()).threshold(0);
     // Earlier releases could write this order.
-    let raw = Encrypted::new(crate::codec::RawBytes::default(), keys.clone());
+    let raw = Encrypted::new(RawBytes::default(), keys.clone());
     let body = raw.encode(&inside.encode(secret).await.unwrap()).await.unwrap();
     let either = (around, Encrypted::new(inside, keys));
     assert_eq!(Decode::<String>::decode(&either, body, content_type).await.unwrap(), secret);
