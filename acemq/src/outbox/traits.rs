@@ -163,7 +163,8 @@ pub trait OutboxStore: Send + Sync + 'static {
     /// error.
     fn mark_failed(&self, failures: &[FailedRecord]) -> impl Future<Output = Result<()>> + Send;
 
-    /// Releases records without counting an attempt. Fenced. The default lets their leases expire.
+    /// Releases records without counting an attempt. Fenced. The default lets their leases expire,
+    /// so the first batch with an ordering key, which a default relay releases, waits for a lease.
     #[doc(alias = "release", alias = "unclaim")]
     fn give_back(&self, _claims: &[RecordClaim]) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
