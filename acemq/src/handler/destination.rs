@@ -4,8 +4,8 @@
 //! a message that queue federation has moved from another broker.
 
 use crate::{
-    envelope::{HeaderValue, Headers, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY},
-    topology::{DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE},
+    envelope::{HeaderValue, Headers, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, deaths},
+    topology::{DEAD_LETTER_EXCHANGE, RETRY_EXCHANGE, holds_failures},
     transport::{Delivery, Properties, properties_frame_len},
 };
 
@@ -29,10 +29,9 @@ impl<'a> Destination<'a> {
             return None;
         }
         let headers = delivery.properties.headers.others();
-        // With another dead-letter exchange, the first queue may have been a mere delay.
+        // With another dead-letter exchange, that queue may have been a mere delay.
         let is_dead_letter = &*delivery.exchange == DEAD_LETTER_EXCHANGE;
-        Self::recorded(headers)
-            .or_else(|| Self::before_first_death(headers).filter(|_| is_dead_letter))
+        Self::recorded(headers).or_else(|| Self::before_death(delivery).filter(|_| is_dead_letter))
     }
 
     /// Like [`of_copy`](Self::of_copy), but also for a copy that was rejected, and that dead-letter
@@ -53,7 +52,7 @@ impl<'a> Destination<'a> {
     pub(crate) fn of_queued(delivery: &'a Delivery, queue: &str) -> Option<Self> {
         let headers = delivery.properties.headers.others();
         let recorded = Self::recorded(headers).or_else(|| Self::read(headers, SPRING));
-        recorded.or_else(|| Self::before_first_death(headers)).or_else(|| {
+        recorded.or_else(|| Self::before_death(delivery)).or_else(|| {
             let last = Self { exchange: &delivery.exchange, routing_key: &delivery.routing_key };
             (last.routing_key != queue || !is_routed_by_name(delivery)).then_some(last)
         })
@@ -79,12 +78,22 @@ impl<'a> Destination<'a> {
         Some(Self { exchange: text(exchange)?, routing_key: text(routing_key)? })
     }
 
-    /// `x-death` lists the oldest event last.
-    fn before_first_death(headers: &'a Headers) -> Option<Self> {
-        let HeaderValue::List(deaths) = headers.get("x-death")? else { return None };
-        let HeaderValue::Table(death) = deaths.last()? else { return None };
+    /// How the message first reached the queue that dead-lettered it. Earlier queues were delays.
+    fn before_death(delivery: &'a Delivery) -> Option<Self> {
+        let text = |death: &'a Headers, name: &str| death.get(name).and_then(HeaderValue::as_str);
+        let history = || {
+            deaths(delivery.properties.headers.others())
+                .filter(|death| !text(death, "queue").is_some_and(holds_failures))
+        };
+        // Outside acemq's exchange, a client may have given up on it after a later wait queue.
+        let is_final = |death: &&'a Headers| {
+            &*delivery.exchange == DEAD_LETTER_EXCHANGE || text(death, "reason") != Some("expired")
+        };
+        let source = history().find(is_final).or_else(|| history().next())?;
+        // `x-death` lists the oldest event last.
+        let death = history().filter(|death| death.get("queue") == source.get("queue")).last()?;
         let HeaderValue::List(keys) = death.get("routing-keys")? else { return None };
-        let exchange = death.get("exchange").and_then(HeaderValue::as_str).unwrap_or_default();
+        let exchange = text(death, "exchange").unwrap_or_default();
         Some(Self { exchange, routing_key: keys.first()?.as_str()? })
     }
 }
