@@ -106,7 +106,12 @@ impl Prepared {
         Box::pin(async move {
             self.declare().await?;
             let failures = self.start_failures(&[]).await?;
-            Ok(self.start.await?.with_failures(failures))
+            let started = self.start.await;
+            if let (Err(_), Some(failures)) = (&started, &failures) {
+                // The start's error is the one to report.
+                let _ = failures.close().await;
+            }
+            Ok(started?.with_failures(failures))
         })
     }
 
