@@ -52,8 +52,9 @@ impl Acker {
     /// tail of the queue after a second, so that a quorum queue's delivery limit does not end it. It
     /// then arrives as a first delivery again.
     ///
-    /// With [`reject_failures`](super::ConsumerBuilder::reject_failures) it is always nacked. At its
-    /// delivery limit, **a quorum queue without a dead-letter exchange then discards it**.
+    /// With [`reject_failures`](super::ConsumerBuilder::reject_failures) it always returns at once,
+    /// and counts towards a quorum queue's delivery limit. At that limit, **a queue without a
+    /// dead-letter exchange discards it**. A classic queue has no limit.
     #[doc(alias = "nack")]
     pub fn requeue(mut self) {
         self.send(Answer::Requeued);

@@ -130,6 +130,13 @@ pub(crate) fn basic_ack(out: &mut BytesMut, channel: u16, tag: u64, multiple: bo
     });
 }
 
+pub(crate) fn basic_reject(out: &mut BytesMut, channel: u16, tag: u64, requeue: bool) {
+    method(out, channel, (BASIC, 90), |out| {
+        out.put_u64(tag);
+        out.put_u8(requeue.into());
+    });
+}
+
 pub(crate) fn basic_nack(out: &mut BytesMut, channel: u16, tag: u64, requeue: bool) {
     const REQUEUE: u8 = 1 << 1;
     method(out, channel, (BASIC, 120), |out| {

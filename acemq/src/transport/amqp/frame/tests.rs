@@ -289,6 +289,11 @@ fn outgoing_channel_methods(arguments: &Arguments) {
     );
     writes(
         id,
+        |out| encode::basic_reject(out, id, tag, flag),
+        method!(basic::Reject { delivery_tag: tag, requeue: flag }),
+    );
+    writes(
+        id,
         |out| encode::consume_replies(out, id, a),
         method!(basic::Consume {
             queue: DIRECT_REPLY_TO.into(),

@@ -1,12 +1,14 @@
 //! Starting, and the order of the stream through pauses and reconnects.
 
+use std::sync::Arc;
+
 use acemq::{
     ErrorKind, Json, Result, codec::Decode, consume::RateLimit, idempotency::MemoryIdempotencyStore,
 };
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use testkit::logs;
-use tokio::time::sleep;
+use tokio::{sync::Semaphore, time::sleep};
 
 use super::*;
 use crate::{
@@ -32,7 +34,45 @@ impl Decode<u32> for SlowWhenEven {
     }
 }
 
+/// Decodes job 2 only once it has permits.
+#[derive(Debug)]
+struct Gated(Arc<Semaphore>);
+
+impl Decode<u32> for Gated {
+    fn accepts(&self, _: Option<&str>) -> bool {
+        true
+    }
+
+    async fn decode(&self, body: Bytes, content_type: Option<&str>) -> Result<u32> {
+        if body == "2" {
+            drop(self.0.acquire().await);
+        }
+        Json.decode(body, content_type).await
+    }
+}
+
 on_every_broker! {
+    async fn pause_during_slow_decode_keeps_order(broker: Broker) {
+        for resumes_first in [true, false] {
+            let fixture = backlog_in(&broker, 6, |queue| queue.delivery_limit(20)).await;
+            let gate = Arc::new(Semaphore::new(0));
+            let builder = builder(&fixture).codec(Gated(Arc::clone(&gate)));
+            let mut jobs = builder.deliveries().await.unwrap();
+            in_flight(&jobs, 3).await;
+            jobs.consumer().pause().await.unwrap();
+            if !resumes_first {
+                gate.add_permits(1);
+                in_flight(&jobs, 0).await;
+            }
+            jobs.consumer().resume().await.unwrap();
+            gate.add_permits(1);
+            assert_eq!(read(&mut jobs, 6).await, Vec::from_iter(0..6));
+            settled(&jobs.consumer(), 6).await;
+            assert_eq!(jobs.consumer().counters().losses, 0);
+            fixture.mq.close().await.unwrap();
+        }
+    }
+
     async fn backlog_is_read_in_order(broker: Broker) {
         let fixture = backlog(&broker, 500).await;
         let mut jobs = builder(&fixture).prefetch(100).deliveries().await.unwrap();

@@ -196,6 +196,8 @@ enum Ending {
     Kill,
     /// The reader's task panics, and `main` then closes the client.
     Panic,
+    /// The reader returns an error, which drops its `Acker` and its stream.
+    Error,
     /// The reader drops the `Acker`, as when a deploy cancels a long job.
     Shutdown,
 }
@@ -228,9 +230,14 @@ async fn dead_letters_after(ending: Ending) -> Vec<u32> {
                     };
                     tokio::spawn(crash).await.unwrap_err();
                 }
-                Ending::Shutdown => drop(acker),
+                Ending::Error | Ending::Shutdown => drop(acker),
             }
             break;
+        }
+        // The consumer sees the answer before it sees how the reader ends.
+        sleep(Duration::from_millis(1)).await;
+        if ending == Ending::Error {
+            drop(jobs);
         }
         mq.close().await.unwrap();
     }
@@ -247,6 +254,12 @@ async fn kills_and_panics_of_reader_count_as_crashes() {
     for ending in [Ending::Kill, Ending::Panic] {
         assert_eq!(dead_letters_after(ending).await, [POISON], "{ending:?}");
     }
+}
+
+// promise: RT-6
+#[tokio::test(start_paused = true)]
+async fn errors_that_end_reader_count_as_crashes() {
+    assert_eq!(dead_letters_after(Ending::Error).await, [POISON]);
 }
 
 // promise: RT-6

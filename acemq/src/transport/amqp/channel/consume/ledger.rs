@@ -63,10 +63,20 @@ impl Ledger {
     }
 
     pub(super) fn nack(&mut self, out: &mut BytesMut, tag: u64, requeue: bool) {
+        self.begin_refusal(out, tag);
+        encode::basic_nack(out, self.channel, tag, requeue);
+    }
+
+    pub(super) fn reject(&mut self, out: &mut BytesMut, tag: u64, requeue: bool) {
+        self.begin_refusal(out, tag);
+        encode::basic_reject(out, self.channel, tag, requeue);
+    }
+
+    /// Accounts for the nack or reject that the caller encodes next.
+    fn begin_refusal(&mut self, out: &mut BytesMut, tag: u64) {
         self.encode_acks(out);
         self.remove(tag);
         self.frames += 1;
-        encode::basic_nack(out, self.channel, tag, requeue);
     }
 
     /// Encodes the kept acks. Returns the number of ack and nack frames encoded so far.

@@ -88,4 +88,8 @@ impl Settler for SubscriptionChannel {
     fn nack(&self, tag: u64, requeue: bool) -> bool {
         self.write(|state, _| state.ledger.nack(&mut state.out, tag, requeue)).is_ok()
     }
+
+    fn requeue_counted(&self, tag: u64) -> bool {
+        self.write(|state, _| state.ledger.reject(&mut state.out, tag, true)).is_ok()
+    }
 }
