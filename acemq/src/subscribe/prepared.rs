@@ -49,15 +49,12 @@ impl<K: Kind, C> Unrouted<K, C> {
     ) -> Prepared {
         let Self { queue, mut consumer, router, on_dead_letter } = self;
         let failures = on_dead_letter.map(|router| {
-            if !uses_own_dead_letter_queue(&queue, consumer.settings.rejects) {
-                consumer.settings.fault = Some(
-                    "`on_dead_letter` would miss the messages that the broker dead-letters; declare \
-                     the queue with `dead_letters()`, and without another dead-letter exchange",
-                );
+            if let Some(conflict) = conflict_with_failures(&queue) {
+                consumer.settings.fault = Some(conflict);
             }
             let name = failures_queue(&consumer.settings.queue);
             let (queue, failures) = Presets::default().build(&consumer.settings.client, &name);
-            let start = route_failures(failures.for_failures_of(&consumer), router);
+            let start = route_failures(failures.for_failures_of(&mut consumer), router);
             let topology = Topology::from(queue.clone());
             Box::new(Prepared { queue, topology, start, failures: None })
         });
@@ -96,9 +93,23 @@ impl<X: 'static, C: Send + Sync + 'static> Unrouted<InTransaction<X>, C> {
     }
 }
 
-/// Whether each message that the broker dead-letters, or the consumer rejects, reaches `{queue}.dlq`.
-fn uses_own_dead_letter_queue(queue: &Queue, rejects: bool) -> bool {
-    queue.dead_letters || !(rejects || queue.spec.arguments.contains_key("x-dead-letter-exchange"))
+/// Why this queue cannot have `on_dead_letter`.
+fn conflict_with_failures(queue: &Queue) -> Option<&'static str> {
+    let strategy = queue.spec.arguments.get("x-dead-letter-strategy");
+    // Without the arguments, a policy could send the broker's dead letters anywhere.
+    if !queue.dead_letters {
+        Some(
+            "`on_dead_letter` would miss the messages that the broker dead-letters; declare the \
+             queue with `dead_letters()`, and without another dead-letter exchange",
+        )
+    } else if strategy.and_then(|strategy| strategy.as_str()) == Some("at-least-once") {
+        Some(
+            "`on_dead_letter` cannot be combined with `dead_letters_at_least_once`, because the \
+             broker would count a dead letter as delivered without its dead-letter queue; remove one",
+        )
+    } else {
+        None
+    }
 }
 
 impl Prepared {

@@ -2,7 +2,9 @@
 
 mod causes;
 mod copies;
+mod foreign;
 mod options;
+mod waiting;
 
 use std::{
     future::pending,

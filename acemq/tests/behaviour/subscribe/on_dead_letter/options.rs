@@ -3,6 +3,8 @@
 use acemq::{
     ErrorKind, Queue,
     consume::{Consumer, OnFailure},
+    idempotency::MemoryIdempotencyStore,
+    topology::Overflow,
 };
 use tokio::time::sleep;
 
@@ -101,7 +103,10 @@ async fn unsupported_combination_fails_before_anything_is_declared() {
     let subscribe = || shop.subscribe(&mq, "billing");
     let own_exchange = |_| Queue::new("billing").dead_letter_exchange("failed");
     let rejecting = subscribe().consumer(|it| it.reject_failures(OnFailure::skip()));
+    let at_least_once =
+        |it: Queue| it.dead_letters_at_least_once().overflow(Overflow::RejectPublish);
     let cases = [
+        (subscribe().queue(at_least_once), "`dead_letters_at_least_once`"),
         (subscribe().on_dead_letter(shop.router()), "called twice"),
         (subscribe().queue(own_exchange), "another dead-letter exchange"),
         (rejecting.queue(|_| Queue::new("billing")), "`dead_letters()`"),
@@ -113,4 +118,44 @@ async fn unsupported_combination_fails_before_anything_is_declared() {
         assert!(error.to_string().contains(expected), "{error}");
     }
     assert_eq!(names(&broker), [""; 0]);
+}
+
+/// A policy could give it any dead-letter exchange.
+#[tokio::test]
+async fn queue_without_dead_letters_is_refused() {
+    let ((_broker, mq), shop) = (client().await, Shop::default());
+    let error = shop.subscribe(&mq, "billing").queue(|_| Queue::new("billing")).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+    assert!(error.to_string().contains("`dead_letters()`"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn order_without_usable_idempotency_key_gets_its_call() {
+    let ((broker, mq), shop) = (client().await, Shop::default());
+    let key = |order: &Message<()>| {
+        assert_ne!(order.body(), "\"odd\"", "a bug");
+        String::new()
+    };
+    let subscribe = shop.subscribe(&mq, "billing");
+    let subscribe = subscribe.consumer(|it| it.idempotent(MemoryIdempotencyStore::new()));
+    let _consumer = subscribe.consumer(move |it| it.idempotency_key(key)).await.unwrap();
+    for order in ["empty", "odd", "odd"] {
+        mq.send_to_queue("billing", order).message_type(PLACED).id("repeated").await.unwrap();
+    }
+    broker.wait_until_idle(HOUR).await.unwrap();
+    assert_eq!(Vec::from_iter(shop.calls().into_iter().map(|call| call.order)), ["empty", "odd"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_start_closes_the_consumer_of_failures() {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let ((_broker, mq), shop) = (client().await, Shop::default());
+    let subscribe = || shop.subscribe(&mq, "billing").consumer(|it| it.declare(false));
+    shop.subscribe(&mq, "billing").partitions(2).await.unwrap().close().await.unwrap();
+    mq.delete_queue("billing").await.unwrap();
+
+    let errors = [subscribe().ordered().await.err(), subscribe().partitions(2).await.err()];
+    assert_eq!(errors.map(|error| error.unwrap().kind()), [ErrorKind::NotFound; 2]);
+    assert_eq!(log.lines_with(&["its handle was dropped"]), [""; 0]);
+    assert_eq!(mq.inspect_queue("billing.failures").await.unwrap().unwrap().consumers, 0);
 }
