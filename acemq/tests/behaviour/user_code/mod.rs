@@ -3,6 +3,7 @@
 //! A new kind of handler or step adds a [`Place`] to a row of [`TABLE`]. If it behaves like none of
 //! them, it gets a row of its own, with the reason.
 
+mod calls;
 mod code;
 mod columns;
 mod places;
@@ -31,6 +32,7 @@ const TABLE: [Row; 10] = [
             Place::Handler(Handler::RetryingForever),
             Place::Handler(Handler::Partitioned),
             Place::Handler(Handler::OnDeadLetter),
+            Place::Handler(Handler::Forwarded),
             Place::Handler(Handler::PipelineStep),
         ],
         cells: "retried | retried | dead letter | obeyed | retried after 60 s | `Degraded` | finishes",

@@ -3,7 +3,7 @@
 use std::{any::Any, fmt, time::Duration};
 
 use acemq::{
-    ConsumerBuilder, HandlerError, Message, OutboxRecord, Queue, Result, Saga,
+    Client, ConsumerBuilder, HandlerError, Message, OutboxRecord, Queue, Result, Saga,
     consume::{Deliveries, OnFailure, Router},
     pipeline::Pipeline,
     saga::{DurableSaga, SagaFailure, SagaStatus, StepContext},
@@ -42,6 +42,8 @@ pub(super) enum Handler {
     RetryingForever,
     Partitioned,
     OnDeadLetter,
+    /// A subscription that gets its orders from `forward`.
+    Forwarded,
     PipelineStep,
     Consumer,
     Reader,
@@ -196,6 +198,18 @@ impl Handler {
                     mq.send_to_queue(&failures, &order).message_type(TYPE).await?;
                 }
                 return Ok(Box::new(consumer));
+            }
+            Self::Forwarded => {
+                let forward = async |(mq, queue): (Client, String), order: Message<u32>| {
+                    mq.forward("", queue, &order).await.map(drop)
+                };
+                let router = Router::with_state((mq.clone(), queue.to_owned())).on(TYPE, forward);
+                let front = format!("{queue}.front");
+                let consumers = (subscribe().await?, mq.subscribe(&front, router).await?);
+                for order in 0..orders {
+                    mq.send_to_queue(&front, &order).message_type(TYPE).await?;
+                }
+                return Ok(Box::new(consumers));
             }
             Self::PipelineStep => {
                 let steps = Pipeline::builder(mq, queue).with_state(code.clone());

@@ -145,6 +145,62 @@ async fn poison_is_dead_lettered_alone_by_every_kind_of_consumer() {
     on_rabbitmq_4(async |broker| drop(join_all(kinds.map(|kind| run(&broker, kind))).await)).await;
 }
 
+/// Gives one replica the `poison` ahead of 30 healthy messages, which are in flight when it crashes.
+async fn only_poison_is_dead_lettered(broker: &Broker, config: Config, poison: i32) {
+    let kind = config.kind;
+    let mut fleet = Fleet::new(broker, Config { work_millis: 50, ..config }, |queue| queue).await;
+    fleet.send([poison].into_iter().chain(0..30)).await;
+    fleet.start(1).await;
+    let source = if kind == Kind::OnDeadLetter { ".failures" } else { "" };
+    let last = format!("{}{source}.dlq", fleet.config.queue);
+    let has_ended = async |it: &Fleet| {
+        assert!(it.crashes < 25, "{kind:?}: the crashes do not end");
+        // A crash just after the poison's copy can dead-letter the poison twice.
+        if it.ready(&it.dead_letters()).await > 1 {
+            let dead = it.mq.peek(it.dead_letters()).messages().await.unwrap();
+            let healthy = dead.iter().filter(|letter| *letter.body() != poison.to_string());
+            assert_eq!(healthy.count(), 0, "{kind:?} has dead-lettered healthy messages");
+        }
+        it.handled().len() == 30 && it.ready(&last).await > 0
+    };
+    fleet.until("all have ended", has_ended).await;
+}
+
+mod calls {
+    use super::*;
+
+    async fn each_call(crash_limit: Option<u32>) {
+        let kinds = [Kind::OnDeadLetter, Kind::Reader, Kind::ExitingReader, Kind::Forwarding];
+        let configs = kinds.map(|kind| Config { kind, crash_limit, ..Config::default() });
+        on_rabbitmq_4(async |broker| {
+            join_all(configs.map(|it| only_poison_is_dead_lettered(&broker, it, POISON))).await;
+        })
+        .await;
+    }
+
+    // promise: RT-6
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn poison_is_dead_lettered_alone_by_default() {
+        each_call(None).await;
+    }
+
+    // promise: RT-6
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn poison_is_dead_lettered_alone_at_crash_limit_of_3() {
+        each_call(Some(3)).await;
+    }
+
+    // promise: RT-6
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn crashes_of_only_the_second_handler_dead_letter_no_healthy_message() {
+        let config = Config { kind: Kind::OnDeadLetter, crash_limit: Some(3), ..Config::default() };
+        on_rabbitmq_4(async |it| only_poison_is_dead_lettered(&it, config, -POISON).await).await;
+    }
+}
+
 // promise: RT-3
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]

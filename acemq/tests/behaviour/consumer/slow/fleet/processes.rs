@@ -40,6 +40,12 @@ impl Fleet {
     pub(super) async fn new(broker: &Broker, config: Config, queue: fn(Queue) -> Queue) -> Self {
         let (mq, name) = (broker.client().await, broker.name("fleet"));
         broker.leaves(format!("{name}.retry.quorum.1s"));
+        if config.kind == Kind::OnDeadLetter {
+            broker.leaves(format!("{name}.retry.quorum.2m"));
+            for suffix in ["", ".dlq", ".parked", ".retry.quorum.2m"] {
+                broker.leaves(format!("{name}.failures{suffix}"));
+            }
+        }
         mq.declare_queue(&queue(Queue::new(&*name).dead_letters())).await.unwrap();
         let log = tempfile::Builder::new().append(true).tempfile().unwrap();
         Self {

@@ -3,13 +3,14 @@
 use std::{fs::File, io::Write as _, path::PathBuf, sync::Arc, time::Duration};
 
 use acemq::{
-    HandlerError, Message, Result, RetryPolicy,
+    Client, Consumer, ConsumerBuilder, HandlerError, Message, Result, RetryPolicy,
     consume::{
-        BatchClaim, BatchTransactionalStore, CommitError, KeyClaim, OnFailure, TransactionClaim,
-        TransactionalStore,
+        BatchClaim, BatchTransactionalStore, CommitError, Deliveries, KeyClaim, OnFailure, Router,
+        TransactionClaim, TransactionalStore,
     },
     idempotency::MemoryIdempotencyStore,
 };
+use futures_util::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -33,6 +34,13 @@ pub(super) enum Kind {
     Batch,
     Transaction,
     BatchInTransaction,
+    /// Its second handler crashes at the poison too, and at the poison's negative.
+    OnDeadLetter,
+    Reader,
+    /// It leaves its loop at the poison, and exits once its consumer has closed.
+    ExitingReader,
+    /// It forwards each message to its own queue, and handles the copy.
+    Forwarding,
     Pika,
 }
 
@@ -43,6 +51,7 @@ pub(super) struct Config {
     pub(super) log: PathBuf,
     pub(super) kind: Kind,
     pub(super) work_millis: u64,
+    pub(super) crash_limit: Option<u32>,
     /// Whether odd payloads fail their first attempt. Negative ones are always rejected.
     pub(super) is_flaky: bool,
     /// Handlers hang while this file exists.
@@ -105,17 +114,46 @@ async fn handle(service: Service, batch: Vec<Message<i32>>) -> Result<(), Handle
     Ok(())
 }
 
-/// Consumes with default settings and the tutorial's retry policy until SIGTERM.
-pub(super) async fn run(config: Config) {
-    let mq = acemq::connect(&*config.url).await.unwrap();
-    let terminated = mq.run_until_signal();
-    let log = File::options().append(true).open(&config.log).unwrap();
-    let service = Arc::new((config, log));
+async fn give_up(message: Message<i32>) -> Result<(), HandlerError> {
+    if message.payload().abs() == POISON {
+        std::process::exit(CRASHED);
+    }
+    Ok(())
+}
+
+async fn forward(
+    (service, mq): (Service, Client),
+    message: Message<i32>,
+) -> Result<(), HandlerError> {
+    if message.header("forwarded").is_some() {
+        return handle(service, vec![message]).await;
+    }
+    mq.forward("", message.queue(), &message).header("forwarded", true).await?;
+    Ok(())
+}
+
+async fn read(service: Service, mut jobs: Deliveries<i32>) -> anyhow::Result<()> {
+    while let Some((job, acker)) = jobs.next().await {
+        anyhow::ensure!(service.0.kind != Kind::ExitingReader || *job.payload() != POISON);
+        match handle(Arc::clone(&service), vec![job]).await {
+            Ok(()) => acker.ack(),
+            Err(error) => acker.fail(error),
+        }
+    }
+    Ok(())
+}
+
+fn limited<T>(builder: ConsumerBuilder<T>, crash_limit: Option<u32>) -> ConsumerBuilder<T> {
+    crash_limit.into_iter().fold(builder, ConsumerBuilder::crash_limit)
+}
+
+async fn start(mq: &Client, service: &Service) -> Result<Arc<Consumer>> {
     let second = Duration::from_secs(1);
-    let builder = || mq.consumer::<i32>(&*service.0.queue);
+    let Config { ref queue, crash_limit, .. } = service.0;
+    let builder = || limited(mq.consumer::<i32>(queue), crash_limit);
     let retrying = builder().retry(RetryPolicy::exponential(5, second, 60 * second));
     let forever = builder().ordered_by_key().on_failure(OnFailure::retry_forever(30 * second));
-    let (state, wait) = (Arc::clone(&service), Duration::from_millis(20));
+    let (state, wait) = (Arc::clone(service), Duration::from_millis(20));
     let one = |service, message| handle(service, vec![message]);
     let starting = match service.0.kind {
         Kind::Plain => retrying.with_state(state).start(one),
@@ -134,9 +172,38 @@ pub(super) async fn run(config: Config) {
             .batch(20, wait)
             .with_state(state)
             .start_in_transaction(Forgetful, |service, batch, ()| handle(service, batch)),
+        Kind::Forwarding => retrying.with_state((state, mq.clone())).start(forward),
+        Kind::OnDeadLetter => {
+            // A message without a type has that of its routing key.
+            let charge =
+                async |service, message: Message<i32>| handle(service, vec![message]).await;
+            let subscribe = mq.subscribe(queue, Router::with_state(state).on(queue, charge));
+            let subscribe = subscribe.on_dead_letter(Router::new().on(queue, give_up));
+            return subscribe.consumer(move |it| limited(it, crash_limit)).await.map(Arc::new);
+        }
+        Kind::Reader | Kind::ExitingReader => {
+            let jobs = retrying.deliveries().await?;
+            let (consumer, closing) = (jobs.consumer(), jobs.consumer());
+            tokio::spawn(async move {
+                if read(state, jobs).await.is_err() {
+                    closing.close().await.unwrap();
+                    std::process::exit(CRASHED);
+                }
+            });
+            return Ok(consumer);
+        }
         Kind::Pika => panic!("pika runs in Python"),
     };
-    let consumer = starting.await.unwrap();
+    starting.await.map(Arc::new)
+}
+
+/// Consumes with default settings and the tutorial's retry policy until SIGTERM.
+pub(super) async fn run(config: Config) {
+    let mq = acemq::connect(&*config.url).await.unwrap();
+    let terminated = mq.run_until_signal();
+    let log = File::options().append(true).open(&config.log).unwrap();
+    let service = Arc::new((config, log));
+    let consumer = start(&mq, &service).await.unwrap();
     let log_subscriptions = async {
         let mut states = consumer.states();
         loop {
