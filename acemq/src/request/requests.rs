@@ -86,7 +86,8 @@ impl<Q, A, C, D> Requests<Q, A, C, D> {
     ///   is true, the request may be queued, in progress or completed.
     /// - [`ErrorKind::Responder`] if the responder failed. [`get_ref`](crate::Error::get_ref)
     ///   returns its message.
-    /// - [`ErrorKind::Decode`] if the reply is not a valid `A`.
+    /// - [`ErrorKind::Decode`] if the reply is not a valid `A`. As with a responder's error, the request
+    ///   was delivered, so [`Error::may_have_been_published`] is true.
     /// - [`ErrorKind::Closed`] if the requester closes before the reply arrives.
     /// - [`ErrorKind::Lost`] if the reply queue could not be recovered under the same name.
     /// - [`ErrorKind::Conflict`] if a pending request has the same id.

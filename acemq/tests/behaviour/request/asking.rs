@@ -153,7 +153,7 @@ on_every_broker! {
             // The failure is reported without waiting for the timeout.
             let error = requests.request(&payload.to_owned()).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Responder, "{error}");
-            assert!(!error.is_transient());
+            assert!(!error.is_transient() && error.may_have_been_published());
             let source = error.get_ref().unwrap().to_string();
             assert_eq!(source, reason);
             assert!(error.to_string().ends_with(&format!("the responder failed: {reason}")));
@@ -198,6 +198,7 @@ on_every_broker! {
         let error = number.request(&"r-1".to_owned()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Decode, "{error}");
         assert!(error.to_string().contains("cannot decode the reply"), "{error}");
+        assert!(error.may_have_been_published());
         // The request is not a string.
         let list = requester.to::<Vec<u8>, String>("", &*fixture.queue);
         let error = list.request(&vec![1, 2]).await.unwrap_err();
