@@ -37,6 +37,8 @@ mod postgres {
     mod alone;
     #[path = "slow.rs"]
     mod slow;
+    #[path = "steps.rs"]
+    mod steps;
     #[path = "subscription.rs"]
     mod subscription;
     #[path = "suite/mod.rs"]
