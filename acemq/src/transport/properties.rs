@@ -127,7 +127,7 @@ impl Properties {
             timestamp: self.timestamp,
             reply_to: self.reply_to(),
             exchange,
-            routing_key,
+            routing_key: self.headers.implied_type().unwrap_or(routing_key),
         };
         envelope::read(&self.headers, context)
     }

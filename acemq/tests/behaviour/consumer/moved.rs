@@ -2,9 +2,9 @@
 
 use acemq::{Exchange, Message, Queue, Topology};
 use lapin::{BasicProperties, Connection, ConnectionProperties, options::BasicPublishOptions};
-use testkit::{BrokerOptions, BrokerVersion, Node};
+use testkit::{BrokerOptions, BrokerVersion, Node, eventually};
 
-use super::fixture::{Fixture, next, recorder};
+use super::fixture::{Fixture, SOON, next, recorder};
 use crate::support::Broker;
 
 const ORIGINAL: [&str; 3] = ["shop", "order.placed", "order.placed"];
@@ -85,6 +85,48 @@ mod soak {
     async fn federated_message_keeps_its_type() {
         let node = node().await;
         assert_eq!(destination(&moved(&node, BasicProperties::default(), false).await), ORIGINAL);
+    }
+
+    /// Federates the exchange `name` of `host` from `upstream`.
+    async fn federate(node: &Node, host: &str, name: &str, upstream: &str) {
+        let upstream = format!(r#"{{"uri": "{upstream}"}}"#);
+        node.ctl(&["set_parameter", "-p", host, "federation-upstream", "up", &upstream]).await;
+        let (pattern, policy) = (format!("^{name}$"), r#"{"federation-upstream": "up"}"#);
+        node.ctl(&["set_policy", "-p", host, "--apply-to", "exchanges", "up", &pattern, policy])
+            .await;
+    }
+
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn federated_message_that_is_forwarded_reaches_third_site() {
+        let node = node().await;
+        let mut sites = Vec::new();
+        for _ in 0..3 {
+            let (url, host) = add_virtual_host(&node).await;
+            let mq = acemq::connect(&url).await.unwrap();
+            let exchanges =
+                Topology::from(Exchange::topic("shop")).exchange(Exchange::topic("audit"));
+            mq.declare(&exchanges).await.unwrap();
+            sites.push((mq, url, host));
+        }
+        let mut readers = Vec::new();
+        for (site, exchange) in [(1, "shop"), (2, "audit")] {
+            let (mq, _, host) = &sites[site];
+            let orders = Topology::from(Queue::new("orders").dead_letters());
+            mq.declare(&orders.bind("orders", exchange, "#")).await.unwrap();
+            let (upstream, url, _) = &sites[site - 1];
+            federate(&node, host, exchange, url).await;
+            let (record, seen) = recorder::<u32>();
+            readers.push((mq.consumer("orders").start(record).await.unwrap(), seen));
+            // A send is unroutable until the link has bound its queue.
+            let publisher = upstream.publisher(exchange, "order.placed");
+            eventually("the link is up", SOON, async || publisher.send(&1).await.is_ok()).await;
+        }
+        next(&mut readers[1].1).await;
+
+        let federated = next(&mut readers[0].1).await;
+        sites[1].0.forward("audit", "order.placed", &federated).await.unwrap();
+        assert_eq!(next(&mut readers[1].1).await.id(), federated.id());
     }
 
     #[tokio::test]
