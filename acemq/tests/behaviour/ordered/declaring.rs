@@ -39,6 +39,11 @@ fn limited(name: &str) -> Queue {
     Queue::new(name).dead_letters().single_active_consumer()
 }
 
+/// An ordered queue without `x-consumer-disconnected-timeout`.
+fn as_of_0_1(name: &str) -> Queue {
+    Queue::new(name).quorum_dead_letters().single_active_consumer().delivery_limit(i32::MAX as u32)
+}
+
 on_every_broker! {
     async fn restarts_skip_nothing_without_delivery_limit(broker: Broker) {
         let mq = broker.client().await;
@@ -66,6 +71,33 @@ on_every_broker! {
             let error = mq.declare_queue(&Queue::new(name).ordered()).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Conflict);
         }
+    }
+
+    async fn ordered_accepts_existing_queue_with_or_without_disconnected_timeout(broker: Broker) {
+        let mq = broker.client().await;
+        let (log, _guard) = testkit::logs::of_this_thread();
+        // The broker truncates its refusal of a long name, and crashes on that unless it is ASCII.
+        for prefix in ["orders".to_owned(), "long".repeat(45), "注文".to_owned(), "注".repeat(60)] {
+            let [old, new] = [(); 2].map(|()| broker.name(&prefix));
+            mq.declare_queue(&as_of_0_1(&old)).await.unwrap();
+            for name in [old, new] {
+                for queue in [Queue::new(&*name).ordered(), as_of_0_1(&name)] {
+                    mq.declare_queue(&queue).await.unwrap();
+                    mq.validate(&queue.into()).await.unwrap();
+                }
+            }
+        }
+        assert_eq!(log.lines_with(&["WARN"]), Vec::<String>::new());
+    }
+
+    async fn partitions_without_disconnected_timeout_stay_balanced(broker: Broker) {
+        let mq = broker.client().await;
+        let (log, _guard) = testkit::logs::of_this_thread();
+        let name = partitions_of(&broker, "old", 1);
+        mq.declare_queue(&as_of_0_1(&format!("{name}.p0"))).await.unwrap();
+        mq.partitions(&*name, 1).without_delivery_limit().await.unwrap();
+        mq.delete_exchange(&name).await.unwrap();
+        assert_eq!(log.lines_with(&["WARN"]), Vec::<String>::new());
     }
 
     async fn partitions_accept_either_delivery_limit(broker: Broker) {

@@ -60,10 +60,6 @@ mod soak {
     async fn one_replica_on_each_node() -> Result<(Vec<OwnBroker>, Fleet)> {
         let options = BrokerOptions { version: BrokerVersion::V4, ..BrokerOptions::default() };
         let nodes = OwnBroker::start_cluster(options, 3).await;
-        if testkit::is_rabbitmq_4_3(&nodes[0].url()).await {
-            let checklist = include_str!("../../../../docs/operations/checklist.md");
-            nodes[0].ctl_as_documented(checklist, "set_policy").await;
-        }
         let mut fleet = Fleet::new(nodes[0].url()).await?;
         // The first replica's node leads the queues, and that replica forwards.
         for node in nodes.iter().rev() {
@@ -115,7 +111,7 @@ mod soak {
 
     #[tokio::test]
     #[ignore = "soak; needs RabbitMQ"]
-    async fn lost_node_keeps_the_order_with_the_checklists_policy() -> Result<()> {
+    async fn lost_node_keeps_the_order() -> Result<()> {
         let (mut nodes, mut fleet) = one_replica_on_each_node().await?;
         fleet.until_shares(EVEN).await?;
         nodes[2].kill();

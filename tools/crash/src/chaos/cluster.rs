@@ -15,8 +15,6 @@ use crate::run_log::RunLog;
 
 /// A shrunk disk is below the limit. The disks are memory, so the write-ahead log is kept short.
 const CONFIGURATION: &str = "disk_free_limit.absolute = 64MB\nraft.wal_max_size_bytes = 16000000";
-/// The production checklist requires it for ordered queues on a cluster of RabbitMQ 4.3.
-const ORDERED_POLICY: &str = r#"{"consumer-disconnected-timeout": 0}"#;
 /// In seconds. Longer outages close the connections, and shorter ones do not.
 const HEARTBEAT: u8 = 3;
 /// The traffic that reaches a slow node, as a queueing discipline of `tc`.
@@ -46,9 +44,6 @@ impl Cluster {
                 logged(first, &format!("@{}' up", network::address(number)), 0).await?;
             }
             nodes.push(node);
-        }
-        if count > 1 && testkit::is_rabbitmq_4_3(&nodes[0].url()).await {
-            nodes[0].ctl(&["set_policy", "ordered", ".*", ORDERED_POLICY]).await;
         }
         Ok(Self { nodes })
     }

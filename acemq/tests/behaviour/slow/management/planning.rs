@@ -13,6 +13,25 @@ const SOON: std::time::Duration = std::time::Duration::from_secs(30);
 on_both_versions! {
     VirtualHost::create;
 
+    async fn only_new_ordered_queues_have_disconnected_timeout_and_none_drifts(broker: VirtualHost) {
+        let mq = acemq::connect(broker.url()).await.unwrap();
+        let management = management(&broker.management_url());
+        let old = |name| Queue::new(name).quorum_dead_letters().single_active_consumer();
+        let old = |name| old(name).argument("x-delivery-limit", i32::MAX);
+        mq.declare_queue(&old("old")).await.unwrap();
+        mq.declare_queue(&Queue::new("new").ordered()).await.unwrap();
+        mq.partitions("ledger", 1).await.unwrap();
+        let timeout = "x-consumer-disconnected-timeout";
+        mq.declare_queue(&Queue::new("own").argument(timeout, 5).ordered()).await.unwrap();
+        for (name, expected) in [("old", None), ("new", Some(0)), ("ledger.p0", Some(0)), ("own", Some(5))] {
+            let queue = management.queue(name).await.unwrap().unwrap();
+            assert_eq!(queue.arguments.get(timeout).and_then(|it| it.as_i64()), expected, "{name}");
+        }
+        for queue in [Queue::new("old").ordered(), Queue::new("new").ordered(), old("new")] {
+            mq.validate_with(&management, &queue.into()).await.unwrap();
+        }
+    }
+
     async fn plan_reports_present_and_other_bindings(broker: VirtualHost) {
         let mq = acemq::connect(broker.url()).await.unwrap();
         let management = management(&broker.management_url());

@@ -21,8 +21,6 @@ const NODES: usize = 3;
 const SPLIT: Duration = Duration::from_mins(3);
 /// Less than the 45 s that a node needs to notice the split.
 const UNNOTICED: Duration = Duration::from_secs(40);
-/// The production checklist requires it on RabbitMQ 4.3.
-const ORDERED_POLICY: &str = r#"{"consumer-disconnected-timeout": 0}"#;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak; needs RabbitMQ and root"]
@@ -91,9 +89,6 @@ async fn start_cluster() -> Vec<OwnBroker> {
             ..BrokerOptions::default()
         };
         nodes.push(OwnBroker::start_with(options).await);
-    }
-    if testkit::is_rabbitmq_4_3(&nodes[0].url()).await {
-        nodes[0].ctl(&["set_policy", "ordered", ".*", ORDERED_POLICY]).await;
     }
     nodes
 }
