@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
 use crate::{
-    DEADLINE, V0_1_0A, V0_1_0B, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, released,
+    DEADLINE, V0_1_0A, V0_1_0B, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_10, refunds, released,
     service::{self, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, receive},
     snapshot::Snapshot,
 };
@@ -30,19 +30,30 @@ async fn upgrade(version: BrokerVersion) -> Result<()> {
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let broker = OwnBroker::start_with(options).await;
     let releases = [V0_1_0A, V0_1_0B, V0_1_3];
-    try_join_all(releases.map(|release| upgrade_from(release, &broker))).await.map(drop)
+    let messages = try_join_all(releases.map(|release| upgrade_from(release, &broker)));
+    tokio::try_join!(messages, finish_copies(&broker)).map(drop)
 }
 
 /// Each release has a virtual host, so that their delays pass at the same time.
-async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
+async fn restore(release: &str, file: &str, broker: &OwnBroker) -> Result<(Client, Snapshot)> {
     let mut url = url::Url::parse(&broker.url())?;
     url.set_path(release);
     broker.ctl(&["add_vhost", release]).await;
     broker.ctl(&["set_permissions", "-p", release, url.username(), ".*", ".*", ".*"]).await;
-    let snapshot: Snapshot = serde_json::from_slice(&fs::read(released(release, "broker.json"))?)?;
+    let snapshot: Snapshot = serde_json::from_slice(&fs::read(released(release, file))?)?;
     snapshot.restore(url.as_str()).await?;
+    Ok((acemq::connect(url.as_str()).await?, snapshot))
+}
 
-    let mq = acemq::connect(url.as_str()).await?;
+async fn finish_copies(broker: &OwnBroker) -> Result<()> {
+    let (mq, snapshot) = restore(V0_1_10, "copies.json", broker).await?;
+    refunds::finish_forwards(&mq).await?;
+    refunds::finish_failures(&mq).await?;
+    expect_empty(mq, &snapshot).await
+}
+
+async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
+    let (mq, snapshot) = restore(release, "broker.json", broker).await?;
     service::declare(&mq).await?;
     let _scheduler = mq.scheduler().await?;
     receive(&mq, "large", service::claim_check(released(release, "claims")), &["claim-checked"])
@@ -73,7 +84,10 @@ async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
         subscriptions(&mq).await?;
         subscription_in_partitions(&mq).await?;
     }
+    expect_empty(mq, &snapshot).await
+}
 
+async fn expect_empty(mq: Client, snapshot: &Snapshot) -> Result<()> {
     for queue in &snapshot.queues {
         let left = mq.inspect_queue(&queue.name).await?.map(|it| it.messages);
         assert_eq!(left, Some(0), "{}", queue.name);

@@ -15,8 +15,8 @@ use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::eventually;
 
 use crate::{
-    DEADLINE, couriers, own_commit, parcels, portable, properties, quotas,
-    service::{self, DECADES, KEYS, Order, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TYPES, order},
+    DEADLINE, couriers, own_commit, parcels, portable, properties, quotas, refunds,
+    service::{self, DECADES, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, TYPES, order},
     visits,
 };
 
@@ -28,6 +28,12 @@ pub(crate) async fn run(round: u32, broker: &str, databases: &str) -> Result<()>
     let _scheduler = mq.scheduler().await?;
     queues(round, &mq).await?;
     pipeline(&mq).await?;
+    if round > 0 {
+        refunds::finish_forwards(&mq).await?;
+        refunds::finish_failures(&mq).await?;
+    }
+    refunds::leave_forwards(&mq).await?;
+    refunds::leave_failures(broker).await?;
     for url in databases.split(' ') {
         match url.split(':').next() {
             Some("sqlite") => tables(round, &mq, &Pool::<Sqlite>::connect(url).await?).await?,
@@ -86,12 +92,19 @@ where
     keys.create_table_if_absent().await?;
     idempotency(round, mq, keys).await?;
     typed_inbox(round, mq, pool).await?;
+    ensure!(refunds::handle_copies(pool).await? == if round == 0 { 2 } else { 0 });
     let checkpoints = SqlStreamCheckpoints::new(pool.clone());
     checkpoints.create_table_if_absent().await?;
     ensure!(checkpoints.load_or_insert("events", "audit", round.into()).await? == 0);
     let registry = SqlSchemaRegistry::new(pool.clone());
     registry.create_table_if_absent().await?;
-    ensure!(registry.register("Order", &SchemaFormat::Avro, SCHEMAS[0]).await?.get() == 1);
+    // Each round adds a schema, and finds those of the earlier rounds.
+    for version in 0..=round {
+        let schema = format!(r#"{{"type": "fixed", "name": "Order", "size": {version}}}"#);
+        let id = registry.register("Order", &SchemaFormat::Avro, &schema).await?;
+        ensure!(registry.by_id(id).await?.is_some_and(|known| known.definition == schema));
+    }
+    ensure!(registry.all().await?.len() == round as usize + 1);
 
     let timers = service::timer_outbox(pool)?;
     timers.create_table_if_absent().await?;
@@ -210,6 +223,18 @@ async fn sagas<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Res
 
 mod on_demand {
     use super::*;
+
+    /// From RabbitMQ 4.3, 0.1.10 cannot declare an ordered queue that a later release has created.
+    #[tokio::test]
+    #[ignore = "the rollback test runs it in the previous release"]
+    async fn creates_ordered_queues() -> Result<()> {
+        let mq = acemq::connect(env::var("ACEMQ_ROUND_BROKER")?).await?;
+        let _accounts = service::subscribe(&mq, SUBSCRIPTIONS[0].0, true).await?;
+        let _shipping = service::subscribe_in_partitions(&mq, |_| ready(Ok(()))).await?;
+        mq.partitions("ledger", PARTITIONS).await?;
+        service::unlimited_partitions(&mq).await?;
+        Ok(mq.close().await?)
+    }
 
     #[tokio::test]
     #[ignore = "the rollback test runs it in the previous release"]

@@ -15,15 +15,15 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqli
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_9, couriers,
-    own_commit, parcels, portable, properties, quotas, released,
+    DEADLINE, V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_9, V0_1_10,
+    couriers, own_commit, parcels, portable, properties, quotas, refunds, released,
     service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, TYPES, receive},
     visits,
 };
 
 /// The releases that have database dumps, oldest first.
-const RELEASES: [&str; 9] =
-    [V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_9];
+const RELEASES: [&str; 10] =
+    [V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_9, V0_1_10];
 
 #[tokio::test]
 async fn stored_work_finishes_on_sqlite() -> Result<()> {
@@ -126,6 +126,9 @@ where
     if is_at_least(V0_1_9) {
         run_script::<DB>(url, fs::read_to_string(released(V0_1_6, dump))?).await?;
     }
+    if is_at_least(V0_1_10) {
+        run_script::<DB>(url, fs::read_to_string(released(V0_1_9, dump))?).await?;
+    }
     run_script::<DB>(url, fs::read_to_string(released(release, dump))?).await?;
 
     let pool = Pool::<DB>::connect(url).await?;
@@ -143,6 +146,9 @@ where
     if is_at_least(V0_1_2) {
         stranded_saga(&pool).await?;
         typed_inbox(&pool, &mq).await?;
+    }
+    if is_at_least(V0_1_10) {
+        assert_eq!(refunds::handle_copies(&pool).await?, 0, "both copies are duplicates");
     }
     if is_at_least(V0_1_3) {
         causes(&pool, &mq).await?;
@@ -377,11 +383,12 @@ async fn registry<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
     let all: Vec<_> =
         all.iter().map(|it| (it.id.get(), &*it.subject, it.version, &*it.definition)).collect();
     assert_eq!(all, [(1, "Order", 1, SCHEMAS[0]), (2, "Order", 2, SCHEMAS[1])]);
-    // Known schemas keep their ids, and numbering continues.
-    for (schema, id) in [(SCHEMAS[0], 1), (SCHEMAS[1], 2), (r#""string""#, 3)] {
+    // Known schemas keep their ids, and a new one's comes from its fingerprint.
+    for (schema, id) in [(SCHEMAS[0], 1), (SCHEMAS[1], 2), (r#""string""#, 2_054_778_994)] {
         let uncached = SqlSchemaRegistry::new(pool.clone());
         assert_eq!(uncached.register("Order", &SchemaFormat::Avro, schema).await?.get(), id);
     }
+    assert_eq!(registry.latest("Order").await?.map(|it| it.version), Some(3));
     Ok(())
 }
 

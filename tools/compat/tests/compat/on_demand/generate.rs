@@ -15,7 +15,7 @@ use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, couriers, own_commit, parcels, portable, properties, quotas,
+    DEADLINE, couriers, own_commit, parcels, portable, properties, quotas, refunds,
     service::{
         self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, TYPES, emit,
     },
@@ -82,8 +82,23 @@ async fn messages() -> Result<()> {
     let reminders = scheduler.to("", "reminders");
     emit!(reminders.after(Duration::from_secs(45)), "scheduled");
     mq.close().await?;
-    let snapshot = serde_json::to_string_pretty(&Snapshot::capture(&broker).await?)?;
-    Ok(fs::write(fixture("broker.json")?, snapshot + "\n")?)
+    save_snapshot("broker.json", &broker).await
+}
+
+#[tokio::test]
+#[ignore = "writes fixtures"]
+async fn copies() -> Result<()> {
+    let broker = OwnBroker::start().await;
+    let mq = acemq::connect(broker.url()).client_name("shop").await?;
+    refunds::leave_forwards(&mq).await?;
+    refunds::leave_failures(&broker.url()).await?;
+    mq.close().await?;
+    save_snapshot("copies.json", &broker).await
+}
+
+async fn save_snapshot(name: &str, broker: &OwnBroker) -> Result<()> {
+    let snapshot = serde_json::to_string_pretty(&Snapshot::capture(broker).await?)?;
+    Ok(fs::write(fixture(name)?, snapshot + "\n")?)
 }
 
 /// Leaves two messages in the partitions of a subscription, and one that is not forwarded yet.
@@ -184,6 +199,7 @@ where
     own_commit::leave(&pool, "").await?;
     quotas::leave(&pool, "").await?;
     properties::leave(&pool, "").await?;
+    ensure!(refunds::handle_copies(&pool).await? == 2);
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;
     save(name, dump)

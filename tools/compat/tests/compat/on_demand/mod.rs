@@ -5,3 +5,4 @@ mod partition_rollback;
 mod relay_rollback;
 mod rollback;
 mod saga_rollback;
+mod shop_rollback;
