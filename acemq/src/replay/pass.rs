@@ -168,6 +168,7 @@ async fn open(
         unconfirmed: Vec::new(),
         unsaved: Vec::new(),
         selected: 0,
+        in_doubt: 0,
     }))
 }
 
@@ -190,6 +191,8 @@ struct Pass<'a> {
     /// Messages of the current window to discard once they are saved.
     unsaved: Vec<QueuedMessage>,
     selected: u64,
+    /// Replayed copies that were written, and that the broker has neither confirmed nor refused.
+    in_doubt: u64,
 }
 
 /// The destination of a copy.
@@ -424,6 +427,8 @@ impl Pass<'_> {
                     }
                     (Ok(()), Target::SameQueue) => Ok(()),
                     (Err(error), Target::Replay { .. }) => {
+                        let is_refused = error.kind() == ErrorKind::Rejected;
+                        self.in_doubt += u64::from(error.may_have_been_published() && !is_refused);
                         // The replay's error is the one to report.
                         _ = self.keep(delivery).await;
                         Err(error)
@@ -445,11 +450,15 @@ impl Pass<'_> {
         let ReplayProgress { total, moved, .. } = *progress.borrow();
         let removed = if self.mode.removes() { moved } else { 0 };
         let must_be_complete = settings.requires_complete && self.wants_more();
+        let in_doubt = self.in_doubt;
+        let report = |error| with_doubt(error, &settings.from, in_doubt);
         let after = match (self.pull.close().await, read) {
-            (Err(cause), _) if removed > 0 => Err(unacknowledged(&settings.from, removed, cause))?,
-            (_, Err(EarlyEnd::Failed(error))) => Err(error)?,
+            (Err(cause), _) if removed > 0 => {
+                Err(report(unacknowledged(&settings.from, removed, cause)))?
+            }
+            (_, Err(EarlyEnd::Failed(error))) => Err(report(error))?,
             (closed, read) => {
-                let after = settled.and(closed)?;
+                let after = settled.and(closed).map_err(report)?;
                 read.map(|()| after)?
             }
         };
@@ -533,6 +542,19 @@ fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing {
     properties.content_encoding.take_if(|label| !label.eq_ignore_ascii_case("utf-8"));
     remove_compression_header(properties.headers.others_mut());
     for_queue(into, properties, || id, body.clone())
+}
+
+/// The error of a publish is about one message, whereas a whole window was in flight.
+fn with_doubt(error: Error, queue: &str, in_doubt: u64) -> Error {
+    if in_doubt == 0 {
+        return error;
+    }
+    let doubt = format!(
+        "that leaves {} in doubt: possibly delivered, but not counted as replayed and still in \
+         {queue:?}",
+        counted(in_doubt, "message")
+    );
+    error.with_advice(&doubt).maybe_published(true)
 }
 
 fn unacknowledged(queue: &str, moved: u64, cause: Error) -> Error {
