@@ -119,9 +119,38 @@ pub(crate) fn check_edit(
         Err("the new body is empty".to_owned())
     } else if body.starts_with(b"\x1f\x8b") && original.properties().content_encoding().is_some() {
         Err("the new body must not be compressed".to_owned())
+    } else if let Some(charset) = misleading_charset(original.content_type(), body) {
+        Err(format!("the new body is UTF-8, but its content type names the charset {charset}"))
+    } else if let Some(encoding) = misleading_declaration(body) {
+        Err(format!("the new body is UTF-8, but its XML declaration names the encoding {encoding}"))
     } else {
         let content_type = original.content_type().or_else(|| is_json.then_some(input::JSON));
         content_type.map_or(Ok(()), |content_type| input::check_syntax(body, content_type))
     };
     checked.map_err(|why| Failure::usage(why).help(input::SEND_UNCHECKED))
+}
+
+/// The content type's charset, if a consumer that applies it to UTF-8 text would read other text.
+fn misleading_charset<'a>(content_type: Option<&'a str>, body: &[u8]) -> Option<&'a str> {
+    // UTF-16 can be valid UTF-8 too, but then has zero bytes.
+    let text = str::from_utf8(body).ok().filter(|text| !text.contains('\0'))?;
+    let charset = content_type?.split(';').skip(1).find_map(|parameter| {
+        let (name, value) = parameter.split_once('=')?;
+        name.trim().eq_ignore_ascii_case("charset").then(|| value.trim().trim_matches('"'))
+    })?;
+    let is_wide = ["utf16", "utf32", "ucs", "unicode"].iter().any(|wide| is_named(charset, wide));
+    (is_wide || !text.is_ascii() && !is_named(charset, "utf8")).then_some(charset)
+}
+
+/// The same for an XML declaration. .NET declares UTF-16 in UTF-8 bodies, so ASCII always passes.
+fn misleading_declaration(body: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(body).ok().filter(|text| !text.is_ascii())?;
+    let (declaration, _) = text.trim_start().strip_prefix("<?xml ")?.split_once("?>")?;
+    let encoding = declaration.split_once("encoding")?.1.split(['"', '\'']).nth(1)?;
+    (!is_named(encoding, "utf8")).then_some(encoding)
+}
+
+/// Whether a charset's name starts with `family`, ignoring case and separators.
+fn is_named(charset: &str, family: &str) -> bool {
+    charset.to_ascii_lowercase().replace(['-', '_'], "").starts_with(family)
 }
