@@ -1,6 +1,6 @@
 //! Connecting to the broker: its URL, credentials and TLS options.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Once, time::Duration};
 
 use acemq::{
     Client, Connect, ErrorKind,
@@ -79,10 +79,15 @@ impl BrokerArguments {
 
     /// The connection builder, for commands that set more options.
     pub(crate) fn settings(&self, context: &Context) -> Result<Connect> {
+        // A command that outlasts an unreachable broker needs the settings again.
+        static WARNING: Once = Once::new();
         if self.url.as_ref().is_some_and(Secret::holds_password) {
-            context.output.warn(format!(
-                    "others on this machine can read the password in --url; keep it in {URL} or --url-file"
+            WARNING.call_once(|| {
+                context.output.warn(format!(
+                    "others on this machine can read the password in --url; keep it in {URL} or \
+                     --url-file"
                 ));
+            });
         }
         let source = self.url(context)?;
         let url = source.latest();

@@ -1,6 +1,6 @@
 //! Finding and connecting to the management API.
 
-use std::time::Duration;
+use std::{sync::Once, time::Duration};
 
 use acemq::{Client, management::Management};
 use clap::Args;
@@ -37,10 +37,14 @@ pub(crate) struct ManagementArguments {
 
 /// The URL from the flag, or else from the environment.
 pub(crate) fn named(flag: Option<&Secret>, context: &Context) -> Option<Secret> {
+    // The console connects again for each action and each failed check.
+    static WARNING: Once = Once::new();
     if flag.is_some_and(Secret::holds_password) {
-        context.output.warn(format!(
-            "others on this machine can read the password in --management; keep it in {URL}"
-        ));
+        WARNING.call_once(|| {
+            context.output.warn(format!(
+                "others on this machine can read the password in --management; keep it in {URL}"
+            ));
+        });
     }
     flag.cloned().or_else(|| Secret::environment(URL))
 }
