@@ -149,6 +149,14 @@ pub(crate) fn is_lost(error: &acemq::Error) -> bool {
     }
 }
 
+/// Why a database [`is_lost`]. The library would also advise a larger pool, which no flag sets.
+pub(crate) fn why_lost(error: &acemq::Error) -> String {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(sqlx::Error::PoolTimedOut) => "it accepts no connection".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
 pub(crate) fn is_disconnect(refusal: &dyn DatabaseError) -> bool {
     match refusal.try_downcast_ref::<MySqlDatabaseError>() {
         // ER_SERVER_SHUTDOWN, ER_CONNECTION_KILLED

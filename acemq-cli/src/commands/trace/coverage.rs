@@ -6,7 +6,10 @@ use acemq::ErrorKind;
 use tokio::time::timeout;
 
 use super::sources::{Sources, Table, may_lag};
-use crate::{failure::is_lost, store::without_ddl};
+use crate::{
+    failure::{is_lost, why_lost},
+    store::without_ddl,
+};
 
 /// Lets the server's statement timeout end a call first.
 const GRACE: Duration = Duration::from_secs(2);
@@ -73,7 +76,7 @@ impl<'a> Coverage<'a> {
             Ok(Err(error)) if is_lost(&error) => {
                 self.unreachable.insert(table.database);
                 let name = &self.sources.names[table.database];
-                self.gap(format!("database {name} is unavailable: {error}"));
+                self.gap(format!("database {name} is unavailable: {}", why_lost(&error)));
                 return None;
             }
             Ok(Err(error)) => without_ddl(&error),

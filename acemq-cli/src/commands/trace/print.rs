@@ -55,7 +55,8 @@ fn footer(story: &Story, show_searched: bool) -> Vec<Line> {
         lines.push(Line::new().faint(format!("{looser} not shown; add --loose")));
     }
     if story.is_by_id {
-        lines.push(Line::new().faint("found by id; add --since 24h to search for it as text too"));
+        let hint = "found by id; add --since 24h to search published records for it as text too";
+        lines.push(Line::new().faint(hint));
     }
     if show_searched || story.entries.is_empty() {
         lines.push(Line::new().strong("Searched"));

@@ -1,7 +1,12 @@
 //! Finds the saga instances that match, or that sent a matching message.
 
+use std::time::UNIX_EPOCH;
+
 use acemq::saga::{SagaInstance, SagaInstances};
-use acemq_sql::{SqlSagaStore, search::SagaSearch};
+use acemq_sql::{
+    SqlSagaStore,
+    search::{SagaSearch, Window},
+};
 
 use super::{
     instance::Instance,
@@ -15,6 +20,8 @@ const CANDIDATES: usize = 200;
 /// How many of the newest instances per status supply the names of the sagas. No index has them all.
 const NAMED_BY: usize = 1_000;
 const INSTANCES_PER_READ: usize = 50;
+/// A window in which no instance has finished.
+const NO_HISTORY: Window = Window { since: UNIX_EPOCH, until: Some(UNIX_EPOCH) };
 
 type Sagas = Table<dyn SagaSearch>;
 
@@ -34,10 +41,8 @@ impl<'a> Tracer<'a> {
             }
             let keys = names.ids.iter().map(|saga| format!("{saga}/{}", term.typed()));
             self.add_existing(table, keys.chain([term.typed().to_owned()]).collect()).await;
-            if !self.is_text_search {
-                continue;
-            }
-            let found = table.search.candidates(term.folded(), self.question.window(), CANDIDATES);
+            let window = if self.searches_history { self.question.window() } else { NO_HISTORY };
+            let found = table.search.candidates(term.folded(), window, CANDIDATES);
             let found = self.coverage.ask(table, found).await.unwrap_or_default();
             if found.is_partial {
                 self.coverage

@@ -70,9 +70,9 @@ impl Tracer<'_> {
     }
 
     fn text_scope(&self) -> String {
-        if !self.is_text_search {
-            return "by id only, because the text is a record's id; state a period to search for the \
-                    text too"
+        if !self.searches_history {
+            return "unpublished records and unfinished sagas; the others by id only, because the \
+                    text is a record's id and no period is stated"
                 .to_owned();
         }
         let Window { since, until } = self.question.window();

@@ -15,7 +15,7 @@ pub(crate) struct Story {
     pub(crate) entries: Vec<Entry>,
     /// How many looser matches are not among the entries.
     pub(crate) looser: u64,
-    /// Whether the term is a record's id, and was therefore not searched for as text.
+    /// Whether the term is a record's id, so that the history was not searched for it as text.
     pub(crate) is_by_id: bool,
     /// The searched sources, with their limits.
     pub(crate) searched: Vec<String>,

@@ -29,8 +29,9 @@ pub(crate) struct Tracer<'a> {
     pub(super) ranking: Ranking,
     pub(super) messages: Vec<Message<'a>>,
     pub(super) sagas: Vec<Instance<'a>>,
-    /// Whether the tables are searched for the term, and not only asked for it as an id.
-    pub(super) is_text_search: bool,
+    /// Whether published records and finished sagas are searched for the term, and not only asked
+    /// for it as an id. The others always are, because one that is stuck changes the answer.
+    pub(super) searches_history: bool,
     pub(super) broker: Broker,
     pub(super) evidence: HashMap<String, Evidence>,
     /// The dead-letter and parking queues on which a state depends.
@@ -53,7 +54,7 @@ impl<'a> Tracer<'a> {
             ranking: Ranking::new(question.limit, question.is_loose),
             messages: Vec::new(),
             sagas: Vec::new(),
-            is_text_search: true,
+            searches_history: true,
             broker,
             evidence: HashMap::new(),
             needed: BTreeSet::new(),
@@ -141,7 +142,7 @@ impl<'a> Tracer<'a> {
             tone,
             entries,
             looser,
-            is_by_id: !self.is_text_search,
+            is_by_id: !self.searches_history,
             searched,
             gaps,
             fixes,
@@ -152,10 +153,8 @@ impl<'a> Tracer<'a> {
     async fn find_matches(&mut self) {
         self.messages = self.records_by_id(&[self.question.term.typed().to_owned()]).await;
         let is_record = !self.messages.is_empty();
-        self.is_text_search = !is_record || self.question.has_period;
-        if self.is_text_search {
-            self.search_records().await;
-        }
+        self.searches_history = !is_record || self.question.has_period;
+        self.search_records().await;
         self.find_sagas().await;
         let purged = if is_record { None } else { self.known_by_key().await };
         if purged.is_some() {
