@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    calls::ChangeError,
     shared::random_id,
     snapshot::Selection,
     stores::{Resolution, SagaChange},
@@ -88,6 +89,21 @@ impl Task {
         }
     }
 
+    /// The body, reason or note that the operator has typed.
+    pub(super) fn typed(&self) -> Option<&str> {
+        match self {
+            Self::Move(Move { body, .. }) => body.as_deref(),
+            Self::Resolve(resolution) => match &resolution.change {
+                SagaChange::Cancel { reason: text }
+                | SagaChange::RuleOutPivot { note: text }
+                | SagaChange::Abandon { note: text }
+                | SagaChange::Resolve { note: text, .. } => Some(text),
+                SagaChange::Resume | SagaChange::Retry { .. } => None,
+            },
+            Self::Read { .. } | Self::Retry { .. } | Self::ResumeAll { .. } => None,
+        }
+    }
+
     /// The name in the audit log.
     pub(super) fn name(&self) -> &'static str {
         match self {
@@ -117,8 +133,21 @@ pub(super) enum State {
     Outdated,
     Running,
     Done,
+    /// Done for the previewed messages, which may not be all that match.
+    Partial(Arc<Failure>),
     Stopped,
     Failed(Arc<Failure>),
+    /// A change was sent and not answered, so it may have taken effect.
+    Unknown(Arc<Failure>),
+}
+
+impl From<ChangeError> for State {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::Failed(failure) => Self::Failed(Arc::new(failure)),
+            ChangeError::InDoubt(failure) => Self::Unknown(Arc::new(failure)),
+        }
+    }
 }
 
 impl State {
@@ -128,8 +157,20 @@ impl State {
             Self::Outdated => "outdated",
             Self::Running => "running",
             Self::Done => "done",
+            Self::Partial(_) => "partial",
             Self::Stopped => "stopped",
             Self::Failed(_) => "failed",
+            Self::Unknown(_) => "unknown",
+        }
+    }
+
+    /// Why the action is not simply done.
+    pub(super) fn failure(&self) -> Option<&Failure> {
+        match self {
+            Self::Partial(failure) | Self::Failed(failure) | Self::Unknown(failure) => {
+                Some(failure)
+            }
+            _ => None,
         }
     }
 
@@ -150,15 +191,19 @@ pub(super) struct Preview {
     pub(super) warnings: Vec<String>,
     /// The page to return to.
     pub(super) back: String,
+    /// The page on which [`Task::typed`] can be changed. Its URL has a query.
+    pub(super) form: Option<String>,
 }
 
 pub(super) struct Action {
     pub(super) id: String,
     pub(super) task: Task,
     pub(super) preview: Preview,
-    pub(super) created_at: SystemTime,
+    pub(super) started_at: OnceLock<SystemTime>,
     /// The operator who confirmed it, if a trusted proxy has named one.
     pub(super) user: OnceLock<String>,
+    /// Why the audit log lacks its outcome.
+    pub(super) unaudited: OnceLock<Failure>,
     pub(super) stop: CancellationToken,
     expires: Instant,
     state: Mutex<State>,
@@ -205,7 +250,7 @@ pub(super) struct Order {
 }
 
 pub(super) struct Actions {
-    /// Oldest first. Holding this lock makes a start atomic.
+    /// In the order of their start, or else of their preview. Holding this lock makes a start atomic.
     all: Mutex<Vec<Arc<Action>>>,
     /// Holds at most one order per subject.
     orders: mpsc::UnboundedSender<Order>,
@@ -224,8 +269,9 @@ impl Actions {
         let action = Arc::new(Action {
             id: random_id()?,
             task,
-            created_at: SystemTime::now(),
+            started_at: OnceLock::new(),
             user: OnceLock::new(),
+            unaudited: OnceLock::new(),
             stop: self.closing.child_token(),
             expires: Instant::now() + PREVIEW_LIFETIME,
             state: Mutex::default(),
@@ -245,12 +291,12 @@ impl Actions {
 
     /// Starts a previewed action. Does nothing in any other state, so a repeated request is harmless.
     pub(super) fn confirm(&self, order: Order) {
-        let all = self.all.lock();
+        let mut all = self.all.lock();
         let subject = order.action.task.subject();
-        let is_known = all.iter().any(|action| Arc::ptr_eq(action, &order.action));
-        if !is_known || !matches!(order.action.state(), State::Previewed) {
-            return;
-        }
+        let known = all.iter().position(|action| Arc::ptr_eq(action, &order.action));
+        let (Some(index), State::Previewed) = (known, order.action.state()) else { return };
+        all[index..].rotate_left(1);
+        order.action.started_at.get_or_init(SystemTime::now);
         for other in all.iter().filter(|other| other.task.subject() == subject) {
             if !other.state().has_started() {
                 *other.state.lock() = State::Outdated;

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-use acemq::{Client, connection::ConnectionState, management::Management};
+use acemq::{
+    Client, connection::ConnectionState, management::Management, topology::names::home_of,
+};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -60,6 +62,11 @@ pub(super) enum Request {
     Implied,
     /// The operator has been told what reading does.
     Explicit,
+}
+
+/// Whether a console that was started with the `named` queues may show and change `queue`.
+pub(super) fn is_watched(named: &[String], queue: &str) -> bool {
+    named.is_empty() || named.iter().any(|name| name == queue || home_of(queue) == Some(name))
 }
 
 impl App {

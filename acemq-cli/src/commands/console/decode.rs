@@ -81,22 +81,31 @@ impl Decoded<'_> {
         }
     }
 
-    /// The text, with JSON indented.
+    /// The text, with JSON indented unless it would then be too large to show.
     pub(super) fn formatted(&self) -> Option<Cow<'_, str>> {
-        match BodyView::of(self.content_type, &self.bytes) {
-            BodyView::Json(text) if text.len() <= LARGEST => Some(indented(text).into()),
-            _ => self.text().map(Cow::from),
+        if let BodyView::Json(json) = BodyView::of(self.content_type, &self.bytes)
+            && json.len() <= LARGEST
+            && let Some(text) = Some(indented(json)).filter(|text| text.len() <= LARGEST)
+        {
+            return Some(text.into());
         }
+        self.text().map(Cow::from)
     }
 
-    /// The text for an editor, if it survives a browser's text field unchanged.
-    pub(super) fn editable(&self) -> Option<Cow<'_, str>> {
-        self.formatted().filter(|text| {
-            let line_breaks = text.matches("\r\n").count();
-            let is_mixed = line_breaks > 0 && line_breaks != text.matches('\n').count();
-            let is_plain = escape::lines(text) == text.replace("\r\n", "\n");
-            !self.is_framed && text.len() <= LARGEST && is_plain && !is_mixed
-        })
+    /// The text for an editor, or why it would not survive a browser's text field unchanged.
+    pub(super) fn editable(&self) -> Result<Cow<'_, str>, &'static str> {
+        if self.is_framed {
+            return Err("it is encrypted, a claim check or Avro");
+        }
+        let text = self.formatted().ok_or("it is not UTF-8 text with a textual content type")?;
+        let line_breaks = text.matches("\r\n").count();
+        if line_breaks > 0 && line_breaks != text.matches('\n').count() {
+            return Err("it mixes two kinds of line break");
+        }
+        if escape::lines(&text) != text.replace("\r\n", "\n") {
+            return Err("it has control characters");
+        }
+        Ok(text)
     }
 }
 

@@ -41,11 +41,6 @@ impl PastAction {
         if self.event == "started" { "interrupted" } else { &self.event }
     }
 
-    /// The queue or table.
-    pub(super) fn subject(&self) -> Option<&String> {
-        self.details.get("queue").or_else(|| self.details.get("table"))
-    }
-
     /// The file of a discard, if it is still in `folder`. The log cannot name any other file.
     pub(super) fn saved_file(&self, folder: &Path) -> Option<PathBuf> {
         let name = Path::new(self.details.get("saved_in")?).file_name()?.to_str()?;

@@ -8,6 +8,8 @@ mod actions;
 mod app;
 mod arguments;
 mod audit;
+mod calls;
+mod census;
 mod decode;
 mod demo;
 mod history;
@@ -113,7 +115,9 @@ impl Console {
         // A user's consoles share the default log, and must not offer another broker's messages.
         let broker = mq.consuming().address();
         let is_ours = |action: &PastAction| {
-            self.audit_log.is_some() || broker.is_some() && action.broker == broker
+            let queue = action.details.get("queue");
+            (self.audit_log.is_some() || broker.is_some() && action.broker == broker)
+                && queue.is_none_or(|queue| app::is_watched(&self.queue, queue))
         };
         history::read(audit.path().as_ref(), is_ours).unwrap_or_else(|error| {
             context

@@ -14,15 +14,17 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     app::{App, Indexed, Request},
     arguments::Console,
-    readings::{Reading, TROUBLED, Troubled},
+    calls::bounded_call,
+    census::Census,
+    readings::Reading,
     shared::copy,
-    stores::{Stores, bounded_call},
+    snapshot::Snapshot,
+    stores::Stores,
 };
 use crate::{
     commands::{
         dlq::{DEAD_LETTERS, PARKED, home_of},
         doctor::{self, Finding, Status},
-        saga::trouble::{Trouble, by_urgency},
     },
     context::Context,
     exit::Exit,
@@ -34,6 +36,9 @@ const SAMPLES_PER_CHECK: u32 = 6;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How many queues are read automatically at once.
 const AUTOMATIC_READS: usize = 2;
+
+/// By queue, the snapshots on which no action runs, with their revisions.
+type Resting = BTreeMap<String, (Arc<Snapshot>, u64)>;
 
 pub(super) struct Monitor<'a> {
     pub(super) app: &'a App,
@@ -53,6 +58,7 @@ impl Monitor<'_> {
                 let mut readings = self.app.readings.lock();
                 readings.broker_findings = vec![Finding::failed("broker", copy(&failure))];
                 readings.queues = Some(Err(Arc::new(failure)));
+                readings.answered = readings.asked;
             }
         });
         let database = async {
@@ -119,15 +125,21 @@ impl Monitor<'_> {
             absent.clear();
         }
         // Only a sample that starts after a request can answer it.
+        let (asked, is_awaited) = {
+            let readings = app.readings.lock();
+            (readings.asked, readings.is_awaited())
+        };
         let mut requested = app.snapshots.lock().clone();
         requested.retain(|_, indexed| indexed.request.is_some());
+        let resting = self.resting_snapshots();
         let depths = match management.as_ref().filter(|_| arguments.queue.is_empty()) {
-            Some(management) => all_depths(management).await?,
+            Some(management) => self.all_depths(management, &resting, is_awaited).await?,
             None => self.named_depths(absent).await?,
         };
+        self.compare_snapshots(&depths, &resting);
         self.record_depths(&depths);
-        self.compare_snapshots(&depths);
         self.read_queues(&depths, &requested)?;
+        app.readings.lock().answered = asked;
         if is_check_due {
             let Console { queue, broker, .. } = arguments;
             doctor::check_connected(mq, management.as_ref(), queue, broker, &mut findings).await;
@@ -138,6 +150,46 @@ impl Monitor<'_> {
             app.readings.lock().broker_findings = self.with_config(findings);
         }
         Ok(())
+    }
+
+    fn resting_snapshots(&self) -> Resting {
+        let all = self.app.snapshots.lock().clone().into_iter();
+        all.filter(|(name, _)| self.app.actions.running_on(name).is_none())
+            .filter_map(|(name, indexed)| {
+                let snapshot = indexed.snapshot?;
+                let revision = snapshot.summary().revision;
+                Some((name, (snapshot, revision)))
+            })
+            .collect()
+    }
+
+    /// The management API lags by seconds. So the queue itself is asked if its count is compared
+    /// with a snapshot, or if an operator is looking for new dead letters.
+    async fn all_depths(
+        &self,
+        management: &Management,
+        resting: &Resting,
+        is_awaited: bool,
+    ) -> Result<Vec<(String, u64)>> {
+        let mut depths = Vec::new();
+        for queue in management.queue_totals().await?.into_iter().filter(|queue| !queue.exclusive) {
+            let held = queue.messages_unacknowledged.unwrap_or(0);
+            let listed = queue.messages_ready.map(|ready| ready.saturating_add(held));
+            let depth = if resting.contains_key(&queue.name) {
+                self.ready(&queue.name).await.or(listed)
+            } else if is_awaited && home_of(&queue.name).is_some() {
+                self.ready(&queue.name).await.max(listed)
+            } else {
+                listed
+            };
+            depths.extend(depth.map(|depth| (queue.name, depth)));
+        }
+        Ok(depths)
+    }
+
+    /// `None` if the queue does not tell, for example because its node is down.
+    async fn ready(&self, queue: &str) -> Option<u64> {
+        Some(self.app.mq.inspect_queue(queue).await.ok()??.messages)
     }
 
     /// The broker logs an error whenever a missing queue is inspected, so those in `absent` are
@@ -177,12 +229,12 @@ impl Monitor<'_> {
         readings.queues = Some(Ok(series.collect()));
     }
 
-    fn compare_snapshots(&self, depths: &[(String, u64)]) {
-        for (name, depth) in depths {
-            let snapshot = self.app.indexed(name).snapshot;
-            if let Some(snapshot) = snapshot.filter(|_| self.app.actions.running_on(name).is_none())
-            {
-                snapshot.observe(*depth);
+    /// A sample that overlaps an action says nothing about its snapshot.
+    fn compare_snapshots(&self, depths: &[(String, u64)], resting: &Resting) {
+        for (name, (snapshot, revision)) in resting {
+            let depth = depths.iter().find(|(sampled, _)| sampled == name);
+            if self.app.actions.running_on(name).is_none() {
+                snapshot.observe(*revision, depth.map_or(0, |(_, depth)| *depth));
             }
         }
     }
@@ -237,7 +289,7 @@ impl Monitor<'_> {
             return;
         }
         for table in stores.saga_tables() {
-            let found = troubled(stores, &table).await;
+            let found = Census::take(stores, &table, None).await;
             self.app.readings.lock().sagas.insert(table, found.map_err(Arc::new));
         }
         let mut findings = Vec::new();
@@ -260,27 +312,6 @@ impl Monitor<'_> {
         }
         findings
     }
-}
-
-async fn troubled(stores: &Stores, table: &str) -> Result<Troubled> {
-    let mut troubled = Troubled::default();
-    for trouble in Trouble::ALL {
-        let found = stores.in_trouble(table, trouble, TROUBLED).await?;
-        troubled.is_cut |= found.len() == TROUBLED;
-        troubled.instances.extend(found);
-    }
-    by_urgency(&mut troubled.instances);
-    Ok(troubled)
-}
-
-async fn all_depths(management: &Management) -> Result<Vec<(String, u64)>> {
-    let queues = management.queue_totals().await?.into_iter().filter(|queue| !queue.exclusive);
-    let depths = queues.filter_map(|queue| {
-        let depth =
-            queue.messages_ready?.saturating_add(queue.messages_unacknowledged.unwrap_or(0));
-        Some((queue.name, depth))
-    });
-    Ok(depths.collect())
 }
 
 async fn bounded(server: &str, work: impl Future<Output = Result>) -> Result {

@@ -5,14 +5,13 @@ use std::{
     sync::Arc,
 };
 
-use acemq::{outbox::OutboxCounts, saga::SagaInstance};
+use acemq::outbox::OutboxCounts;
 
+use super::census::Census;
 use crate::{commands::doctor::Finding, exit::Exit, failure::Failure};
 
 /// How many samples a chart shows.
 pub(super) const SAMPLES: usize = 60;
-/// How many instances are counted per table and kind of trouble.
-pub(super) const TROUBLED: usize = 100;
 
 pub(super) type Reading<T> = Result<T, Arc<Failure>>;
 
@@ -21,9 +20,13 @@ pub(super) type Reading<T> = Result<T, Arc<Failure>>;
 pub(super) struct Readings {
     pub(super) queues: Option<Reading<BTreeMap<String, Series>>>,
     pub(super) outboxes: BTreeMap<String, Reading<(OutboxCounts, Series)>>,
-    pub(super) sagas: BTreeMap<String, Reading<Troubled>>,
+    pub(super) sagas: BTreeMap<String, Reading<Census>>,
     pub(super) broker_findings: Vec<Finding>,
     pub(super) database_findings: Vec<Finding>,
+    /// How many searches and filters have asked for a sample of the queues.
+    pub(super) asked: u64,
+    /// How many of those were made before the latest sample began.
+    pub(super) answered: u64,
 }
 
 impl Readings {
@@ -31,19 +34,15 @@ impl Readings {
         self.queues.iter().flatten().flatten()
     }
 
+    /// Whether an operator is waiting for a sample, which may reveal new dead letters.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.answered < self.asked
+    }
+
     pub(super) fn database_outage(&self) -> Option<Arc<Failure>> {
         let mut failures = self.outboxes.values().filter_map(|reading| reading.as_ref().err());
         failures.find(|failure| failure.exit() == Exit::Unreachable).cloned()
     }
-}
-
-/// The saga instances of a table that need attention.
-#[derive(Default)]
-pub(super) struct Troubled {
-    /// The most urgent first.
-    pub(super) instances: Vec<SagaInstance>,
-    /// Whether the limit may have left some out.
-    pub(super) is_cut: bool,
 }
 
 /// Recent samples, oldest first.

@@ -7,27 +7,25 @@ use acemq::{
     saga::{SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus},
 };
 use acemq_sql::{
-    OutboxEntry, RecordState, SqlDatabase, SqlOutbox, SqlSagaStore, TableFault, search::SagaSearch,
+    OutboxEntry, RecordState, SqlDatabase, SqlOutbox, SqlSagaStore,
+    search::{SagaSearch, Tally},
 };
 use sqlx::Pool;
-use tokio::time::timeout;
 
+use super::calls::{CALL_TIMEOUT, ChangeError, bounded_call, bounded_change};
 use crate::{
     commands::{
         doctor,
-        saga::{
-            effects::STILL_RUNNING,
-            resume::at_step,
-            trouble::{self, FINISHED, Trouble},
-        },
+        saga::{effects::STILL_RUNNING, resume::at_step, trouble},
     },
     context::Context,
     database::{Database, TableArguments, at_table, on_database},
     exit::Exit,
-    failure::{Failure, Result, is_lost},
+    failure::{Failure, Result},
 };
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How many of the newest instances per status supply the names of the sagas.
+const NAMED_BY: usize = 1_000;
 
 pub(super) struct Stores {
     pub(super) database: Database,
@@ -98,51 +96,39 @@ impl Stores {
         self.sagas.iter().map(|(name, _)| name.clone()).collect()
     }
 
-    /// Up to `limit` instances of all sagas that have this status: the most urgent first, or the
-    /// newest if they are finished.
-    pub(super) async fn with_status(
+    /// The instances of a saga that match the filter, the least recently updated first.
+    pub(super) async fn instances(
         &self,
         table: &str,
+        saga: &str,
+        filter: &SagaFilter,
+    ) -> Result<Vec<SagaInstance>> {
+        let place = named(&self.sagas, table)?;
+        on_database!(&self.database, pool => {
+            let store = at_table!(SqlSagaStore::new(pool.clone()), place);
+            bounded_call(SagaInstances::of(saga, &store).list(filter)).await
+        })
+    }
+
+    /// Up to `limit` instances of one saga or of all, the most recently updated first.
+    pub(super) async fn newest(
+        &self,
+        table: &str,
+        saga: Option<&str>,
         status: SagaStatus,
         limit: usize,
     ) -> Result<Vec<SagaInstance>> {
-        if FINISHED.contains(&status) {
-            let queries = self.saga_queries(table)?;
-            return bounded_call(queries.newest(None, status, Duration::ZERO, limit)).await;
-        }
-        self.instances(table, &[status], SagaFilter::new(), limit).await
+        bounded_call(self.saga_queries(table)?.newest(saga, status, Duration::ZERO, limit)).await
     }
 
-    /// Up to `limit` instances of all sagas that have this trouble, the least recently updated first.
-    pub(super) async fn in_trouble(
-        &self,
-        table: &str,
-        trouble: Trouble,
-        limit: usize,
-    ) -> Result<Vec<SagaInstance>> {
-        self.instances(table, trouble.statuses(), trouble.filter(), limit).await
+    /// The sagas of the most recently updated instances.
+    pub(super) async fn recent_sagas(&self, table: &str) -> Result<Vec<String>> {
+        Ok(bounded_call(self.saga_queries(table)?.names(NAMED_BY)).await?.ids)
     }
 
-    async fn instances(
-        &self,
-        table: &str,
-        statuses: &[SagaStatus],
-        filter: SagaFilter,
-        limit: usize,
-    ) -> Result<Vec<SagaInstance>> {
-        let place = named(&self.sagas, table)?;
-        let filter = filter.limit(limit);
-        let mut found = Vec::new();
-        on_database!(&self.database, pool => {
-            let store = at_table!(SqlSagaStore::new(pool.clone()), place);
-            for &status in statuses {
-                let of_status = trouble::of_all_sagas(&store, status, filter.clone());
-                found.extend(bounded_call(of_status).await?);
-            }
-        });
-        trouble::by_urgency(&mut found);
-        found.truncate(limit);
-        Ok(found)
+    /// Counts the unfinished and unresolved instances.
+    pub(super) async fn tallies(&self, table: &str) -> Result<Vec<Tally>> {
+        bounded_call(trouble::tallies(&*self.saga_queries(table)?)).await
     }
 
     /// Counts up to `limit` instances with this status.
@@ -181,7 +167,10 @@ impl Stores {
     }
 
     /// Returns `false`, and changes nothing, if the instance has changed since the preview.
-    pub(super) async fn resolve(&self, resolution: &Resolution) -> Result<bool> {
+    pub(super) async fn resolve(
+        &self,
+        resolution: &Resolution,
+    ) -> std::result::Result<bool, ChangeError> {
         let Resolution { table, saga, id, change, seen } = resolution;
         if self.instance(table, saga, id).await?.updated_at != *seen {
             return Ok(false);
@@ -191,23 +180,25 @@ impl Stores {
             let store = at_table!(SqlSagaStore::new(pool.clone()), place);
             let instances = SagaInstances::of(saga, &store);
             match change {
-                SagaChange::Cancel { reason } => bounded_call(instances.cancel(id, reason)).await?,
-                SagaChange::RuleOutPivot { note } => {
-                    bounded_call(instances.rule_out_pivot(id, note)).await?
+                SagaChange::Cancel { reason } => {
+                    bounded_change(instances.cancel(id, reason)).await?
                 }
-                SagaChange::Resume => bounded_call(instances.resume(id)).await?,
-                SagaChange::Abandon { note } => bounded_call(instances.abandon(id, note)).await?,
+                SagaChange::RuleOutPivot { note } => {
+                    bounded_change(instances.rule_out_pivot(id, note)).await?
+                }
+                SagaChange::Resume => bounded_change(instances.resume(id)).await?,
+                SagaChange::Abandon { note } => bounded_change(instances.abandon(id, note)).await?,
                 SagaChange::Resolve { step, note } => {
-                    bounded_call(instances.resolve(id, step, note)).await?
+                    bounded_change(instances.resolve(id, step, note)).await?
                 }
                 SagaChange::Retry { step } => {
-                    bounded_call(instances.retry_compensation(id, step)).await?
+                    bounded_change(instances.retry_compensation(id, step)).await?
                 }
             }
         });
         if let (SagaChange::Abandon { .. }, SagaResolution::GoesOn) = (change, outcome) {
             let failure = Failure::new(Exit::Failed, STILL_RUNNING);
-            return Err(failure.help("nothing was changed; try again later"));
+            return Err(failure.help("nothing was changed; try again later").into());
         }
         Ok(outcome == SagaResolution::Done)
     }
@@ -230,25 +221,5 @@ fn named<'a, T>(tables: &'a [(String, T)], name: &str) -> Result<&'a T> {
     found.ok_or_else(|| {
         Failure::new(Exit::NotFound, format!("the console does not watch a table {name}"))
             .help("name it with --outbox-table or --saga-table")
-    })
-}
-
-/// Bounds a database call, and leaves the `CREATE TABLE` statement out of its error.
-pub(super) async fn bounded_call<T>(call: impl Future<Output = acemq::Result<T>>) -> Result<T> {
-    let answer = timeout(CALL_TIMEOUT, call).await.map_err(|_elapsed| {
-        Failure::new(
-            Exit::TimedOut,
-            format!("the database did not respond within {CALL_TIMEOUT:?}"),
-        )
-        .help("check for a transaction that locks the table; a change may still take effect")
-    })?;
-    answer.map_err(|error| match TableFault::of(&error) {
-        Some(fault) => Failure::new(Exit::of(error.kind()), fault.to_string())
-            .help("check the database URL, or name the table with --outbox-table or --saga-table"),
-        None if is_lost(&error) => {
-            Failure::new(Exit::Unreachable, format!("the database is unavailable: {error}"))
-                .help("check that it is running; the console reconnects automatically")
-        }
-        None => error.into(),
     })
 }

@@ -11,6 +11,7 @@ use std::{
 };
 
 use acemq::{
+    ErrorKind,
     consume::RateLimit,
     replay::{Peek, PeekHazard, ReplayBuilder, ReplayOutcome, ReplayReason},
 };
@@ -28,6 +29,7 @@ use super::{
     actions::{Action, Move, Order, State, Target, Task},
     app::{App, Indexed},
     arguments::Console,
+    calls::ChangeError,
     snapshot::{Snapshot, id_of},
 };
 use crate::{
@@ -50,6 +52,9 @@ const BATCH: (usize, usize) = (200, 1024 * 1024);
 const PASS_SECONDS: u64 = 30;
 /// How many ids an audit entry lists.
 const AUDITED_IDS: usize = 1_000;
+
+/// How an action ends.
+type Ended = std::result::Result<State, ChangeError>;
 
 /// The ids of what an action has changed.
 #[derive(Clone, Default)]
@@ -114,11 +119,11 @@ impl Worker<'_> {
             }
             _ => self.audited(&order).await,
         };
-        self.app.actions.finish(action, ended.unwrap_or_else(failed));
+        self.app.actions.finish(action, ended.unwrap_or_else(State::from));
         self.app.changed.send_replace(());
     }
 
-    async fn audited(&self, order: &Order) -> Result<State> {
+    async fn audited(&self, order: &Order) -> Ended {
         let Order { action, peer, user, per_second } = order;
         let audit =
             self.app.audit.as_ref().ok_or_else(|| Failure::usage("the console is read-only"))?;
@@ -157,15 +162,18 @@ impl Worker<'_> {
             }
             Task::Read { .. } => Ok(State::Done),
         };
-        let state = ended.unwrap_or_else(failed);
+        let state = ended.unwrap_or_else(State::from);
         let mut entry = entry(state.name());
         entry["done"] = action.progress().0.into();
         entry["ids"] = Value::from(changed.0.lock().clone());
-        if let State::Failed(failure) = &state {
+        if let Some(failure) = state.failure() {
             entry["error"] = failure.text().into();
         }
-        let ended = format!("the action ended as \"{}\"", state.name());
-        audit.write(&entry).await.map(|()| state).map_err(|failure| failure.during(ended))
+        // The action has had its effect, whatever happens to the log.
+        if let Err(failure) = audit.write(&entry).await {
+            action.unaudited.get_or_init(|| failure.during("the outcome was not logged"));
+        }
+        Ok(state)
     }
 
     fn guard(&self) -> Guard<'_> {
@@ -224,7 +232,7 @@ impl Worker<'_> {
         task: &Move,
         per_second: Option<NonZeroU32>,
         changed: &Changed,
-    ) -> Result<State> {
+    ) -> Ended {
         let outdated = || {
             Failure::new(Exit::Failed, "the snapshot has changed since the preview")
                 .help("nothing was changed; preview the action again")
@@ -232,11 +240,12 @@ impl Worker<'_> {
         let snapshot = self.app.snapshot(&task.queue, &task.snapshot).ok_or_else(outdated)?;
         let chosen = snapshot.fingerprints(&task.selection).await?;
         if chosen.len() as u64 != action.preview.count {
-            return Err(outdated());
+            return Err(outdated().into());
         }
         self.app.check_connection()?;
         let guard = self.guard();
-        self.available(&guard, &task.queue).await?;
+        let depth = self.available(&guard, &task.queue).await?;
+        let shortfall = snapshot.summary().shortfall(&task.selection, depth);
         let verdict = match &task.target {
             Target::Origin(home) => {
                 self.replay_to(home, action, task, chosen, per_second, changed).await
@@ -254,14 +263,21 @@ impl Worker<'_> {
                     discard.save_to(file).on_moved(move |message| changed.add(id_of(message)));
                 let outcome = follow(discard, action).await;
                 archive::remove_if_empty(path);
-                outcome.and_then(|outcome| verdict(&outcome, action))
+                verdict(&outcome?, action)
             }
         };
         if !matches!(verdict, Ok(State::Done)) || snapshot.remove(&task.selection).await.is_err() {
             // Only the queue knows what is left. The monitor reads it again.
             self.app.snapshots.lock().remove(&task.queue);
         }
-        verdict
+        match (verdict?, shortfall) {
+            (State::Done, Some(shortfall)) => {
+                let shortfall = Failure::new(Exit::Failed, shortfall)
+                    .help("read the queue again, and repeat the action");
+                Ok(State::Partial(Arc::new(shortfall)))
+            }
+            (state, _) => Ok(state),
+        }
     }
 
     async fn replay_to(
@@ -272,7 +288,7 @@ impl Worker<'_> {
         chosen: Vec<String>,
         per_second: Option<NonZeroU32>,
         changed: &Changed,
-    ) -> Result<State> {
+    ) -> Ended {
         let mq = &self.app.mq;
         let guard = self.guard();
         let rate_limit = per_second.map(|rate| RateLimit::per_second(rate.get()));
@@ -361,21 +377,32 @@ async fn follow(replay: ReplayBuilder, action: &Action) -> Result<ReplayOutcome>
 }
 
 /// The state of an action after its last pass.
-fn verdict(outcome: &ReplayOutcome, action: &Action) -> Result<State> {
+fn verdict(outcome: &ReplayOutcome, action: &Action) -> Ended {
     let (done, total) = action.progress();
+    let failure = |error: &acemq::Error| Failure::new(Exit::of(error.kind()), error.to_string());
     match (outcome.error(), total.saturating_sub(done)) {
-        (Some(error), _) => Err(Failure::new(Exit::of(error.kind()), error.to_string())
-            .help("the rest is still in the dead-letter queue")),
+        (Some(error), _) if is_in_doubt(error, outcome) => Err(ChangeError::InDoubt(
+            failure(error).help("no message is lost, but a replay of the rest can repeat some"),
+        )),
+        (Some(error), _) => {
+            Err(failure(error).help("the rest is still in the dead-letter queue").into())
+        }
         (None, 0) => Ok(State::Done),
         (None, _) if outcome.reason == ReplayReason::Cancelled => Ok(State::Stopped),
         (None, missing) => {
             let text = format!("skipped {}: no longer in the queue", counted(missing, "message"));
-            Err(Failure::new(Exit::NotFound, text)
-                .help("another operator took them; no other message was changed"))
+            let failure = Failure::new(Exit::NotFound, text);
+            Err(failure.help("another operator took them; no other message was changed").into())
         }
     }
 }
 
-fn failed(failure: Failure) -> State {
-    State::Failed(Arc::new(failure))
+/// Whether the broker has left copies or acknowledgements unanswered.
+fn is_in_doubt(error: &acemq::Error, outcome: &ReplayOutcome) -> bool {
+    match error.kind() {
+        // A copy has one queue, so a nack is final.
+        ErrorKind::Rejected => false,
+        ErrorKind::Lost if outcome.moved > 0 => true,
+        _ => error.may_have_been_published(),
+    }
 }

@@ -135,7 +135,7 @@ async fn quorum_queue_is_read_on_request_and_marked_partial() {
         }
         let page = console.until(&scene.page, "1 more were not read").await;
         console.until(&format!("{}?search=o-3", scene.page), "The snapshot is incomplete").await;
-        console.confirm(&console.preview(&page.form("/replay")).await, "", "done").await;
+        console.confirm(&console.preview(&page.form("/replay")).await, "", "partial").await;
     }
     assert_eq!(scene.ids(&scene.queue).await, ["o-1", "o-2"]);
     scene.holds(&scene.dlq, 1).await;

@@ -92,7 +92,7 @@ impl Console {
     }
 
     pub(super) async fn csrf(&self) -> String {
-        let page = self.until("/dead-letters/unused.dlq", "csrf").await;
+        let page = self.until("/search", "csrf").await;
         format!("csrf={}", page.attributes("value", "")[0])
     }
 

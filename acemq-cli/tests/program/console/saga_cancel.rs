@@ -48,16 +48,17 @@ async fn long_wait_is_healthy_and_cancel_is_offered_before_abandon() {
     let report = run(&["doctor"]);
     assert!(report.contains("has no unresolved or stalled instances"), "{report}");
 
-    let resolve = |id: &str| format!("/sagas/resolve?{}", which(id));
-    assert_eq!(console.post(&resolve("t-1"), "reason=+").await.status, 400);
-    for (id, fields) in [("t-1", "reason=%3Cfraud%3E"), ("t-2", "note=refunded")] {
-        let preview = console.post(&resolve(id), fields).await;
+    let cancel = format!("/sagas/cancel?{}", which("t-1"));
+    let abandon = format!("/sagas/abandon?{}", which("t-2"));
+    assert_eq!(console.post(&cancel, "reason=+").await.status, 400);
+    for (form, fields) in [(&cancel, "reason=%3Cfraud%3E"), (&abandon, "note=refunded")] {
+        let preview = console.post(form, fields).await;
         console.confirm(preview.header("location").expect(&preview.body), "", "done").await;
     }
     assert_eq!(console.events()[..2], ["cancel-saga started", "cancel-saga done"]);
     assert_eq!(saga.run("t-1", &()).await.unwrap().compensated(), ["charge"]);
     console.until(&format!("/sagas/instance?{}", which("t-1")), "cancelled: &lt;fraud&gt;").await;
-    assert_eq!(console.post(&resolve("t-1"), "reason=again").await.status, 409);
+    assert_eq!(console.post(&cancel, "reason=again").await.status, 409);
 
     let abandoned = saga.instances().find("t-2").await.unwrap().unwrap();
     assert_eq!(abandoned.status, SagaStatus::Compensated);

@@ -34,7 +34,8 @@ async fn halts_and_retries_are_shown_and_resumed() {
     let refused =
         console.until(&page("refused-a"), "which has succeeded and cannot be undone").await;
     assert!(!refused.body.contains("Cancel instance…"));
-    let cancel = console.post(&refused.form("/sagas/resolve"), "reason=late").await;
+    let cancel =
+        console.post(&page("refused-a").replace("instance", "cancel"), "reason=late").await;
     assert!(cancel.status == 409 && cancel.body.contains("is its pivot"), "{}", cancel.body);
     console.carry_out(&refused.form("/sagas/resume?"), "", &["Resume 1 instance"]).await;
     console.carry_out(&list.form("step=points"), "", &["Resume 2 instances"]).await;
@@ -45,7 +46,7 @@ async fn halts_and_retries_are_shown_and_resumed() {
     console.carry_out(&waits.form("/sagas/resume?"), "", &["Check 1 wait again"]).await;
     let lost = console.until(&page("lost"), "It did not happen…").await;
     let undone = ["<dt>steps to undo</dt><dd>approved, charge</dd>"];
-    console.carry_out(&lost.form("/sagas/resolve"), "evidence=no+parcel", &undone).await;
+    console.carry_out(&lost.form("/sagas/rule-out"), "evidence=no+parcel", &undone).await;
     assert_eq!(console.events().last().unwrap(), "rule-out-pivot done");
 
     let down = console.get(&page("down")).await;
@@ -69,12 +70,12 @@ async fn previews_name_what_is_undone_and_the_hook_is_no_step() {
         checkout.start(id, is_waiting).await;
     }
     let console = Console::start(scene.command(&[]).env("ACEMQ_DATABASE_URL", &database.url)).await;
-    let resolve = console.get(&page("waits")).await.form("/sagas/resolve");
-    console.carry_out(&resolve, "note=refunded", &["failure hook is skipped"]).await;
-    let resolve = console.get(&page("waits-hook")).await.form("/sagas/resolve");
+    let abandon = console.get(&page("waits")).await.form("/sagas/abandon");
+    console.carry_out(&abandon, "note=refunded", &["failure hook is skipped"]).await;
+    let cancel = console.get(&page("waits-hook")).await.form("/sagas/cancel");
     let effects =
         ["<dt>current step</dt><dd>approved</dd>", "<dt>steps to undo</dt><dd>charge</dd>"];
-    console.carry_out(&resolve, "reason=fraud", &effects).await;
+    console.carry_out(&cancel, "reason=fraud", &effects).await;
 
     checkout.work_until("waits-hook", is_over).await;
     let failed = console.until(&page("waits-hook"), "the order is missing").await;

@@ -39,7 +39,7 @@ async fn stranded_saga_shows_its_field_in_doctor_show_and_console() {
     }
     let mut command = scene.command(&[]);
     let console = Console::start(command.env("ACEMQ_DATABASE_URL", &url)).await;
-    for page in ["/sagas?status=running", "/sagas/instance?table=acemq_saga&saga=trip&id=t-1"] {
+    for page in ["/sagas?status=stranded", "/sagas/instance?table=acemq_saga&saga=trip&id=t-1"] {
         assert!(console.until(page, "`currency`").await.body.contains("tranded: "), "{page}");
     }
     scene.close().await;

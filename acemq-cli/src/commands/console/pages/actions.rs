@@ -21,7 +21,8 @@ use tokio::task::spawn_blocking;
 
 use super::{
     history,
-    parts::{ago, block, empty, failure, field, number, post, progress, sentence},
+    outcome::{self, Row},
+    parts::{block, empty, failure, field, number, post, progress, sentence},
     request::{Operator, Page, State, form},
     view::View,
 };
@@ -32,6 +33,7 @@ use crate::{
         stores::{Resolution, SagaChange},
     },
     failure::Failure,
+    output::timestamp,
 };
 
 /// How many bytes of a download are in memory.
@@ -56,13 +58,10 @@ pub(super) async fn list(app: State) -> View {
                         th { "Action" } th.wide { "On" } th { "State" }
                         th.number { "Done" } th { "When" }
                     } }
-                    tbody { @for action in &started { tr {
-                        td { a href={ "/actions/" (action.id) } data-row { (action.preview.title) } }
-                        td { @if let Some((_, subject)) = action.preview.details.first() { (subject) } }
-                        td { (badge(&action.state())) }
-                        td.number data-label="Done" { (number(action.progress().0)) }
-                        td.muted { (ago(action.created_at)) @if let Some(user) = action.user.get() { " by " (user) } }
-                    } } @for action in &app.history { (history::row(action)) } }
+                    tbody {
+                        @for action in &started { (row(action).render()) }
+                        @for action in &app.history { (history::row(action).render()) }
+                    }
                 }
             }
         }
@@ -78,22 +77,41 @@ fn find(app: &App, id: &str) -> Page<Arc<Action>> {
     })
 }
 
-fn badge(state: &actions::State) -> Markup {
-    html! { span.badge.(state.name()) { (state.name()) } }
+fn row(action: &Action) -> Row<'_> {
+    Row {
+        id: &action.id,
+        title: &action.preview.title,
+        details: action.preview.details.iter().map(|(name, value)| (*name, &**value)).collect(),
+        state: action.state().name(),
+        done: Some(action.progress().0),
+        started_at: action.started_at.get().copied(),
+        user: action.user.get(),
+    }
 }
 
 pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
-    use actions::State::{Done, Failed, Outdated, Previewed, Running, Stopped};
-    if let Some(past) = history::find(&app, &id) {
-        return Ok(history::show(&app, past));
-    }
-    let action = find(&app, &id)?;
+    Ok(match history::find(&app, &id) {
+        Some(past) => history::show(&app, past),
+        None => page(&app, &*find(&app, &id)?, None),
+    })
+}
+
+/// `rate` is the text of a confirmation that was refused.
+fn page(app: &App, action: &Action, rate: Option<&str>) -> View {
+    use actions::State::{Done, Failed, Outdated, Partial, Previewed, Running, Stopped, Unknown};
+    let id = &action.id;
     let state = action.state();
+    let is_unknown = matches!(state, Unknown(_));
     let preview = &action.preview;
     let content = html! {
         section.card.action {
-            div.title { h1 { (preview.title) } span #state { (badge(&state)) } }
-            dl { @for (name, value) in &preview.details { (field(name, Some(value))) } (field("confirmed by", action.user.get())) }
+            div.title { h1 { (preview.title) } span #state { (outcome::badge(state.name())) } }
+            dl {
+                @for (name, value) in &preview.details { (field(name, Some(value))) }
+                (field("started", action.started_at.get().copied().map(timestamp)))
+                (field("confirmed by", action.user.get()))
+                (field("done", is_unknown.then(|| outcome::done(state.name(), Some(action.progress().0)))))
+            }
             @if let Task::Move(Move { body: Some(body), .. }) = &action.task { (block(body)) }
             @if !preview.reasons.is_empty() {
                 table #samples {
@@ -104,12 +122,16 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
                     } } }
                 }
             }
-            @for warning in &preview.warnings { p.notice.warning { (sentence(warning)) } }
-            @if state.has_started() { (progress(&action)) }
+            @for warning in &preview.warnings {
+                @if state.failure().is_none_or(|failure| failure.text() != warning) {
+                    p.notice.warning { (sentence(warning)) }
+                }
+            }
+            @if state.has_started() && !is_unknown { (progress(action)) }
             @match &state {
-                Previewed => (confirmation(&app, &action)),
+                Previewed => (confirmation(app, action, rate)),
                 Running if action.stop.is_cancelled() => p.muted { "Stopping…" },
-                Running => (post(&app, &format!("/actions/{id}/stop"), html! { button { "Stop" } })),
+                Running => (post(app, &format!("/actions/{id}/stop"), html! { button { "Stop" } })),
                 Outdated => div.notice.warning role="alert" {
                     strong { "This preview is out of date, so nothing was changed." }
                     p {
@@ -118,13 +140,16 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
                     }
                 },
                 Stopped => p { "Stopped. The rest is still in its queue or table." },
-                Failed(error) => (failure(error)),
+                Partial(why) | Failed(why) | Unknown(why) => {
+                    (outcome::notice(state.name(), why.text(), why.advice()))
+                }
                 Done => {}
             }
+            @if let Some(unaudited) = action.unaudited.get() { (failure(unaudited)) }
             @if !matches!(state, Previewed | Running) {
                 div.buttons {
-                    a.button href=(preview.back) autofocus { "Back" }
-                    @if saved_file(&action).is_some() {
+                    a.button href=(back(action)) autofocus { "Back" }
+                    @if saved_file(action).is_some() {
                         a.button href={ "/actions/" (id) "/discarded.jsonl" } { "Download discarded messages" }
                     }
                 }
@@ -132,14 +157,22 @@ pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
         }
     };
     let view = View::new(&*preview.title, content);
-    Ok(match state {
+    match state {
         Running => view.refresh(500),
         Previewed => view.live(),
         _ => view,
-    })
+    }
 }
 
-fn confirmation(app: &App, action: &Action) -> Markup {
+/// Until the action has started, going back leads to its form, with the text that was typed.
+fn back(action: &Action) -> String {
+    match &action.preview.form {
+        Some(form) if !action.state().has_started() => format!("{form}&draft={}", action.id),
+        _ => action.preview.back.clone(),
+    }
+}
+
+fn confirmation(app: &App, action: &Action, rate: Option<&str>) -> Markup {
     let (effect, is_final) = match &action.task {
         Task::Move(Move { target: Target::File(_), .. }) => (
             "Each message is deleted once it is saved in the file. `acemq dlq import` restores them.",
@@ -182,11 +215,11 @@ fn confirmation(app: &App, action: &Action) -> Markup {
     let fields = html! {
         p.notice.warning[is_final] { (effect) }
         @if has_rate {
-            label { "Messages per second" input type="number" name="rate" min="1" placeholder="No limit"; }
+            label { "Messages per second" input type="number" name="rate" value=[rate] min="1" placeholder="No limit"; }
         }
         div.buttons {
             button #confirm class=(if is_final { "danger solid" } else { "primary" }) { (action.preview.title) }
-            a.button href=(action.preview.back) { "Go back" }
+            a.button href=(back(action)) { "Go back" }
         }
     };
     post(app, &format!("/actions/{}/confirm", action.id), fields)
@@ -239,11 +272,15 @@ pub(super) async fn confirm(
     fields: Bytes,
 ) -> Page<Redirect> {
     let rate = form::<Confirmation>(&fields)?.rate.filter(|rate| !rate.is_empty());
-    let per_second = rate.map(|rate| rate.parse::<NonZeroU32>()).transpose().map_err(|error| {
-        Failure::usage(format!("invalid rate: {error}")).help("enter a whole number of at least 1")
-    })?;
     if history::find(&app, &id).is_none() {
-        app.actions.confirm(Order { action: find(&app, &id)?, peer: Some(peer), user, per_second });
+        let action = find(&app, &id)?;
+        let per_second = rate.as_deref().map(str::parse::<NonZeroU32>).transpose();
+        let per_second = per_second.map_err(|error| {
+            let refusal = Failure::usage(format!("invalid rate: {error}"))
+                .help("enter a whole number of at least 1");
+            page(&app, &action, rate.as_deref()).refusing(View::from(refusal))
+        })?;
+        app.actions.confirm(Order { action, peer: Some(peer), user, per_second });
     }
     Ok(Redirect::to(&format!("/actions/{id}")))
 }

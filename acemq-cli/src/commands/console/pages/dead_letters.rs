@@ -21,22 +21,25 @@ use crate::{
 };
 
 pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Page {
-    home(&queue)?;
-    let parameters: Parameters = query(&uri)?;
-    let is_pending = is_pending(&app, &queue);
+    home(&app, &queue)?;
+    Ok(page(&app, &queue, &query(&uri)?).await)
+}
+
+pub(super) async fn page(app: &App, queue: &str, parameters: &Parameters) -> View {
+    let is_pending = is_pending(app, queue);
     // In this order, a read that has just ended is shown with its result.
-    let running = app.actions.running_on(&queue);
-    let Indexed { snapshot, failure: failed, .. } = app.indexed(&queue);
+    let running = app.actions.running_on(queue);
+    let Indexed { snapshot, failure: failed, .. } = app.indexed(queue);
     let letters = match &snapshot {
-        Some(snapshot) => letters(&app, &queue, snapshot, &parameters).await?,
+        Some(snapshot) => letters(app, queue, snapshot, parameters).await,
         None => {
             let text = "The console lists a snapshot. Reading leaves the messages in the queue.";
-            html! { section.card { (empty("Not read yet", text)) } }
+            Ok(html! { section.card { (empty("Not read yet", text)) } })
         }
     };
     let summary = snapshot.as_ref().map(|snapshot| (snapshot.summary(), snapshot.taken_at));
-    let change = summary.as_ref().and_then(|(summary, _)| change(&app, &queue, summary));
-    let reading = queue_path("snapshots", &queue);
+    let change = summary.as_ref().and_then(|(summary, _)| change(app, queue, summary));
+    let reading = queue_path("snapshots", queue);
     let content = html! {
         div.title {
             div {
@@ -49,7 +52,7 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
                 }
             }
             @if running.is_none() {
-                (post(&app, &link(&format!("{reading}/read"), &parameters.filter()), html! {
+                (post(app, &link(&format!("{reading}/read"), &parameters.filter()), html! {
                     button.primary[change.is_some()] { "Read queue" }
                 }))
             }
@@ -64,14 +67,15 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
                 div.notice.busy {
                     @if action.is_read() {
                         strong { "Reading the queue" } (progress(action))
-                        (post(&app, &format!("{reading}/stop"), html! { button { "Stop" } }))
+                        (post(app, &format!("{reading}/stop"), html! { button { "Stop" } }))
                     } @else {
                         a href={ "/actions/" (action.id) } { (action.preview.title) } (progress(action))
                     }
                 }
             }
         }
-        (letters)
+        @if let Ok(letters) = &letters { (letters) }
+        @else { section.card { (filter_form(app, queue, &parameters.filter(), true)) } }
     };
     // A search may read the whole snapshot.
     let millis = match (running, parameters.filter().search) {
@@ -80,7 +84,7 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
         (Some(_), _) => 500,
         _ => 2_000,
     };
-    Ok(View::new(queue, content).refresh(millis))
+    View::new(queue, content).refresh(millis).refusing(letters.err())
 }
 
 async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -> Page<Markup> {
@@ -101,7 +105,7 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
     let next = Parameters { after: position(page.letters.last()), ..at.filter() };
     Ok(html! {
         section.card {
-            (filter_form(app, queue, &filter, &selection))
+            (filter_form(app, queue, &filter, !selection.is_everything()))
             @if selection.search.is_none() { (causes(queue, &found, &filter, is_current)) }
             @else if let Some(reason) = &selection.reason { p.muted { "With the reason: " (reason) } }
             @if selection.period.is_bounded() { (period_note(&found, &summary, is_current)) }
@@ -141,7 +145,7 @@ pub(super) fn search_notes(summary: &Summary) -> impl Iterator<Item = String> {
     partial.into_iter().chain(unreadable)
 }
 
-fn filter_form(app: &App, queue: &str, filter: &Parameters, selection: &Selection) -> Markup {
+fn filter_form(app: &App, queue: &str, filter: &Parameters, is_filtered: bool) -> Markup {
     let path = queue_path("dead-letters", queue);
     let snapshots = queue_path("snapshots", queue);
     html! {
@@ -151,7 +155,7 @@ fn filter_form(app: &App, queue: &str, filter: &Parameters, selection: &Selectio
                 placeholder="Search ids, bodies, headers and reasons" aria-label="Search" data-key="/";
             (filter.period_fields("Failed since", "2h"))
             button { "Filter" }
-            @if !selection.is_everything() { a href=(path) { "Clear" } }
+            @if is_filtered { a href=(path) { "Clear" } }
             @if let Some(reason) = &filter.reason { input type="hidden" name="reason" value=(reason); }
         }
     }
@@ -229,7 +233,7 @@ fn row(path: &str, letter: &Letter, has_tick: bool) -> Markup {
 }
 
 pub(super) async fn read(app: State, Path(queue): Path<String>, uri: Uri) -> Page<Redirect> {
-    home(&queue)?;
+    home(&app, &queue)?;
     let filter = query::<Parameters>(&uri)?.filter();
     app.actions.read(&queue, false)?;
     Ok(Redirect::to(&link(&queue_path("dead-letters", &queue), &filter)))

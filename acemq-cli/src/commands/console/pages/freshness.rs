@@ -18,25 +18,33 @@ fn depth(app: &App, queue: &str) -> Option<u64> {
 
 /// How the queue differs from its snapshot, if the samples of its depth show it.
 pub(super) fn change(app: &App, queue: &str, summary: &Summary) -> Option<String> {
-    let depth = depth(app, queue)?;
-    if app.actions.running_on(queue).is_some() {
+    let depth = summary.known_depth();
+    if summary.is_current() || app.actions.running_on(queue).is_some() {
         None
     } else if depth == summary.count + summary.unread {
-        summary.has_changed().then(|| "The queue has changed since it was read.".to_owned())
+        Some("The queue has changed since it was read.".to_owned())
     } else {
         Some(format!("The queue now holds {}.", number(depth)))
     }
 }
 
-/// Whether the latest sample confirms the snapshot. Otherwise its counts would mislead.
+/// Whether the snapshot describes the queue, as far as is known. Otherwise its counts would mislead.
 pub(super) fn is_current(app: &App, queue: &str, summary: &Summary) -> bool {
-    depth(app, queue).is_some_and(|depth| summary.matches(depth))
+    let is_sampled = matches!(app.readings.lock().queues, Some(Ok(_)));
+    let is_changing = app.actions.running_on(queue).is_some_and(|action| !action.is_read());
+    is_sampled && !is_changing && summary.is_current()
 }
 
-/// Whether a new snapshot may be on its way.
+/// Whether a new snapshot may be on its way. Ask before taking the snapshot, so that a read which
+/// ends in between is not missed.
 pub(super) fn is_pending(app: &App, queue: &str) -> bool {
-    app.indexed(queue).request.is_some()
-        || app.actions.running_on(queue).is_some_and(|action| action.is_read())
+    let request = app.snapshots.lock().get(queue).map(|indexed| indexed.request);
+    let is_due = match request {
+        Some(request) => request.is_some(),
+        // The monitor reads a queue when it first holds messages.
+        None => depth(app, queue) > Some(0),
+    };
+    is_due || app.actions.running_on(queue).is_some_and(|action| action.is_read())
 }
 
 pub(super) async fn search(app: State, body: Bytes) -> Page<Redirect> {
@@ -48,7 +56,7 @@ pub(super) async fn filter_all(app: State, body: Bytes) -> Page<Redirect> {
 }
 
 pub(super) async fn filter(app: State, Path(queue): Path<String>, body: Bytes) -> Page<Redirect> {
-    home(&queue)?;
+    home(&app, &queue)?;
     read_stale(&app, Some(&queue), &queue_path("dead-letters", &queue), &body)
 }
 
@@ -66,6 +74,7 @@ fn read_stale(app: &App, only: Option<&str>, path: &str, body: &[u8]) -> Page<Re
             }
         });
     }
+    app.readings.lock().asked += 1;
     app.changed.send_replace(());
     Ok(Redirect::to(&link(path, &parameters.filter())))
 }

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use maud::{Markup, html};
+use maud::html;
 
 use super::{
-    parts::{ago, field, number, sentence},
+    outcome::{self, Row, UNKNOWN},
+    parts::{field, number},
     view::View,
 };
 use crate::commands::console::{app::App, history::PastAction};
@@ -18,31 +19,34 @@ pub(super) fn saved_file(app: &App, action: &PastAction) -> Option<PathBuf> {
     action.saved_file(app.discard_dir.as_ref()?)
 }
 
-pub(super) fn row(action: &PastAction) -> Markup {
-    html! { tr {
-        td { a href={ "/actions/" (action.id) } data-row { (action.title()) } }
-        td { @if let Some(subject) = action.subject() { (subject) } }
-        td { span.badge.(action.state()) { (action.state()) } }
-        td.number data-label="Done" { @if let Some(done) = action.done { (number(done)) } @else { "unknown" } }
-        td.muted {
-            @if let Ok(at) = humantime::parse_rfc3339(&action.time) { (ago(at)) }
-            @if let Some(user) = &action.user { " by " (user) }
-        }
-    } }
+pub(super) fn row(action: &PastAction) -> Row<'_> {
+    Row {
+        id: &action.id,
+        title: action.title(),
+        details: action.details.iter().map(|(name, value)| (&**name, &**value)).collect(),
+        state: action.state(),
+        done: action.done,
+        started_at: humantime::parse_rfc3339(&action.time).ok(),
+        user: action.user.as_ref(),
+    }
 }
 
 pub(super) fn show(app: &App, action: &PastAction) -> View {
-    let done = action.done.map(|done| format!("{} of {}", number(done), number(action.count)));
+    let state = action.state();
+    let done = match action.done {
+        Some(done) if state != UNKNOWN => format!("{} of {}", number(done), number(action.count)),
+        confirmed => outcome::done(state, confirmed),
+    };
     let has_file = saved_file(app, action).is_some();
     let content = html! {
         section.card.action {
-            div.title { h1 { (action.title()) } span #state { span.badge.(action.state()) { (action.state()) } } }
+            div.title { h1 { (action.title()) } span #state { (outcome::badge(state)) } }
             dl {
                 @for (name, value) in &action.details { (field(&name.replace('_', " "), Some(value))) }
                 (field("broker", action.broker.as_ref()))
                 (field("started", Some(&action.time)))
                 (field("confirmed by", action.user.as_ref()))
-                (field("done", done))
+                (field("done", Some(done)))
             }
             @if action.done.is_none() {
                 div.notice.warning {
@@ -51,7 +55,7 @@ pub(super) fn show(app: &App, action: &PastAction) -> View {
                     @if has_file { p { "Restore them with " code { "acemq dlq import --skip-existing" } "." } }
                 }
             }
-            @if let Some(error) = &action.error { div.notice.bad role="alert" { (sentence(error)) } }
+            @if let Some(error) = &action.error { (outcome::notice(state, error, None)) }
             div.buttons {
                 a.button href="/actions" autofocus { "Back" }
                 @if has_file {

@@ -11,10 +11,10 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    moves,
+    moves::{self, Edit},
     parameters::Parameters,
-    parts::{act, ago, amount, body, failure, field, moment, post, sentence, trace_link},
-    request::{Page, State, form, home, link, query, queue_path},
+    parts::{act, ago, amount, body, field, moment, post, sentence, trace_link},
+    request::{Page, State, draft, form, home, link, query, queue_path},
     view::View,
 };
 use crate::{
@@ -32,9 +32,11 @@ use crate::{
         },
     },
     exit::Exit,
-    failure::Failure,
+    failure::{Failure, Result},
     output::{Body, size},
 };
+
+const USE_THE_CLI: &str = "use `acemq dlq replay --body-file`";
 
 /// A message of the current snapshot.
 struct Found {
@@ -50,6 +52,7 @@ struct Found {
 
 impl Found {
     async fn at(app: &App, (queue, fingerprint): &(String, String), uri: &Uri) -> Page<Self> {
+        home(app, queue)?;
         let position = query::<Parameters>(uri)?.position;
         let list = queue_path("dead-letters", queue);
         if let Some(snapshot) = app.indexed(queue).snapshot
@@ -72,12 +75,7 @@ impl Found {
         }
         let missing = Failure::new(Exit::NotFound, "this message is not in the snapshot")
             .help("it was replayed or discarded, or the queue has to be read first");
-        let content = html! {
-            p.crumb { a href=(list) { (queue) } }
-            h1 { "Message not found" }
-            (failure(&missing))
-        };
-        Err(View::new("Message not found", content).status(StatusCode::NOT_FOUND))
+        Err(View::from(missing).below(html! { p.crumb { a href=(list) { (queue) } } }))
     }
 
     fn link(&self, suffix: &str) -> String {
@@ -88,12 +86,14 @@ impl Found {
         self.message.body().len() < self.size
     }
 
-    fn editable(&self) -> Page<String> {
+    fn editable(&self) -> Result<String> {
         let body = decode(&self.message);
-        body.editable().filter(|_| !self.is_truncated()).map(Into::into).ok_or_else(|| {
-            Failure::usage("only plain text of up to 256 KiB can be edited here")
-                .help("use `acemq dlq replay` with a replacement body")
-                .into()
+        let text = match self.is_truncated() {
+            true => Err("it is larger than 256 KiB"),
+            false => body.editable(),
+        };
+        text.map(Into::into).map_err(|why| {
+            Failure::usage(format!("the body cannot be edited here: {why}")).help(USE_THE_CLI)
         })
     }
 }
@@ -105,6 +105,7 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
     let headers = message.envelope().headers();
     let is_done = message.reason().is_some_and(is_unanswered);
     let replay_style = if is_done { "" } else { "primary" };
+    let editable = app.may_act().then(|| found.editable());
     let content = html! {
         p.crumb { a href=(list) { (path.0) } }
         div.title {
@@ -112,7 +113,7 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
             div.buttons {
                 @if message.has_id() { (trace_link(message.id())) }
                 (act(&app, &link(&format!("{list}/replay"), selected), replay_style, "Replay…"))
-                @if app.may_act() && found.editable().is_ok() {
+                @if matches!(editable, Some(Ok(_))) {
                     a.button href=(found.link("/edit")) { "Edit and replay…" }
                 }
                 (act(&app, &link(&format!("{list}/discard"), selected), "danger", "Discard…"))
@@ -132,6 +133,9 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
                         @if let Some(note) = &decoded.note { "; " (note) }
                     }
                     (body(&decoded))
+                    @if let Some(Err(why)) = &editable {
+                        p.muted { (sentence(why.text())) " " (sentence(USE_THE_CLI)) }
+                    }
                 }
                 section.card #headers {
                     h2 { "Headers" }
@@ -206,26 +210,35 @@ pub(super) async fn edit(app: State, Path(path): Path<(String, String)>, uri: Ur
         return Err(View::problem(StatusCode::FORBIDDEN, "the console is read-only", advice));
     }
     let found = Found::at(&app, &path, &uri).await?;
-    Ok(editor(&app, &found, &found.editable()?, None))
+    let original = found.editable()?;
+    let text = draft(&app, &uri)?.unwrap_or(original);
+    Ok(editor(&app, &path, id_of(&found.message), &found.selected, &text))
 }
 
-fn editor(app: &App, found: &Found, text: &str, refused: Option<&Failure>) -> View {
-    let id = id_of(&found.message);
+fn editor(
+    app: &App,
+    (queue, fingerprint): &(String, String),
+    id: &str,
+    selected: &Parameters,
+    text: &str,
+) -> View {
+    let list = queue_path("dead-letters", queue);
+    let path = format!("{list}/{fingerprint}");
+    let message = link(&path, &[("position", selected.position)]);
     let fields = html! {
         // The HTML parser drops the first line break of a text area.
         label { "Body" textarea name="body" rows="20" spellcheck="false" autofocus { "\n" (text) } }
-        div.buttons { button.primary { "Preview replay" } a.button href=(found.link("")) { "Cancel" } }
+        div.buttons { button.primary { "Preview replay" } a.button href=(message) { "Cancel" } }
     };
     let content = html! {
-        p.crumb { a href=(found.list) { (found.message.queue()) } }
+        p.crumb { a href=(list) { (queue) } }
         h1 { "Edit " (id) }
-        @if let Some(refused) = refused { (failure(refused)) }
         section.card {
             p.muted {
                 "The copy keeps its id, headers and content type. "
                 "The original is removed once the broker confirms the copy."
             }
-            (post(app, &link(&format!("{}/edit", found.path), &found.selected), fields))
+            (post(app, &link(&format!("{path}/edit"), selected), fields))
         }
     };
     View::new(format!("Edit {id}"), content)
@@ -236,33 +249,43 @@ struct Edited {
     body: String,
 }
 
+/// Leads to the preview, or shows the editor again with the typed text.
 pub(super) async fn preview(
     app: State,
     Path(path): Path<(String, String)>,
     uri: Uri,
     fields: Bytes,
 ) -> Page<Redirect> {
-    let found = Found::at(&app, &path, &uri).await?;
-    let Edited { mut body } = form(&fields)?;
-    // Browsers submit every line break as CRLF.
-    if !found.editable()?.contains("\r\n") {
-        body = body.replace("\r\n", "\n");
-    }
-    let queue = &path.0;
+    let target = Target::Origin(home(&app, &path.0)?.to_owned());
+    let Edited { body } = form(&fields)?;
     let seen = query::<Parameters>(&uri)?;
-    let checked =
-        if (&seen.snapshot, seen.position) == (&found.selected.snapshot, found.selected.position) {
-            check_edit(&found.message, body.as_bytes(), None).map_err(|refused| {
-                Failure::usage(refused.text()).help("correct the body and preview it again")
-            })
-        } else {
-            Err(Failure::usage("the snapshot has changed, but still holds this message")
-                .help("preview the replay again to continue"))
-        };
-    if let Err(refused) = checked {
-        return Err(editor(&app, &found, &body, Some(&refused)).status(StatusCode::BAD_REQUEST));
+    let found = Found::at(&app, &path, &uri)
+        .await
+        .map_err(|refusal| editor(&app, &path, "message", &seen, &body).refusing(refusal))?;
+    let Found { message, selected, .. } = &found;
+    let previewed = async {
+        let edit = Edit { body: checked(&found, &seen, &body)?, editor: found.link("/edit") };
+        moves::preview(&app, &path.0, target, selected, selected.selection()?, Some(edit)).await
+    };
+    previewed
+        .await
+        .map_err(|refusal| editor(&app, &path, id_of(message), selected, &body).refusing(refusal))
+}
+
+/// The body to send for a text that was typed for the message in `seen`.
+fn checked(found: &Found, seen: &Parameters, typed: &str) -> Result<String> {
+    if (&seen.snapshot, seen.position) != (&found.selected.snapshot, found.selected.position) {
+        return Err(Failure::usage("the snapshot has changed, but still holds this message")
+            .help("preview the replay again to continue"));
     }
-    let target = Target::Origin(home(queue)?.to_owned());
-    let selection = found.selected.selection()?;
-    moves::preview(&app, queue, target, &found.selected, selection, Some(body)).await
+    // Browsers submit every line break as CRLF.
+    let body = match found.editable()?.contains("\r\n") {
+        true => typed.to_owned(),
+        false => typed.replace("\r\n", "\n"),
+    };
+    check_edit(&found.message, body.as_bytes(), None).map_err(|refused| {
+        Failure::usage(refused.text())
+            .help(format!("correct the body, or {USE_THE_CLI} with another --content-type"))
+    })?;
+    Ok(body)
 }

@@ -9,6 +9,7 @@ mod layout;
 mod message;
 mod moves;
 mod outbox;
+mod outcome;
 mod overview;
 mod parameters;
 mod parts;
@@ -66,9 +67,10 @@ fn routes(app: Arc<App>) -> Router {
         .route("/outbox/retry", post(outbox::retry))
         .route("/sagas", get(sagas::list))
         .route("/sagas/instance", get(sagas::show))
-        .route("/sagas/resolve", post(sagas::resolve))
         .route("/sagas/resume", post(sagas::resume))
         .route("/sagas/resume-all", post(sagas::resume_all))
+        .route("/sagas/retry", post(sagas::retry))
+        .route("/sagas/{decision}", post(sagas::decide))
         .route("/search", get(search::show))
         .route("/actions", get(actions::list))
         .route("/actions/{id}", get(actions::show))

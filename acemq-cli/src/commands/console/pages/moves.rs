@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use axum::{body::Bytes, extract::Path, http::Uri, response::Redirect};
 
 use super::{
+    dead_letters,
     parameters::Parameters,
     parts::amount,
     request::{Page, State, conflict, form, home, link, propose, query, queue_path},
@@ -24,15 +25,20 @@ use crate::{
     output::timestamp,
 };
 
+/// A new body, and the page on which it was typed.
+pub(super) struct Edit {
+    pub(super) body: String,
+    pub(super) editor: String,
+}
+
 pub(super) async fn replay(
     app: State,
     Path(queue): Path<String>,
     uri: Uri,
     fields: Bytes,
 ) -> Page<Redirect> {
-    let target = Target::Origin(home(&queue)?.to_owned());
-    let parameters = query(&uri)?;
-    preview(&app, &queue, target, &parameters, selection(&parameters, &fields)?, None).await
+    let target = Target::Origin(home(&app, &queue)?.to_owned());
+    preview_listed(&app, &queue, target, &query(&uri)?, &fields).await
 }
 
 pub(super) async fn discard(
@@ -41,15 +47,30 @@ pub(super) async fn discard(
     uri: Uri,
     fields: Bytes,
 ) -> Page<Redirect> {
+    home(&app, &queue)?;
     let folder = app.discard_dir.as_ref().ok_or_else(|| {
         Failure::usage("there is no directory in which to save discarded messages")
             .help("restart the console with --discard-dir")
     })?;
     let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string().replace(':', "");
     let file = folder.join(format!("discarded-{time}-{:.8}.jsonl", random_id()?));
-    let target = Target::File(file);
-    let parameters = query(&uri)?;
-    preview(&app, &queue, target, &parameters, selection(&parameters, &fields)?, None).await
+    preview_listed(&app, &queue, Target::File(file), &query(&uri)?, &fields).await
+}
+
+/// Leads to the preview, or shows the list again with the reason why there is none.
+async fn preview_listed(
+    app: &App,
+    queue: &str,
+    target: Target,
+    parameters: &Parameters,
+    fields: &[u8],
+) -> Page<Redirect> {
+    let previewed = match selection(parameters, fields) {
+        Ok(selection) => preview(app, queue, target, parameters, selection, None).await,
+        Err(refusal) => Err(refusal),
+    };
+    let Err(refusal) = previewed else { return previewed };
+    Err(dead_letters::page(app, queue, &parameters.filter()).await.refusing(refusal))
 }
 
 /// The ticked rows, or else what the filter matches.
@@ -64,9 +85,7 @@ fn selection(parameters: &Parameters, fields: &[u8]) -> Page<Selection> {
         Ok(positions) if !positions.is_empty() => {
             Ok(Selection { positions: Some(positions), ..Selection::default() })
         }
-        _ => {
-            Err(Failure::usage("no message is selected").help("go back and tick some rows").into())
-        }
+        _ => Err(Failure::usage("no message is selected").help("tick some rows").into()),
     }
 }
 
@@ -77,8 +96,9 @@ pub(super) async fn preview(
     target: Target,
     parameters: &Parameters,
     selection: Selection,
-    body: Option<String>,
+    edit: Option<Edit>,
 ) -> Page<Redirect> {
+    let (body, form) = edit.map(|edit| (edit.body, edit.editor)).unzip();
     let snapshot = parameters.snapshot.as_ref().and_then(|id| app.snapshot(queue, id));
     let snapshot =
         snapshot.ok_or_else(|| conflict("the queue was read again since this page loaded"))?;
@@ -101,7 +121,11 @@ pub(super) async fn preview(
     if count == 1 {
         details.extend(reasons.iter().filter_map(|row| Some(("message", row.sample.clone()?))));
     }
-    let mut warnings = Vec::new();
+    let summary = snapshot.summary();
+    let mut warnings = Vec::from_iter(summary.shortfall(&selection, summary.known_depth()));
+    if selection.search.is_some() {
+        warnings.extend(dead_letters::search_notes(&summary));
+    }
     if matches!(target, Target::Origin(_)) {
         warnings.extend(retention::warning(snapshot.forgotten(&selection).await?));
         warnings.extend(unanswered::warning(snapshot.unanswered(&selection).await?));
@@ -127,5 +151,5 @@ pub(super) async fn preview(
     let queue = queue.to_owned();
     let snapshot = snapshot.id.clone();
     let task = Task::Move(Move { queue, target, snapshot, selection, body });
-    propose(app, task, Preview { title, details, count, reasons, warnings, back })
+    propose(app, task, Preview { title, details, count, reasons, warnings, back, form })
 }

@@ -19,8 +19,8 @@ use crate::{
         console::{
             actions::{Preview, Task},
             app::App,
+            calls::bounded_call,
             snapshot::PAGE,
-            stores::bounded_call,
         },
         dlq::retention,
         outbox::records::destination,
@@ -142,7 +142,9 @@ pub(super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
     }
     let count = ids.len() as u64;
     let mut details = vec![("table", table.clone())];
-    details.extend(id.map(|id| ("record", id)));
+    if let [id] = &ids[..] {
+        details.push(("record", id.clone()));
+    }
     let oldest = if ids.len() == REACHED { "the oldest " } else { "" };
     let title = format!("Retry {oldest}{}", amount(count, "outbox record"));
     propose(

@@ -9,7 +9,7 @@ use super::{
     parts::{
         amount, chart, empty, failure, no_database, number, search_form, sentence, table_failure,
     },
-    queues::{NAME_THE_QUEUES, summaries},
+    queues::{summaries, why_none},
     quorum::Origin,
     request::{Page, State},
     sagas,
@@ -19,7 +19,8 @@ use crate::{
     commands::{
         console::{
             app::App,
-            readings::{Readings, Troubled},
+            census::{Count, Group},
+            readings::Readings,
         },
         dlq::home_of,
         doctor::{Finding, Status},
@@ -43,7 +44,7 @@ pub(super) async fn show(app: State) -> Page {
                 section.card #findings { h2 { "Findings" } (findings(&readings)) }
             }
             div {
-                section.card #queues { h2 { "Queue depths" } (queues(&readings)) }
+                section.card #queues { h2 { "Queue depths" } (queues(&app, &readings)) }
                 section.card #outbox { h2 { "Outbox" } (outboxes(&app, &readings)) }
                 section.card #sagas { h2 { "Sagas in trouble" } (troubled(&app, &readings)) }
             }
@@ -61,10 +62,11 @@ fn tiles(readings: &Readings) -> Markup {
     let outboxes = outboxes.filter(|all| !all.is_empty());
     let backlog = outboxes.as_ref().map(|all| all.iter().map(|counts| counts.pending()).sum());
     let stuck = outboxes.as_ref().map(|all| all.iter().map(|counts| counts.exhausted).sum());
-    let counts =
-        readings.sagas.values().map(|table| Some(table.as_ref().ok()?.instances.len() as u64));
-    let sagas = counts.sum::<Option<u64>>().filter(|_| !readings.sagas.is_empty());
-    let is_cut = readings.sagas.values().flatten().any(|table| table.is_cut);
+    let tables = readings.sagas.values();
+    let counts = tables.map(|census| Some(census.as_ref().ok()?.count(Group::is_trouble)));
+    let troubled = counts.sum::<Option<Count>>().filter(|_| !readings.sagas.is_empty());
+    let sagas = troubled.map(|count| count.known);
+    let is_cut = troubled.is_some_and(|count| count.has_more);
     let tile = |href: &str, name: &str, count: Option<u64>, is_bad: bool, suffix: &str| {
         html! {
             a.tile.bad[is_bad && count > Some(0)] href=(href) {
@@ -125,7 +127,7 @@ fn with_code(text: &str) -> Markup {
     }
 }
 
-fn queues(readings: &Readings) -> Markup {
+fn queues(app: &App, readings: &Readings) -> Markup {
     let mut shown: Vec<_> = readings.depths().filter(|(name, _)| home_of(name).is_none()).collect();
     let all = shown.len();
     shown.sort_by_key(|(_, series)| Reverse((series.latest(), series.0.iter().max().copied())));
@@ -134,7 +136,7 @@ fn queues(readings: &Readings) -> Markup {
         @match &readings.queues {
             None => p.muted { "Connecting…" },
             Some(Err(error)) => (failure(error)),
-            Some(Ok(_)) if all == 0 => (empty("No queues found", NAME_THE_QUEUES)),
+            Some(Ok(_)) if all == 0 => (empty("No queues found", why_none(app))),
             Some(Ok(_)) => {
                 @for (name, series) in &shown {
                     div.gauge { span.name { (name) } (chart(series)) b { (number(series.latest())) } }
@@ -179,7 +181,8 @@ fn troubled(app: &App, readings: &Readings) -> Markup {
         @for (table, reading) in &readings.sagas {
             @match reading {
                 Err(error) => (table_failure(table, error)),
-                Ok(Troubled { instances, .. }) => {
+                Ok(census) => {
+                    @let instances = Vec::from_iter(census.instances.iter().filter(|it| Group::of(it).is_trouble()));
                     @if instances.is_empty() { p.muted { "None in " (table) "." } }
                     @for instance in instances.iter().take(MAX_SAGAS) {
                         div.gauge {

@@ -46,10 +46,15 @@ impl Parameters {
     pub(super) fn selection(&self) -> Result<Selection> {
         let Self { search, reason, since, until, .. } = self.filter();
         let search = search.map(|text| text.parse::<Term>()).transpose();
+        let period = Period { since: time(since)?, before: time(until)? };
+        if period.since.zip(period.before).is_some_and(|(since, before)| since > before) {
+            return Err(Failure::usage("the period ends before it starts")
+                .help("a duration counts back from now, so enter the longer one first"));
+        }
         Ok(Selection {
             search: search.map_err(|why| Failure::usage(format!("the search text {why}")))?,
             reason,
-            period: Period { since: time(since)?, before: time(until)? },
+            period,
             positions: self.position.map(|position| vec![position]),
         })
     }

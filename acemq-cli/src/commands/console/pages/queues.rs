@@ -32,8 +32,6 @@ use crate::{
     failure::{Failure, Result},
 };
 
-pub(super) const NAME_THE_QUEUES: &str =
-    "Without the management API, name them: acemq console QUEUE…";
 /// How many reasons of a queue are shown before "other reasons" is opened.
 const SHOWN_CAUSES: usize = 4;
 
@@ -51,7 +49,7 @@ pub(super) async fn list(app: State, uri: Uri) -> Page<Response> {
     let parameters: Parameters = query(&uri)?;
     let Parameters { since, until, .. } = parameters.filter();
     let period = Parameters { since, until, ..Parameters::default() };
-    let summaries = summaries(&app, Origin::DeadLetters, &period).await?;
+    let summaries = summaries(&app, Origin::DeadLetters, &period).await;
     let content = html! {
         div.title { h1 { "Dead letters" } (search_form(&app, "")) }
         section.card {
@@ -61,10 +59,11 @@ pub(super) async fn list(app: State, uri: Uri) -> Page<Response> {
                 button { "Filter" }
                 @if period.since.is_some() || period.until.is_some() { a href="/dead-letters" { "Clear" } }
             }
-            (summaries)
+            @if let Ok(summaries) = &summaries { (summaries) }
         }
     };
-    Ok(View::new("Dead letters", content).live().into_response())
+    let view = View::new("Dead letters", content).live();
+    Ok(view.refusing(summaries.err().map(View::from)).into_response())
 }
 
 /// The watched queues that hold dead letters, the largest first.
@@ -79,22 +78,33 @@ pub(super) fn with_dead_letters(app: &App) -> Vec<(String, Series)> {
     queues
 }
 
+/// Why a sample has found no queue of some kind.
+pub(super) fn why_none(app: &App) -> &'static str {
+    if !app.queues.is_empty() {
+        "None exists for the names on the command line."
+    } else if app.management.lock().is_ok() {
+        "The management API lists none in this virtual host."
+    } else {
+        "Without the management API, name them: acemq console QUEUE…"
+    }
+}
+
 /// Says why no queue is known, if none is.
 fn unknown_queues(app: &App) -> Option<Markup> {
     match &app.readings.lock().queues {
         None => Some(html! { p.muted { "Connecting…" } }),
         Some(Err(error)) => Some(failure(error)),
         Some(Ok(queues)) if queues.keys().any(|name| home_of(name).is_some()) => None,
-        Some(Ok(_)) => Some(empty("No dead-letter queues found", NAME_THE_QUEUES)),
+        Some(Ok(_)) => Some(empty("No dead-letter queues found", why_none(app))),
     }
 }
 
 /// Each queue that holds dead letters, with its reasons in the period of `filter`.
 pub(super) async fn summaries(app: &App, origin: Origin, filter: &Parameters) -> Result<Markup> {
+    let period = filter.selection()?.period;
     if let Some(why) = unknown_queues(app) {
         return Ok(why);
     }
-    let period = filter.selection()?.period;
     let mut sections = Vec::new();
     for (name, series) in with_dead_letters(app) {
         let Indexed { snapshot, failure, .. } = app.indexed(&name);

@@ -7,17 +7,18 @@ use axum::{
     response::Redirect,
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::view::View;
 use crate::{
     commands::{
         console::{
             actions::{Preview, Task},
-            app::App,
+            app::{App, is_watched},
         },
         dlq::home_of,
     },
+    exit::Exit,
     failure::Failure,
 };
 
@@ -64,16 +65,32 @@ pub(super) fn propose(app: &App, task: Task, preview: Preview) -> Page<Redirect>
     Ok(Redirect::to(&format!("/actions/{}", app.actions.preview(task, preview)?.id)))
 }
 
-/// The page of a request that the current state no longer allows.
-pub(super) fn conflict(text: &str) -> View {
-    View::problem(StatusCode::CONFLICT, text, "nothing was changed; go back and reload the page")
+/// The text that was typed for the preview from which the operator has gone back.
+pub(super) fn draft(app: &App, uri: &Uri) -> Page<Option<String>> {
+    #[derive(Deserialize)]
+    struct Draft {
+        draft: Option<String>,
+    }
+    let action = query::<Draft>(uri)?.draft.and_then(|id| app.actions.find(&id));
+    Ok(action.and_then(|action| action.task.typed().map(str::to_owned)))
 }
 
-/// The queue to which `queue` is replayed. Fails for a work queue, which must never be read.
-pub(super) fn home(queue: &str) -> Page<&str> {
-    home_of(queue).ok_or_else(|| {
+/// The page of a request that the current state no longer allows.
+pub(super) fn conflict(text: &str) -> View {
+    View::problem(StatusCode::CONFLICT, text, "nothing was changed; check the current state")
+}
+
+/// The queue to which `queue` is replayed. Every page of a queue starts with this, because it fails
+/// for a work queue, which must never be read, and for one that the command line leaves out.
+pub(super) fn home<'a>(app: &App, queue: &'a str) -> Page<&'a str> {
+    let home = home_of(queue).ok_or_else(|| {
         Failure::usage(format!("\"{queue}\" is not a .dlq or .parked queue"))
             .help("use `acemq dlq list --exact` for other names")
-            .into()
-    })
+    })?;
+    if !is_watched(&app.queues, queue) {
+        let text = format!("the console does not watch \"{queue}\"");
+        let failure = Failure::new(Exit::NotFound, text);
+        return Err(failure.help(format!("restart it with {home} among its queues")).into());
+    }
+    Ok(home)
 }

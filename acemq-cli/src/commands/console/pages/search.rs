@@ -11,7 +11,7 @@ use super::{
     freshness::{change, is_current, is_pending},
     parameters::Parameters,
     parts::{amount, empty, sentence},
-    queues::{NAME_THE_QUEUES, with_dead_letters},
+    queues::{why_none, with_dead_letters},
     quorum::{Origin, offer},
     request::{Page, State, link, query, queue_path},
     timeline,
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     commands::{
         console::{
-            app::{App, Indexed},
+            app::{App, Indexed, is_watched},
             snapshot::{Cursor, Selection, Snapshot, Sort},
         },
         dlq::home_of,
@@ -43,33 +43,49 @@ struct Breadth {
     loose: bool,
 }
 
+struct Answer {
+    story: Story,
+    /// Whether a sample or a read that is under way can change it.
+    is_provisional: bool,
+}
+
 pub(super) async fn show(app: State, uri: Uri) -> Page {
     let parameters = query::<Parameters>(&uri)?.filter();
     let filter = Parameters { reason: None, sort: None, ..parameters };
     let text = filter.search.as_deref().unwrap_or_default().trim();
-    let mut story = None;
-    if let Selection { search: Some(term), period, .. } = filter.selection()? {
-        let Breadth { loose } = query(&uri)?;
-        let question = Question::new(term, period.since, period.before, DEFAULT_LIMIT, loose)?;
-        story = Some(trace(&app, &question).await?);
-    }
+    let Breadth { loose } = query(&uri)?;
+    let answer = search(&app, &filter, loose).await;
     let content = html! {
         h1 { "Search" }
         (form(&app, &filter))
-        @if home_of(text).is_some() {
+        @if home_of(text).is_some() && is_watched(&app.queues, text) {
             p { "Open the queue " a href=(queue_path("dead-letters", text)) { (text) } "." }
         }
-        @if let Some(story) = &story { (results(&app, story, &filter)) } @else {
-            (offer(&app, Origin::Search, &filter))
-            section.card { (empty(
-                "Find out where a message is",
-                "Enter an id, a correlation id, or any text from a body, header or error.",
-            )) }
+        @match &answer {
+            Ok(Some(answer)) => (results(&app, &answer.story, &filter)),
+            Ok(None) => {
+                (offer(&app, Origin::Search, &filter))
+                section.card { (empty(
+                    "Find out where a message is",
+                    "Enter an id, a correlation id, or any text from a body, header or error.",
+                )) }
+            }
+            Err(_) => {}
         }
     };
     let view = View::new("Search", content);
-    let mut unread = story.iter().flat_map(|story| &story.gaps).flat_map(|gap| &gap.queue);
-    Ok(if unread.any(|queue| is_pending(&app, queue)) { view.live() } else { view })
+    Ok(match answer {
+        Ok(Some(Answer { is_provisional: true, .. })) => view.refresh(1_000),
+        Ok(_) => view,
+        Err(failure) => view.refusing(View::from(failure)),
+    })
+}
+
+/// `None` if nothing was entered.
+async fn search(app: &App, filter: &Parameters, is_loose: bool) -> Result<Option<Answer>> {
+    let Selection { search: Some(term), period, .. } = filter.selection()? else { return Ok(None) };
+    let question = Question::new(term, period.since, period.before, DEFAULT_LIMIT, is_loose)?;
+    trace(app, &question).await.map(Some)
 }
 
 fn form(app: &App, filter: &Parameters) -> Markup {
@@ -97,7 +113,7 @@ fn results(app: &App, story: &Story, filter: &Parameters) -> Markup {
             }
         }
         @if story.is_by_id {
-            p.muted { "Found by id. Enter a period to search for it as text too." }
+            p.muted { "Found by id. Enter a period to search published records for it as text too." }
         }
         @if !story.fixes.is_empty() {
             section.card #fixes {
@@ -129,34 +145,55 @@ fn gaps(app: &App, gaps: &[Gap], filter: &Parameters) -> Markup {
     }
 }
 
-async fn trace(app: &App, question: &Question) -> Result<Story> {
+async fn trace(app: &App, question: &Question) -> Result<Answer> {
     let registry = app.registry()?;
     let management = app.management.lock().clone();
     let mq = app.check_connection().ok().map(|()| app.mq.clone());
     let broker = Broker::new(mq, management, &app.queues).await;
     let tracer = Tracer::start(question, &app.sources, &registry, broker).await;
     let mut letters = tracer.letters();
-    match &app.readings.lock().queues {
-        Some(Ok(queues)) if queues.keys().any(|name| home_of(name).is_some()) => {}
-        Some(Ok(_)) => {
-            letters.gap(None, format!("No dead-letter queues were found. {NAME_THE_QUEUES}"))
-        }
-        Some(Err(outage)) => {
-            letters.gap(None, format!("Dead letters: {}", sentence(outage.text())))
-        }
-        None => letters.gap(None, "Dead letters: the console is still connecting."),
+    // The gaps that will close by themselves, by their queue.
+    let mut closing = Vec::new();
+    if note_unknown_queues(app, &mut letters) {
+        closing.push(None);
     }
     let mut queues = BTreeSet::from_iter(with_dead_letters(app).into_iter().map(|(name, _)| name));
     queues.extend(app.snapshots.lock().keys().cloned());
     for queue in queues {
-        let is_whole = search_snapshot(app, &queue, &mut letters).await?;
+        let is_pending = is_pending(app, &queue);
+        let is_whole = search_snapshot(app, &queue, is_pending, &mut letters).await?;
+        closing.extend(is_pending.then(|| Some(queue.clone())));
         if is_whole { &mut letters.read } else { &mut letters.unread }.insert(queue);
     }
-    Ok(tracer.finish(letters).await)
+    let story = tracer.finish(letters).await;
+    let is_provisional = story.gaps.iter().any(|gap| closing.contains(&gap.queue));
+    Ok(Answer { story, is_provisional })
+}
+
+/// Says why there may be dead letters in other queues. Returns whether a sample is about to tell.
+fn note_unknown_queues(app: &App, letters: &mut Letters) -> bool {
+    let is_listed = app.queues.is_empty() && app.management.lock().is_ok();
+    let readings = app.readings.lock();
+    let gap = match &readings.queues {
+        None => "Dead letters: the console is still connecting.".to_owned(),
+        Some(Err(outage)) => format!("Dead letters: {}", sentence(outage.text())),
+        Some(Ok(_)) if readings.is_awaited() => "Dead letters: looking for new ones…".to_owned(),
+        Some(Ok(queues)) if is_listed || queues.keys().any(|name| home_of(name).is_some()) => {
+            return false;
+        }
+        Some(Ok(_)) => format!("No dead-letter queues were found. {}", why_none(app)),
+    };
+    letters.gap(None, gap);
+    readings.queues.is_none() || readings.is_awaited()
 }
 
 /// Offers the snapshot's matches. Returns whether they are all that the queue has.
-async fn search_snapshot(app: &App, queue: &str, letters: &mut Letters) -> Result<bool> {
+async fn search_snapshot(
+    app: &App,
+    queue: &str,
+    is_pending: bool,
+    letters: &mut Letters,
+) -> Result<bool> {
     let Indexed { snapshot, failure, .. } = app.indexed(queue);
     let Some(snapshot) = snapshot else {
         let text = failure.as_ref().map_or("Not read yet.", |failure| failure.text());
@@ -167,8 +204,8 @@ async fn search_snapshot(app: &App, queue: &str, letters: &mut Letters) -> Resul
     let summary = snapshot.summary();
     let unread = format!("Its snapshot lacks {}.", amount(summary.unread, "message"));
     let stale = match change(app, queue, &summary) {
+        _ if is_pending => Some("Reading the queue…".to_owned()),
         _ if is_current(app, queue, &summary) => None,
-        _ if is_pending(app, queue) => Some("Reading the queue…".to_owned()),
         Some(change) => Some(format!("Its snapshot is out of date. {change}")),
         None => Some("Its snapshot may be out of date.".to_owned()),
     };

@@ -17,20 +17,35 @@ pub(super) struct View {
     pub(super) content: Markup,
     /// Milliseconds between updates in the browser.
     pub(super) refresh: Option<u32>,
+    /// The message of a problem, without its page.
+    alert: Option<Markup>,
 }
 
 impl View {
     pub(super) fn new(title: impl Into<String>, content: Markup) -> Self {
-        Self { status: StatusCode::OK, title: title.into(), content, refresh: None }
+        Self { status: StatusCode::OK, title: title.into(), content, refresh: None, alert: None }
     }
 
     pub(super) fn problem(status: StatusCode, text: &str, advice: &str) -> Self {
         let title = status.canonical_reason().unwrap_or("Error");
-        let content = html! {
-            h1 { (title) }
+        let alert = html! {
             div.notice.bad role="alert" { strong { (sentence(text)) } p { (sentence(advice)) } }
         };
-        Self::new(title, content).status(status)
+        let content = html! { h1 { (title) } (alert) };
+        Self { status, alert: Some(alert), ..Self::new(title, content) }
+    }
+
+    /// Shows the message of a refused request above this page, so that its form stays.
+    pub(super) fn refusing(self, refusal: impl Into<Option<Self>>) -> Self {
+        let Some(Self { status, alert, content, refresh, .. }) = refusal.into() else {
+            return self;
+        };
+        let content = html! { (alert.unwrap_or(content)) (self.content) };
+        Self { status, content, refresh: self.refresh.or(refresh), ..self }
+    }
+
+    pub(super) fn below(self, crumb: Markup) -> Self {
+        Self { content: html! { (crumb) (self.content) }, ..self }
     }
 
     pub(super) fn status(self, status: StatusCode) -> Self {

@@ -8,6 +8,7 @@ use super::{
     letter::{UNDATED, time},
     selection::{Period, Selection},
 };
+use crate::output::counted;
 
 /// How many reasons are listed.
 const MAX_CAUSES: usize = 200;
@@ -24,13 +25,17 @@ pub(crate) struct Summary {
     pub(crate) partial: u64,
     /// Messages whose body is not searched.
     pub(crate) unreadable: u64,
+    /// Increases whenever the snapshot changes.
+    pub(crate) revision: u64,
     pub(super) causes: Causes,
     pub(super) depth: Depth,
+    /// The latest sample of the queue's depth that began after the snapshot had changed.
+    sampled: Option<u64>,
 }
 
 /// How the samples of the queue's depth have compared with the snapshot.
 ///
-/// The management API lags by seconds, so a difference proves a change only after a match.
+/// Requeued messages can take a moment to be counted, so a difference proves a change only after a match.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(super) enum Depth {
     #[default]
@@ -71,21 +76,38 @@ impl Summary {
             partial,
             unreadable,
             causes,
-            depth: Depth::default(),
+            ..Self::default()
         })
     }
 
-    /// Whether the queue has changed since it was read, even if it is back at the same depth.
-    pub(crate) fn has_changed(&self) -> bool {
-        self.depth == Depth::Changed
+    /// The queue's depth, as far as is known.
+    pub(crate) fn known_depth(&self) -> u64 {
+        self.sampled.unwrap_or(self.count + self.unread)
     }
 
-    /// Whether the snapshot still describes a queue of this depth.
+    /// Whether the snapshot still describes a queue of this depth. A queue that has changed may be
+    /// back at the same depth.
     pub(crate) fn matches(&self, depth: u64) -> bool {
-        !self.has_changed() && depth == self.count + self.unread
+        self.depth != Depth::Changed && depth == self.count + self.unread
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        self.matches(self.known_depth())
+    }
+
+    /// Why an action on all that match would miss messages of a queue of this depth.
+    pub(crate) fn shortfall(&self, selection: &Selection, depth: u64) -> Option<String> {
+        let why = match self.unread {
+            _ if selection.positions.is_some() => return None,
+            _ if !self.matches(depth) => "is out of date".to_owned(),
+            0 => return None,
+            unread => format!("lacks {}", counted(unread, "message")),
+        };
+        Some(format!("the snapshot {why}, so matching messages may remain in the queue"))
     }
 
     pub(super) fn observe(&mut self, depth: u64) {
+        self.sampled = Some(depth);
         self.depth = match (self.depth, depth == self.count + self.unread) {
             (Depth::Unconfirmed, true) => Depth::Confirmed,
             (Depth::Confirmed, false) => Depth::Changed,

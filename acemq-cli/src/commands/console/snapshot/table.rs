@@ -80,7 +80,8 @@ impl Snapshot {
     pub(crate) async fn complete(&self, unread: u64) -> Result {
         let mut fresh = Summary::read(&self.pool, unread).await.map_err(failed)?;
         let mut summary = self.summary.lock();
-        if summary.has_changed() {
+        fresh.revision = summary.revision + 1;
+        if !summary.is_current() {
             fresh.depth = Depth::Changed;
         }
         *summary = fresh;
@@ -91,9 +92,13 @@ impl Snapshot {
         self.summary.lock().clone()
     }
 
-    /// Compares a sample of the queue's depth with the snapshot.
-    pub(crate) fn observe(&self, depth: u64) {
-        self.summary.lock().observe(depth);
+    /// Compares a sample of the queue's depth with the snapshot, unless that has changed since the
+    /// sample began at `revision`.
+    pub(crate) fn observe(&self, revision: u64, depth: u64) {
+        let mut summary = self.summary.lock();
+        if summary.revision == revision {
+            summary.observe(depth);
+        }
     }
 
     pub(crate) async fn causes(&self, period: Period) -> Result<Causes> {

@@ -2,24 +2,26 @@
 
 use acemq::outbox::OutboxStore as _;
 
-use super::{Changed, Worker};
+use super::{Changed, Ended, Worker};
 use crate::{
     commands::console::{
         actions::{Action, State},
-        stores::{Resolution, bounded_call},
+        calls::bounded_change,
+        stores::Resolution,
     },
     exit::Exit,
-    failure::{Failure, Result},
+    failure::Failure,
     output::counted,
 };
 
 impl Worker<'_> {
-    pub(super) async fn resolve(&self, action: &Action, resolution: &Resolution) -> Result<State> {
+    pub(super) async fn resolve(&self, action: &Action, resolution: &Resolution) -> Ended {
         if !self.app.stores()?.resolve(resolution).await? {
             let Resolution { saga, id, .. } = resolution;
             let text = format!("{saga}/{id} has changed since the preview");
             return Err(Failure::new(Exit::Failed, text)
-                .help("nothing was changed; look at the instance again"));
+                .help("nothing was changed; look at the instance again")
+                .into());
         }
         action.set_done(1);
         Ok(State::Done)
@@ -30,7 +32,7 @@ impl Worker<'_> {
         action: &Action,
         resolutions: &[Resolution],
         changed: &Changed,
-    ) -> Result<State> {
+    ) -> Ended {
         let mut resumed = 0;
         for resolution in resolutions {
             if action.stop.is_cancelled() {
@@ -48,7 +50,8 @@ impl Worker<'_> {
                 Exit::Failed,
                 format!("skipped {}: changed since the preview", counted(rest, "instance")),
             )
-            .help("a reply, an event or another operator may have ended the halt")),
+            .help("a reply, an event or another operator may have ended the halt")
+            .into()),
         }
     }
 
@@ -58,14 +61,14 @@ impl Worker<'_> {
         table: &str,
         ids: &[String],
         changed: &Changed,
-    ) -> Result<State> {
+    ) -> Ended {
         let outbox = self.app.stores()?.outbox(table)?;
         let mut retried = 0;
         for id in ids {
             if action.stop.is_cancelled() {
                 return Ok(State::Stopped);
             }
-            if bounded_call(outbox.retry(id)).await? {
+            if bounded_change(outbox.retry(id)).await? {
                 retried += 1;
                 changed.add(id);
                 action.set_done(retried);
@@ -77,7 +80,8 @@ impl Worker<'_> {
                 Exit::NotFound,
                 format!("skipped {}: no longer stuck", counted(rest, "record")),
             )
-            .help("another operator may have retried or discarded them")),
+            .help("another operator may have retried or discarded them")
+            .into()),
         }
     }
 }

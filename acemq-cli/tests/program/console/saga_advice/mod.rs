@@ -156,9 +156,9 @@ fn path(page: &str, id: &str) -> String {
     format!("/sagas/{page}?table=acemq_saga&saga=order&id={id}")
 }
 
-async fn preview(console: &Console, id: &str, fields: &str) -> String {
+async fn preview(console: &Console, id: &str, form: &str, fields: &str) -> String {
     console.until(&path("instance", id), "Halted at").await;
-    let answer = console.post(&path("resolve", id), fields).await;
+    let answer = console.post(&path(form, id), fields).await;
     console.get(answer.header("location").expect(&answer.body)).await.body
 }
 
@@ -190,7 +190,7 @@ async fn abandoning_after_the_pivot_neither_asks_for_nor_reports_an_undo() {
     order.play(&[Refuses("points"), Starts]).await;
     for preview in [
         shop.run("saga resolve order/o-1 --abandon --note awarded").stderr,
-        preview(&console_of(&shop).await, "o-1", "note=awarded").await,
+        preview(&console_of(&shop).await, "o-1", "abandon", "note=awarded").await,
     ] {
         assert!(preview.contains("do its remaining steps yourself: points"), "{preview}");
         assert!(!preview.contains("hook"), "{preview}");
@@ -215,7 +215,7 @@ async fn every_offer_to_rule_out_a_command_warns_that_it_may_still_arrive() {
     ] {
         assert!(output.contains(warning) && output.contains("`acemq trace order/o-1`"), "{output}");
     }
-    let page = preview(&console_of(&shop).await, "o-1", "evidence=asked").await;
+    let page = preview(&console_of(&shop).await, "o-1", "rule-out", "evidence=asked").await;
     assert!(page.contains(warning), "{page}");
 
     shop.database.run("ALTER TABLE acemq_saga RENAME TO orders").await;

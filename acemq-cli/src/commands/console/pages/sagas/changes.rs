@@ -1,10 +1,12 @@
 //! The previews of resuming, cancelling, abandoning and resolving instances.
 
-use acemq::saga::SagaInstance;
-use axum::{body::Bytes, http::Uri, response::Redirect};
+use std::collections::BTreeMap;
+
+use acemq::saga::{SagaInstance, SagaStep};
+use axum::{body::Bytes, extract::Path, http::Uri, response::Redirect};
 use serde::Deserialize;
 
-use super::{Which, href};
+use super::{Which, forms::Decision, href};
 use crate::{
     commands::{
         console::{
@@ -28,77 +30,90 @@ use crate::{
 };
 
 #[derive(Deserialize)]
-struct How {
-    /// How a step or an abandoned instance was undone.
-    note: Option<String>,
-    /// Why the instance is cancelled.
-    reason: Option<String>,
-    /// How the operator knows that the pivot did not happen.
-    evidence: Option<String>,
-}
-
-#[derive(Deserialize)]
 struct Halt {
     table: String,
     saga: String,
     step: String,
 }
 
-pub(in super::super) async fn resolve(app: State, uri: Uri, fields: Bytes) -> Page<Redirect> {
-    let Which { table, saga, id, step } = query(&uri)?;
-    let How { note, reason, evidence } = form(&fields)?;
-    let mut details = Vec::from_iter(step.clone().map(|step| ("step", step)));
-    for (label, text, help) in [
-        ("note", &note, "say how the step was fixed"),
-        ("reason", &reason, "say why it is cancelled"),
-        ("evidence", &evidence, "say how you know that the pivot did not happen"),
-    ] {
-        if text.as_ref().is_some_and(|text| text.trim().is_empty()) {
-            return Err(Failure::usage(format!("the {label} is empty")).help(help).into());
-        }
-        details.extend(text.clone().map(|text| (label, text)));
+/// Leads to the preview, or shows the form again with the typed text.
+pub(in super::super) async fn decide(
+    app: State,
+    Path(decision): Path<Decision>,
+    uri: Uri,
+    fields: Bytes,
+) -> Page<Redirect> {
+    let which = query(&uri)?;
+    let mut fields: BTreeMap<String, String> = form(&fields)?;
+    let text = fields.remove(decision.field()).unwrap_or_default();
+    let previewed = preview(&app, decision, &which, text.clone()).await;
+    previewed.map_err(|refusal| decision.page(&app, &which, &text).refusing(refusal))
+}
+
+async fn preview(app: &App, decision: Decision, which: &Which, text: String) -> Page<Redirect> {
+    let Which { table, saga, id, step } = which;
+    if text.trim().is_empty() {
+        let empty = Failure::usage(format!("the {} is empty", decision.field()));
+        return Err(empty.help(format!("say {}", decision.prompt().to_lowercase())).into());
     }
-    let instance = app.stores()?.instance(&table, &saga, &id).await?;
+    let mut details = Vec::from_iter(step.clone().map(|step| ("step", step)));
+    details.push((decision.field(), text.clone()));
+    let instance = app.stores()?.instance(table, saga, id).await?;
     let diagnosis = diagnose(&instance);
     let mut warnings = Vec::new();
-    let (title, change) = match (step, note, reason, evidence) {
-        (None, None, Some(reason), None) if instance.is_cancellable => {
+    let (title, change) = match decision {
+        Decision::Cancel if instance.is_cancellable => {
             details.extend(effects::of_cancel(&instance));
-            ("Cancel 1 instance", SagaChange::Cancel { reason })
+            ("Cancel 1 instance", SagaChange::Cancel { reason: text })
         }
-        (None, None, None, Some(note)) if diagnosis.can_rule_out() => {
+        Decision::RuleOut if diagnosis.can_rule_out() => {
             warnings.push(effects::rule_out_warning(&instance));
             details.extend(effects::of_cancel(&instance));
-            ("Rule out the pivot of 1 instance", SagaChange::RuleOutPivot { note })
+            ("Rule out the pivot of 1 instance", SagaChange::RuleOutPivot { note: text })
         }
-        (None, Some(note), None, None) if diagnosis.can_abandon => {
+        Decision::Abandon if diagnosis.can_abandon => {
             warnings.push(effects::abandon_warning(&instance));
-            ("Abandon 1 instance", SagaChange::Abandon { note })
+            ("Abandon 1 instance", SagaChange::Abandon { note: text })
         }
-        (None, ..) => {
+        Decision::Resolve => {
+            let step = unresolved(&instance, step.as_deref())?;
+            let title = match is_hook(&instance, step) {
+                true => "Mark 1 failure hook as resolved",
+                false => "Mark 1 step as resolved",
+            };
+            (title, SagaChange::Resolve { step: step.name.clone(), note: text })
+        }
+        Decision::Cancel | Decision::RuleOut | Decision::Abandon => {
             let obstacle = pivot_obstacle(&instance);
             return Err(conflict(
                 obstacle.as_deref().unwrap_or("this instance is running or has finished"),
             ));
         }
-        (Some(step), note, ..) => {
-            let is_open = diagnosis.ways_out.contains(&WayOut::Resolve(&step));
-            let open = instance.step(&step).filter(|_| is_open);
-            let open = open.ok_or_else(|| conflict("this step is no longer unresolved"))?;
-            match (note, is_hook(&instance, open)) {
-                (Some(note), false) => {
-                    ("Mark 1 step as resolved", SagaChange::Resolve { step, note })
-                }
-                (Some(note), true) => {
-                    ("Mark 1 failure hook as resolved", SagaChange::Resolve { step, note })
-                }
-                (None, false) => ("Retry 1 compensation", SagaChange::Retry { step }),
-                (None, true) => ("Retry 1 failure hook", SagaChange::Retry { step }),
-            }
-        }
     };
-    let preview = Preview { title: title.into(), details, warnings, ..Preview::default() };
-    propose_for(&app, &table, &instance, change, preview)
+    let form = Some(decision.href(which));
+    let preview = Preview { title: title.into(), details, warnings, form, ..Preview::default() };
+    propose_for(app, table, &instance, change, preview)
+}
+
+pub(in super::super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
+    let Which { table, saga, id, step } = query(&uri)?;
+    let instance = app.stores()?.instance(&table, &saga, &id).await?;
+    let step = unresolved(&instance, step.as_deref())?;
+    let title = match is_hook(&instance, step) {
+        true => "Retry 1 failure hook",
+        false => "Retry 1 compensation",
+    };
+    let details = vec![("step", step.name.clone())];
+    let preview = Preview { title: title.into(), details, ..Preview::default() };
+    propose_for(&app, &table, &instance, SagaChange::Retry { step: step.name.clone() }, preview)
+}
+
+/// The step or hook of this name, if it is unresolved.
+fn unresolved<'a>(instance: &'a SagaInstance, name: Option<&str>) -> Page<&'a SagaStep> {
+    let name = name.unwrap_or_default();
+    let is_open = diagnose(instance).ways_out.contains(&WayOut::Resolve(name));
+    let step = instance.step(name).filter(|_| is_open);
+    step.ok_or_else(|| conflict("this step is no longer unresolved"))
 }
 
 pub(in super::super) async fn resume(app: State, uri: Uri) -> Page<Redirect> {

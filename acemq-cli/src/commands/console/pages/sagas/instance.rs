@@ -4,13 +4,17 @@ use acemq::saga::{SagaInstance, SagaStep, StepAttempts};
 use axum::http::Uri;
 use maud::{Markup, html};
 
-use super::{Which, about, resume_all_link};
+use super::{
+    Which, about, badge,
+    forms::{Decision, Draft},
+    resume_all_link,
+};
 use crate::{
     commands::{
         console::{
             app::App,
             pages::{
-                parts::{act, ago, amount, block, field, moment, post, sentence, trace_link},
+                parts::{act, ago, amount, block, field, moment, sentence, trace_link},
                 request::{Page, State, link, query},
                 view::View,
             },
@@ -18,7 +22,7 @@ use crate::{
         saga::{
             diagnosis::diagnose,
             effects::{abandon_warning, pivot_obstacle},
-            view::{instance_status, is_hook, name, retried, status, step_label},
+            view::{is_hook, name, retried, status, step_label},
             way_out::WayOut,
         },
     },
@@ -30,7 +34,7 @@ pub(in super::super) async fn show(app: State, uri: Uri) -> Page {
     let Which { table, saga, id, .. } = query(&uri)?;
     let instance = app.stores()?.instance(&table, &saga, &id).await?;
     let diagnosis = diagnose(&instance);
-    let state = instance_status(&instance);
+    let draft = Draft::at(&app, &uri)?;
     let awaited = instance.current_step().filter(|_| instance.waits_until.is_some());
     // A waiting instance is due at its timeout, unless it has been notified.
     let due = instance.due_at.filter(|due| instance.waits_until.is_none() || due.elapsed().is_ok());
@@ -38,12 +42,12 @@ pub(in super::super) async fn show(app: State, uri: Uri) -> Page {
         p.crumb { a href="/sagas" { "Sagas" } }
         div.title {
             h1 { (name(&instance)) }
-            div.buttons { span #status .badge.(state) { (state) } (trace_link(&name(&instance))) }
+            div.buttons { span #status { (badge(&instance)) } (trace_link(&name(&instance))) }
         }
         (notices(&instance))
         (ways_out(&diagnosis.ways_out))
         div.columns {
-            div { @for each in &instance.steps { (step(&app, &table, &instance, each)) } }
+            div { @for each in &instance.steps { (step(&app, &table, &instance, each, &draft)) } }
             div {
                 section.card { h2 { "Instance" } dl {
                     (field("Waits for", awaited.map(|step| &step.name)))
@@ -55,11 +59,11 @@ pub(in super::super) async fn show(app: State, uri: Uri) -> Page {
                     (field(if instance.is_held { "Held until" } else { "Due" }, due.map(timestamp)))
                     (field("Deadline", instance.deadline_at.map(timestamp)))
                 } }
-                @if let Some(each) = &instance.on_failure { (hook(&app, &table, &instance, each)) }
+                @if let Some(each) = &instance.on_failure { (hook(&app, &table, &instance, each, &draft)) }
                 @if app.may_act() {
                     @if diagnosis.can_resume { (resume(&app, &table, &instance)) }
-                    (cancel(&app, &table, &instance))
-                    @if diagnosis.can_abandon { (abandon(&app, &table, &instance)) }
+                    (cancel(&app, &table, &instance, &draft))
+                    @if diagnosis.can_abandon { (abandon(&app, &table, &instance, &draft)) }
                 }
                 section.card { h2 { "Input" } (block(&instance.input)) }
             }
@@ -132,17 +136,14 @@ fn resume(app: &App, table: &str, instance: &SagaInstance) -> Markup {
 }
 
 /// The form that cancels the instance, or the reason why its pivot rules that out.
-fn cancel(app: &App, table: &str, instance: &SagaInstance) -> Markup {
-    let action = about("/sagas/resolve", table, instance);
+fn cancel(app: &App, table: &str, instance: &SagaInstance, draft: &Draft) -> Markup {
+    let which = Which::of(table, instance);
     html! {
         @if instance.is_cancellable {
             section.card {
                 h2 { "Cancel" }
                 p.muted { "Stops the instance, and has a worker undo its steps." }
-                div.toolbar.resolve { (post(app, &action, html! {
-                    (text_input("reason", "Why it is cancelled"))
-                    button.danger { "Cancel instance…" }
-                })) }
+                div.toolbar.resolve { (draft.form(app, Decision::Cancel, &which)) }
             }
         } @else if let Some(obstacle) = pivot_obstacle(instance) {
             section.card {
@@ -150,34 +151,24 @@ fn cancel(app: &App, table: &str, instance: &SagaInstance) -> Markup {
                 p.muted { "The instance cannot be cancelled. " (sentence(&obstacle)) }
                 @if diagnose(instance).can_rule_out() {
                     p.muted { "If you have verified that it took no effect, a worker can undo the earlier steps." }
-                    div.toolbar.resolve { (post(app, &action, html! {
-                        (text_input("evidence", "How you verified it"))
-                        button.danger { "It did not happen…" }
-                    })) }
+                    div.toolbar.resolve { (draft.form(app, Decision::RuleOut, &which)) }
                 }
             }
         }
     }
 }
 
-fn abandon(app: &App, table: &str, instance: &SagaInstance) -> Markup {
+fn abandon(app: &App, table: &str, instance: &SagaInstance, draft: &Draft) -> Markup {
     html! {
         section.card {
             h2 { "Abandon" }
             p.muted { "Ends the instance without running anything. " (sentence(&abandon_warning(instance))) }
-            div.toolbar.resolve { (post(app, &about("/sagas/resolve", table, instance), html! {
-                (text_input("note", "What you did instead"))
-                button.danger { "Abandon…" }
-            })) }
+            div.toolbar.resolve { (draft.form(app, Decision::Abandon, &Which::of(table, instance))) }
         }
     }
 }
 
-fn text_input(name: &str, label: &str) -> Markup {
-    html! { input type="text" name=(name) placeholder=(label) aria-label=(label) required; }
-}
-
-fn step(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep) -> Markup {
+fn step(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep, draft: &Draft) -> Markup {
     let state = status(instance, step);
     html! {
         section.card {
@@ -189,12 +180,12 @@ fn step(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep) -> Mar
                 (field("Compensation", attempts(&step.compensation)))
                 (field("Note", step.note.as_deref()))
             }
-            (resolution(app, table, instance, step))
+            (resolution(app, table, instance, step, draft))
         }
     }
 }
 
-fn hook(app: &App, table: &str, instance: &SagaInstance, hook: &SagaStep) -> Markup {
+fn hook(app: &App, table: &str, instance: &SagaInstance, hook: &SagaStep, draft: &Draft) -> Markup {
     let state = status(instance, hook);
     html! {
         section.card #hook {
@@ -203,26 +194,29 @@ fn hook(app: &App, table: &str, instance: &SagaInstance, hook: &SagaStep) -> Mar
                 (field("Attempts", attempts(&hook.compensation)))
                 (field("Note", hook.note.as_deref()))
             }
-            (resolution(app, table, instance, hook))
+            (resolution(app, table, instance, hook, draft))
         }
     }
 }
 
 /// The forms that retry or resolve a step or the hook, if it is unresolved.
-fn resolution(app: &App, table: &str, instance: &SagaInstance, step: &SagaStep) -> Markup {
-    let which =
-        [("table", table), ("saga", &instance.saga), ("id", &instance.id), ("step", &step.name)];
-    let resolve = link("/sagas/resolve", &which);
+fn resolution(
+    app: &App,
+    table: &str,
+    instance: &SagaInstance,
+    step: &SagaStep,
+    draft: &Draft,
+) -> Markup {
+    let which = Which { step: Some(step.name.clone()), ..Which::of(table, instance) };
     let retry = if is_hook(instance, step) { "Retry hook…" } else { "Retry compensation…" };
     let ways_out = diagnose(instance).ways_out;
     html! {
         @if app.may_act() && ways_out.contains(&WayOut::Resolve(&step.name)) {
             div.toolbar.resolve {
-                @if ways_out.contains(&WayOut::Retry(&step.name)) { (act(app, &resolve, "primary", retry)) }
-                (post(app, &resolve, html! {
-                    (text_input("note", "How it was fixed"))
-                    button { "Mark resolved…" }
-                }))
+                @if ways_out.contains(&WayOut::Retry(&step.name)) {
+                    (act(app, &link("/sagas/retry", &which), "primary", retry))
+                }
+                (draft.form(app, Decision::Resolve, &which))
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The Sagas page: tabs with counts, and the instances of one tab.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use acemq::saga::{SagaInstance, SagaStatus};
 use axum::http::Uri;
@@ -12,118 +12,106 @@ use crate::{
     commands::{
         console::{
             app::App,
+            census::{Census, Count, Group, READ},
             decode::cut,
             pages::{
                 parts::{act, ago, empty, no_database, number, table_failure},
-                request::{Page, State, query},
+                request::{Page, State, link, query},
                 view::View,
             },
             stores::Stores,
         },
         saga::{
-            trouble::{FINISHED, Trouble, UNFINISHED, by_urgency},
+            trouble::{FINISHED, Trouble, UNFINISHED},
             view::{decisive, is_hook, reason},
         },
     },
     failure::{Failure, Result},
 };
 
-const LISTED: usize = 200;
-/// How many instances of a status are counted. Finished ones can number millions.
+/// How many finished instances of a status are counted. They can number millions.
 const COUNTED: u64 = 10_000;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Tab {
     /// Unresolved and unfinished instances.
     Open,
-    Trouble(Trouble),
-    Status(SagaStatus),
+    Only(Group),
+    Finished(SagaStatus),
 }
 
 impl Tab {
     fn all() -> impl Iterator<Item = Self> {
-        let statuses =
-            SagaStatus::ALL.into_iter().filter(|status| *status != SagaStatus::Unresolved);
-        [Self::Open]
-            .into_iter()
-            .chain(Trouble::ALL.map(Self::Trouble))
-            .chain(statuses.map(Self::Status))
+        let groups =
+            Trouble::ALL.map(Group::Trouble).into_iter().chain(UNFINISHED.map(Group::Status));
+        [Self::Open].into_iter().chain(groups.map(Self::Only)).chain(FINISHED.map(Self::Finished))
     }
 
     fn name(self) -> String {
         match self {
             Self::Open => "open".to_owned(),
-            Self::Trouble(trouble) => trouble.name().to_owned(),
-            Self::Status(status) => status.to_string(),
+            Self::Only(Group::Trouble(trouble)) => trouble.name().to_owned(),
+            Self::Only(Group::Status(status)) | Self::Finished(status) => status.to_string(),
         }
     }
-}
 
-/// A count that a limit may have cut short.
-#[derive(Clone, Copy, Default)]
-struct Count {
-    known: u64,
-    has_more: bool,
-}
-
-impl Count {
-    fn up_to(limit: u64, found: u64) -> Self {
-        Self { known: found.min(limit), has_more: found > limit }
+    /// Whether it has the open instances of this group.
+    fn has(self, group: Group) -> bool {
+        self == Self::Open || self == Self::Only(group)
     }
 
-    fn add(&mut self, other: Self) {
-        self.known += other.known;
-        self.has_more |= other.has_more;
+    fn href(self, saga: Option<&str>) -> String {
+        link("/sagas", &[("status", Some(&*self.name())), ("saga", saga)])
     }
 }
 
 /// What the page shows of one table.
 struct Listing {
-    /// By the name of the tab.
-    counts: BTreeMap<String, Count>,
-    /// The most urgent first. One more than [`LISTED`] shows that the list is truncated.
-    instances: Vec<SagaInstance>,
+    /// Its instances are those of the tab.
+    census: Census,
+    /// Empty for a single saga, whose history no index counts.
+    finished: Vec<(SagaStatus, Count)>,
 }
 
 impl Listing {
-    async fn read(stores: &Stores, table: &str, wanted: Tab) -> Result<Self> {
-        let mut counts = BTreeMap::new();
-        let mut instances = Vec::new();
-        for trouble in Trouble::ALL {
-            let found = stores.in_trouble(table, trouble, LISTED + 1).await?;
-            counts
-                .insert(trouble.name().to_owned(), Count::up_to(LISTED as u64, found.len() as u64));
-            instances.extend(found.into_iter().filter(|instance| match wanted {
-                Tab::Open => true,
-                Tab::Trouble(only) => only == trouble,
-                Tab::Status(status) => instance.status == status,
-            }));
+    async fn read(stores: &Stores, table: &str, wanted: Tab, saga: Option<&str>) -> Result<Self> {
+        let mut census = Census::take(stores, table, saga).await?;
+        census.instances.retain(|instance| wanted.has(Group::of(instance)));
+        if let Tab::Finished(status) = wanted {
+            // The extra one shows that the list is truncated.
+            census.instances = stores.newest(table, saga, status, READ + 1).await?;
+            census.sagas.extend(stores.recent_sagas(table).await?);
         }
-        let mut open = Count::default();
-        for status in SagaStatus::ALL {
-            let count = Count::up_to(COUNTED, stores.count(table, status, COUNTED + 1).await?);
-            counts.insert(status.to_string(), count);
-            let is_unfinished = UNFINISHED.contains(&status);
-            if is_unfinished || status == SagaStatus::Unresolved {
-                open.add(count);
-            }
-            if wanted == Tab::Status(status) || wanted == Tab::Open && is_unfinished {
-                instances.extend(stores.with_status(table, status, LISTED + 1).await?);
-            }
+        let mut finished = Vec::new();
+        for status in FINISHED.into_iter().filter(|_| saga.is_none()) {
+            let found = stores.count(table, status, COUNTED + 1).await?;
+            finished.push((status, Count { known: found.min(COUNTED), has_more: found > COUNTED }));
         }
-        counts.insert(Tab::Open.name(), open);
-        by_urgency(&mut instances);
-        Ok(Self { counts, instances })
+        Ok(Self { census, finished })
+    }
+
+    fn count(&self, tab: Tab) -> Option<Count> {
+        let Tab::Finished(wanted) = tab else { return Some(self.census.count(|it| tab.has(it))) };
+        self.finished.iter().find(|(status, _)| *status == wanted).map(|(_, count)| *count)
+    }
+
+    fn is_truncated(&self, tab: Tab) -> bool {
+        let read = self.census.instances.len();
+        let exceeds = |count: Count| count.has_more || count.known > read as u64;
+        read > READ || self.count(tab).is_some_and(exceeds)
     }
 }
 
 #[derive(Deserialize)]
 struct Filter {
     status: Option<String>,
+    saga: Option<String>,
 }
 
 pub(in super::super) async fn list(app: State, uri: Uri) -> Page {
-    let wanted = match query::<Filter>(&uri)?.status {
+    let Filter { status, saga } = query(&uri)?;
+    let saga = saga.as_deref();
+    let wanted = match status {
         None => Tab::Open,
         Some(text) => Tab::all()
             .find(|tab| tab.name().eq_ignore_ascii_case(&text))
@@ -133,24 +121,25 @@ pub(in super::super) async fn list(app: State, uri: Uri) -> Page {
     if app.stores.is_some() {
         let stores = app.stores()?;
         for table in stores.saga_tables() {
-            let listing = Listing::read(stores, &table, wanted).await;
+            let listing = Listing::read(stores, &table, wanted, saga).await;
             sections.push((table, listing));
         }
     }
     let listings = Vec::from_iter(sections.iter().filter_map(|(_, listing)| listing.as_ref().ok()));
     let content = html! {
-        div.title { h1 { "Sagas" } (tabs(&listings, wanted)) }
+        div.title { h1 { "Sagas" } (tabs(&listings, wanted, saga)) }
+        (sagas(&listings, wanted, saga))
         @if sections.is_empty() { section.card { (no_database()) } }
         @for (table, listing) in &sections { section.card {
             h2 { (table) }
             @match listing {
                 Err(error) => (table_failure(table, error)),
-                Ok(listing) if listing.instances.is_empty() => {
+                Ok(listing) if listing.census.instances.is_empty() && !listing.is_truncated(wanted) => {
                     (empty(&format!("No {} instances", wanted.name()), "Choose another status to see the others."))
                 }
                 Ok(listing) => {
-                    (halts(&app, table, &listing.instances))
-                    (instances(table, &listing.instances, wanted))
+                    (halts(&app, table, &listing.census.instances))
+                    (instances(table, listing, wanted))
                 }
             }
         } }
@@ -159,24 +148,35 @@ pub(in super::super) async fn list(app: State, uri: Uri) -> Page {
 }
 
 /// A kind of trouble has a tab only while an instance has it.
-fn tabs(listings: &[&Listing], wanted: Tab) -> Markup {
+fn tabs(listings: &[&Listing], wanted: Tab, saga: Option<&str>) -> Markup {
     let tab = |tab: Tab| {
         let name = tab.name();
-        let mut total = Count::default();
-        listings
-            .iter()
-            .filter_map(|listing| listing.counts.get(&name))
-            .for_each(|count| total.add(*count));
-        let is_trouble = matches!(tab, Tab::Trouble(_));
-        html! { @if !is_trouble || total.known > 0 || tab == wanted {
-            a class=[is_trouble.then_some(&name)] href={ "/sagas?status=" (name) }
+        let total: Option<Count> = listings.iter().map(|listing| listing.count(tab)).sum();
+        let total = total.filter(|_| !listings.is_empty());
+        let is_trouble = matches!(tab, Tab::Only(Group::Trouble(_)));
+        html! { @if !is_trouble || total.is_some_and(|total| total.known > 0) || tab == wanted {
+            a class=[is_trouble.then_some(&name)] href=(tab.href(saga))
                 aria-current=[(tab == wanted).then_some("true")] {
                 (name)
-                @if !listings.is_empty() { " " b { (number(total.known)) @if total.has_more { "+" } } }
+                @if let Some(total) = total { " " b { (number(total.known)) @if total.has_more { "+" } } }
             }
         } }
     };
     html! { nav.tabs aria-label="Status" { @for each in Tab::all() { (tab(each)) } } }
+}
+
+/// The filter by saga. Empty if there is nothing to choose.
+fn sagas(listings: &[&Listing], tab: Tab, chosen: Option<&str>) -> Markup {
+    let known = listings.iter().flat_map(|listing| &listing.census.sagas);
+    let names = BTreeSet::from_iter(known.map(String::as_str).chain(chosen));
+    let choices = [None].into_iter().chain(names.iter().copied().map(Some));
+    html! { nav.tabs aria-label="Saga" { @if names.len() > 1 || chosen.is_some() {
+        @for saga in choices {
+            a href=(tab.href(saga)) aria-current=[(saga == chosen).then_some("true")] {
+                (saga.unwrap_or("all sagas"))
+            }
+        }
+    } } }
 }
 
 /// A button for each step at which one of the instances has halted.
@@ -194,15 +194,16 @@ fn halts(app: &App, table: &str, instances: &[SagaInstance]) -> Markup {
     }
 }
 
-fn instances(table: &str, found: &[SagaInstance], tab: Tab) -> Markup {
+fn instances(table: &str, listing: &Listing, tab: Tab) -> Markup {
+    let found = &listing.census.instances;
     let order = match tab {
-        Tab::Status(status) if FINISHED.contains(&status) => "the most recently finished",
+        Tab::Finished(_) => "the most recently finished",
         _ => "those in trouble, then the least recently changed",
     };
     html! {
         table {
             thead { tr { th { "Instance" } th { "Status" } th { "Step" } th.wide { "Reason" } th { "Changed" } } }
-            tbody { @for instance in found.iter().take(LISTED) {
+            tbody { @for instance in found.iter().take(READ) {
                 tr {
                     td { (anchor(table, instance)) }
                     td { (badge(instance)) }
@@ -214,8 +215,8 @@ fn instances(table: &str, found: &[SagaInstance], tab: Tab) -> Markup {
                 }
             } }
         }
-        @if found.len() > LISTED {
-            p.muted { "Showing " (LISTED) ": " (order) "." }
+        @if listing.is_truncated(tab) {
+            p.muted { "Showing " (found.len().min(READ)) ": " (order) "." }
         }
     }
 }

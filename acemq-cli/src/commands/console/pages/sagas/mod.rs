@@ -1,25 +1,27 @@
 //! Saga instances: their lists, their steps, and the previews of changing them.
 
 mod changes;
+mod forms;
 mod instance;
 mod list;
 
 use acemq::saga::SagaInstance;
 use maud::{Markup, html};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 pub(super) use self::{
-    changes::{resolve, resume, resume_all},
+    changes::{decide, resume, resume_all, retry},
     instance::show,
     list::list,
 };
 use super::request::link;
-use crate::commands::saga::{
-    trouble::Trouble,
-    view::{instance_status, name},
+use crate::commands::{
+    console::census::Group,
+    saga::view::{instance_status, name},
 };
 
-#[derive(Deserialize)]
+/// An instance, or one of its steps.
+#[derive(Deserialize, Serialize)]
 struct Which {
     table: String,
     saga: String,
@@ -27,9 +29,16 @@ struct Which {
     step: Option<String>,
 }
 
+impl Which {
+    fn of(table: &str, instance: &SagaInstance) -> Self {
+        let SagaInstance { saga, id, .. } = instance;
+        Self { table: table.to_owned(), saga: saga.clone(), id: id.clone(), step: None }
+    }
+}
+
 /// A URL that names the instance.
 fn about(path: &str, table: &str, instance: &SagaInstance) -> String {
-    link(path, &[("table", table), ("saga", &instance.saga), ("id", &instance.id)])
+    link(path, &Which::of(table, instance))
 }
 
 fn href(table: &str, instance: &SagaInstance) -> String {
@@ -47,7 +56,9 @@ pub(super) fn anchor(table: &str, instance: &SagaInstance) -> Markup {
 
 /// The instance's trouble, or else its status.
 pub(super) fn badge(instance: &SagaInstance) -> Markup {
-    let trouble = Trouble::of(instance).map(|trouble| trouble.name().to_owned());
-    let state = trouble.unwrap_or_else(|| instance_status(instance));
+    let state = match Group::of(instance) {
+        Group::Trouble(trouble) => trouble.name().to_owned(),
+        Group::Status(_) => instance_status(instance),
+    };
     html! { span.badge.(state) { (state) } }
 }
