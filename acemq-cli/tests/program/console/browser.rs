@@ -24,17 +24,17 @@ const MARKUP: &str = "\"></textarea></title><u id=x>";
 const NO_MARKUP: &str = "!document.getElementById('x')";
 const FITS: &str = "document.documentElement.scrollWidth <= innerWidth";
 
-async fn sign_in(browser: &Browser, console: &Console) {
+pub(super) async fn sign_in(browser: &Browser, console: &Console) {
     browser.open(&console.url(&format!("/?token={}", console.token))).await;
     browser.until("location.search == ''").await;
 }
 
 /// Confirms the preview with this title, and waits until the action is done.
-async fn confirm(browser: &Browser, title: &str) {
+pub(super) async fn confirm(browser: &Browser, title: &str) {
     browser.sees("#confirm", title).await;
     browser.until(NO_MARKUP).await;
     browser.click(title).await;
-    browser.sees("#state", "done").await;
+    browser.sees("#state .done", "done").await;
     browser.click("Back").await;
 }
 

@@ -1,4 +1,4 @@
-//! A queue with dead letters on a shared RabbitMQ.
+//! A queue with dead letters on RabbitMQ, by default a shared one.
 
 use std::{process::Command, time::Instant};
 
@@ -48,7 +48,11 @@ impl Scene {
     }
 
     pub(super) async fn with(name: &str, kind: fn(Queue) -> Queue) -> Self {
-        let (url, queue) = (testkit::amqp4_url(), testkit::unique(name));
+        Self::on(testkit::amqp4_url(), name, kind).await
+    }
+
+    pub(super) async fn on(url: String, name: &str, kind: fn(Queue) -> Queue) -> Self {
+        let queue = testkit::unique(name);
         let mq = acemq::connect(&*url).await.expect("a connection");
         mq.declare_queue(&kind(Queue::new(&*queue))).await.expect("the queues");
         let dlq = format!("{queue}.dlq");

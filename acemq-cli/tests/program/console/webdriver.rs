@@ -121,6 +121,12 @@ impl Browser {
         self.on(&format!("//*[@name = '{name}']"), &commands).await;
     }
 
+    /// Waits until a form field has this text.
+    pub(super) async fn has_value(&self, name: &str, text: &str) {
+        self.until(&format!("document.querySelector('[name={name}]')?.value == {}", json!(text)))
+            .await;
+    }
+
     /// Presses keys, wherever the focus is.
     pub(super) async fn press(&self, keys: &str) {
         let strokes = keys

@@ -1,7 +1,9 @@
-//! The search in each kind of database, without a broker.
+//! The search in each kind of database.
 
 use super::Story;
 use crate::{
+    checkout::{Checkout, is_halted},
+    console::{running::Console, scene::Scene},
     database::{Database, Kind},
     support::{Run as _, acemq},
 };
@@ -105,4 +107,34 @@ async fn every_database_is_searched_by_id_text_and_window() {
         // The broker is missing, but could not change this answer.
         assert_eq!(sagas.code, Some(0), "{:#}", sagas.summary);
     }
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn id_of_handled_record_also_finds_what_is_unfinished() {
+    let (checkout, database) = Checkout::on_sqlite().await;
+    for store in ["outbox", "idempotency"] {
+        let sql = acemq([store, "schema", "--database", &database.url]).ended().done().text();
+        database.run(&sql).await;
+    }
+    database.published("o-7006", "q", 2, "{}", "none").await;
+    database.key("q/o-7006", "CONFIRMED", "type:placed").await;
+    database.published("receipt", "q", 1, r#"{"order":"o-7006"}"#, "none").await;
+    assert_eq!(database.trace(&["o-7006"]).ids(), ["o-7006"], "history needs a period");
+
+    database
+        .run("UPDATE acemq_outbox SET published_at = NULL, attempts = 10 WHERE id = 'receipt'")
+        .await;
+    let story = database.trace(&["o-7006"]);
+    assert_eq!(story.ids(), ["o-7006", "receipt"]);
+    assert!(story.headline().contains("is stuck"), "{}", story.headline());
+    let scene = Scene::new("stuck").await;
+    let console = Console::start(scene.command(&[]).env("ACEMQ_DATABASE_URL", &database.url)).await;
+    console.until("/search?search=o-7006", "is stuck").await;
+    scene.close().await;
+
+    // 700 is the instance's input.
+    checkout.start("refused", is_halted).await;
+    database.published("700", "q", 2, "{}", "none").await;
+    assert_eq!(database.trace(&["700"]).ids(), ["700", "checkout/refused"]);
 }
