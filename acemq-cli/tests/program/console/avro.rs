@@ -21,8 +21,8 @@ const SCHEMA: &str = r#"{"type": "record", "name": "shop.Order", "fields": [
     {"name": "order", "type": "long"}, {"name": "note", "type": ["null", "string"]},
     {"name": "rate", "type": "float"}, {"name": "seal", "type": "bytes"},
     {"name": "items", "type": {"type": "array", "items": "int"}}]}"#;
-/// Schema 1, and the values of [`DECODED`].
-const BODY: &[u8] = b"\0\0\0\0\x01\xce\x49\x02\x06<b>\xcd\xcc\xcc\x3d\x02\xff\x04\x02\x04\0";
+/// The id of [`SCHEMA`], and the values of [`DECODED`].
+const BODY: &[u8] = b"\0\x48\x16\xc1\x07\xce\x49\x02\x06<b>\xcd\xcc\xcc\x3d\x02\xff\x04\x02\x04\0";
 const DECODED: &str =
     r#"{"order":4711,"note":"<b>","rate":0.1,"seal":{"$bytes":"/w=="},"items":[1,2]}"#;
 
@@ -67,12 +67,13 @@ async fn dlq_show_avro_is_json_with_the_registry_and_explained_without() {
     assert!(object["decoded"]["items"] == json!([1, 2]) && object["body_base64"].is_string());
     for (arguments, why) in [
         (&[][..], "no database was given"),
-        (&given[..2], "no registry has schema 1"),
+        (&given[..2], "no registry has schema 1209450759"),
         (&[&given[..], &["o-3"]].concat(), "no registry has schema 9"),
         (&["--database", "sqlite:/nonexistent/shop.db"], "open the database"),
     ] {
         let shown = show(arguments);
-        assert!(shown.stderr.contains(why) && shown.text().contains("00 00 00 00"), "{shown:?}");
+        let dump = if arguments.contains(&"o-3") { "00 00 00 00" } else { "00 48 16 c1" };
+        assert!(shown.stderr.contains(why) && shown.text().contains(dump), "{shown:?}");
     }
     scene.close().await;
 }
