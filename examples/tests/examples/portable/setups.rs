@@ -90,7 +90,7 @@ async fn old_key_counts_until_purge_unless_retention_is_set() -> Result<()> {
     let TransactionClaim::Owned { transaction, hold } = inbox.begin("a", DEADLINE).await? else {
         bail!("a new key")
     };
-    inbox.commit(hold, transaction).await?;
+    ensure!(inbox.commit(hold, transaction).await.is_ok());
     execute(&database, "UPDATE acemq_portable_inbox SET expires_at = 1").await?;
 
     ensure!(matches!(inbox.begin("a", DEADLINE).await?, TransactionClaim::AlreadyConfirmed));
