@@ -114,6 +114,9 @@ mod soak {
         let policy = json!({ "max-length": 99, "overflow": "reject-publish" }).to_string();
         nodes[0].ctl(&["set_policy", "bounded", "^ledger$", &policy]).await;
 
+        let _fresh = site.mq.subscribe("fresh", router()).ordered().await.unwrap();
+        reported(&site, "fresh", &["ok"]).await;
+
         // As 0.1 declared it, without a timeout for a lost node.
         let ledger = Queue::new("ledger").quorum_dead_letters().single_active_consumer();
         site.mq.declare_queue(&ledger.argument("x-delivery-limit", i32::MAX)).await.unwrap();
