@@ -170,7 +170,7 @@ async fn lease_and_retention_use_database_clock() {
 #[database::test]
 async fn duplicate_after_retention_is_handled_again() {
     let database = Database::create().await;
-    let store = database.idempotency().await;
+    let store = database.idempotency().await.retention(Duration::from_hours(24));
     let lease = own(&store, "k").await;
     store.confirm(&lease).await.unwrap();
     expire(&database, "k").await;

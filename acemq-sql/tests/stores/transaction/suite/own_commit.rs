@@ -1,5 +1,7 @@
 //! The keys that a handler's own commit leaves behind.
 
+use std::time::Duration;
+
 use acemq::{
     HandlerError, Message,
     consume::{BatchTransactionalStore as _, TransactionClaim, TransactionalStore as _},
@@ -49,11 +51,12 @@ async fn own_commit_in_batch_parks_its_messages_but_no_duplicate() {
 async fn own_commit_after_takeover_parks_message() {
     let shop = Shop::open().await;
     shop.write_row("o-1", "CONFIRMED", database::PAST).await;
-    let claim = shop.store.begin(&shop.key("o-1"), SOON).await.unwrap();
+    let forgetting = shop.store.clone().retention(Duration::from_hours(24));
+    let claim = forgetting.begin(&shop.key("o-1"), SOON).await.unwrap();
     let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("it expired") };
     sqlx::raw_sql(COMMITS).execute(&mut *transaction).await.unwrap();
     drop(transaction);
-    shop.store.roll_back(hold).await;
+    forgetting.roll_back(hold).await;
     assert!(is_parked(&shop.store, &shop.key("o-1")).await);
 }
 
