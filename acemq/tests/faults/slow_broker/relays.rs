@@ -52,7 +52,9 @@ async fn three_relays_send_each_record_once(records: u32, per_second: u32) {
     let outbox = outbox_with(&broker.direct, "orders", records).await;
     let clients = [broker.client().await, broker.client().await, broker.client().await];
     broker.proxy.limit_publishes(per_second);
-    let _relays = clients.each_ref().map(|mq| OutboxRelay::builder(mq, outbox.clone()).start());
+    let _relays = clients
+        .each_ref()
+        .map(|mq| OutboxRelay::builder(mq, outbox.clone()).order(RelayOrder::Relaxed).start());
     drained(&outbox).await;
     assert_eq!(broker.publishes_of(&clients).await, records as usize);
 }
@@ -140,7 +142,7 @@ async fn time_to_report_dead_queue() -> Duration {
     let outbox = outbox_with(&mq, &dead, 1).await;
     do_to(node, &dead, "sys:suspend(Process)").await;
     let started = Instant::now();
-    let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::Relaxed).start();
     let traffic = async {
         while mq.send_to_queue(&live, &0).await.is_ok() {
             sleep(Duration::from_millis(50)).await;
@@ -185,7 +187,7 @@ mod soak {
         let outbox = outbox_with(&broker.direct, "orders", 2 * RECORDS).await;
         let mq = broker.client().await;
         broker.proxy.limit_publishes(2);
-        let relay = OutboxRelay::builder(&mq, outbox).start();
+        let relay = OutboxRelay::builder(&mq, outbox).order(RelayOrder::Relaxed).start();
         eventually("health reports the lag", Duration::from_mins(2), async || {
             let health = mq.health().await;
             health.status != HealthStatus::Up && format!("{health:?}").contains("behind")
@@ -210,7 +212,7 @@ mod soak {
         let outbox = outbox_with(&broker.direct, "orders", records).await;
         let mq = broker.client().await;
         broker.proxy.limit_publishes(RATE);
-        let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+        let relay = OutboxRelay::builder(&mq, outbox.clone()).order(RelayOrder::Relaxed).start();
         eventually("records arrive", SOON, async || broker.depth("orders").await > 10).await;
 
         broker.proxy.stall();
@@ -228,7 +230,7 @@ mod soak {
         let outbox = outbox_with(&broker.direct, "orders", 1_000).await;
         let mq = broker.client().await;
         broker.proxy.limit_publishes(50);
-        let relay = OutboxRelay::builder(&mq, outbox).batch(100).start();
+        let relay = OutboxRelay::builder(&mq, outbox).order(RelayOrder::Relaxed).batch(100).start();
         while relay.published() < 300 {
             mq.send_to_queue("orders", &0).await.unwrap();
         }
