@@ -55,11 +55,11 @@ async fn progress(service: Shared, Path(id): Path<String>) -> Result<Json<Value>
     let booking = found.ok_or(StatusCode::NOT_FOUND)?;
     let select = query_scalar("SELECT status FROM bookings WHERE id = $1").bind(&id);
     let status: String = select.fetch_one(&service.pool).await.map_err(failed)?;
-    let until = booking.waits_until.map(humantime::format_rfc3339_seconds);
+    let until = booking.waits_until.and_then(|at| jiff::Timestamp::try_from(at).ok());
     Ok(Json(json!({
         "status": status,
         "step": booking.current_step().map(|step| &step.name),
-        "until": until.map(|until| until.to_string()),
+        "until": until.map(|until| format!("{until:.0}")),
         "failure": booking.failure().map(|failure| failure.reason()),
     })))
 }

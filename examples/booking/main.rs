@@ -72,14 +72,19 @@ struct Settings {
     #[arg(long, default_value = "127.0.0.1:3000")]
     listen: SocketAddr,
     /// The time for the approval, and again for the payment and for the confirmations.
-    #[arg(long, default_value = "48h", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "48h", value_parser = duration)]
     answer_within: Duration,
     /// The delay until a booking or a refund resumes after a crash.
-    #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "10s", value_parser = duration)]
     lease: Duration,
     /// Run as the second release, whose new bookings have one more step.
     #[arg(long)]
     loyalty_points: bool,
+}
+
+/// Parses a duration in hours or smaller units, such as `30s` or `1h 30m`.
+fn duration(text: &str) -> Result<Duration, jiff::Error> {
+    jiff::fmt::friendly::SpanParser::new().parse_unsigned_duration(text)
 }
 
 #[tokio::main]

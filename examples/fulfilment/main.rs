@@ -44,8 +44,13 @@ struct Settings {
     #[arg(long, default_value = "documents")]
     name: String,
     /// When to send a reminder about a document that has not been approved.
-    #[arg(long, value_parser = humantime::parse_duration, default_value = "1day")]
+    #[arg(long, value_parser = duration, default_value = "24h")]
     remind_after: Duration,
+}
+
+/// Parses a duration in hours or smaller units, such as `30s` or `1h 30m`.
+fn duration(text: &str) -> Result<Duration, jiff::Error> {
+    jiff::fmt::friendly::SpanParser::new().parse_unsigned_duration(text)
 }
 
 #[tokio::main]

@@ -18,9 +18,14 @@ pub(crate) struct Settings {
     #[arg(long, env = "SHOP_DATABASE", hide_env_values = true, default_value = ":memory:")]
     pub(crate) database: String,
     /// How long a customer has to pay.
-    #[arg(long, value_parser = humantime::parse_duration, default_value = "15min")]
+    #[arg(long, value_parser = duration, default_value = "15min")]
     pub(crate) pay_within: Duration,
     /// The interval between reports, in whole seconds.
-    #[arg(long, value_parser = humantime::parse_duration, default_value = "1day")]
+    #[arg(long, value_parser = duration, default_value = "24h")]
     pub(crate) report_every: Duration,
+}
+
+/// Parses a duration in hours or smaller units, such as `30s` or `1h 30m`.
+fn duration(text: &str) -> Result<Duration, jiff::Error> {
+    jiff::fmt::friendly::SpanParser::new().parse_unsigned_duration(text)
 }

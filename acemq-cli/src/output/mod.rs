@@ -26,7 +26,7 @@ pub(crate) use self::{
     message::{MessageView, header_value},
     progress::Progress,
     table::Table,
-    when::{elapsed, timestamp, when},
+    when::{elapsed, timestamp, timestamp_in_seconds, when},
 };
 
 /// The minimum width of a readable table.

@@ -16,6 +16,12 @@ pub(crate) fn timestamp(at: SystemTime) -> String {
         .unwrap_or_else(|| (nanos / 1_000_000_000).to_string())
 }
 
+/// Like [`timestamp`], without the fraction of a second.
+pub(crate) fn timestamp_in_seconds(at: SystemTime) -> String {
+    let fraction = at.duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
+    timestamp(at - Duration::from_nanos(fraction.into()))
+}
+
 /// A duration for people: `45s`, `2h 5m`, and from two days on `9 days`.
 pub(crate) fn elapsed(duration: Duration) -> String {
     let seconds = duration.as_secs();

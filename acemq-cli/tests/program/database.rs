@@ -9,6 +9,8 @@ use acemq::{
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection, SqliteConnection};
 use testkit::{MariaDbDatabase, MySqlDatabase, PostgresDatabase};
 
+use crate::times::sql_time;
+
 /// The table as a service in another language creates it.
 const POSTGRES: &str = "CREATE TABLE acemq_outbox (id VARCHAR(64) PRIMARY KEY, \
     exchange_name VARCHAR(255) NOT NULL, routing_key VARCHAR(255) NOT NULL, body TEXT NOT NULL, \
@@ -96,8 +98,7 @@ impl Database {
         };
         let old =
             (0..300).map(|n| row(&format!("old-{n}"), &format!("2020-01-01 00:00:00.{n:06}")));
-        let now = humantime::format_rfc3339_micros(SystemTime::now() - Duration::from_secs(60));
-        let latest = row("latest", &now.to_string().replace('T', " ").replace('Z', ""));
+        let latest = row("latest", &sql_time(SystemTime::now() - Duration::from_secs(60)));
         self.run(&format!(
             "INSERT INTO acemq_saga (instance, saga, steps, status, state, version, claims, \
              created_at, updated_at) VALUES {}, {latest}",

@@ -19,4 +19,5 @@ mod stopping;
 mod stores;
 mod support;
 mod terminal;
+mod times;
 mod topology;

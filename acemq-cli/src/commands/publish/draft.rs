@@ -11,6 +11,7 @@ use serde_json::{Map, Value, value::RawValue};
 use super::TraceArguments;
 use crate::{
     commands::dlq::{home_of, retention},
+    duration::parse_timestamp,
     failure::{Failure, Result},
     input,
     outgoing::{Target, headers},
@@ -169,7 +170,7 @@ impl Given {
     fn may_be_forgotten(&self) -> bool {
         let first_seen = self.first_seen.as_ref().and_then(Value::as_str);
         let published = first_seen
-            .and_then(|text| humantime::parse_rfc3339(text).ok())
+            .and_then(parse_timestamp)
             .or_else(|| UNIX_EPOCH.checked_add(Duration::from_secs(self.properties.timestamp?)));
         // Input without a time or a source queue is a new message.
         let was_sent = published.is_some() || self.first_seen.is_some() || self.queue.is_some();

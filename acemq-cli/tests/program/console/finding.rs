@@ -17,7 +17,10 @@ use super::{
     running::{Console, command},
     scene::{Letter, Scene, headers, letter},
 };
-use crate::support::{Ended, Run as _, acemq};
+use crate::{
+    support::{Ended, Run as _, acemq},
+    times::{parse_rfc3339, rfc3339},
+};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -77,7 +80,7 @@ async fn failure_time_comes_from_the_consumer_or_the_broker_and_replay_clears_it
     let replayed = ("acemq-replayed-at", "2026-02-03T04:05:06Z");
     scene.fail([(headers(&[("x-acemq-failed-at", "1000"), replayed]), Vec::new())]).await;
     let forwarded = scene.messages(&scene.dlq).await.remove(0);
-    assert_eq!(forwarded.failed_at(), humantime::parse_rfc3339(replayed.1).ok());
+    assert_eq!(forwarded.failed_at(), parse_rfc3339(replayed.1));
     scene.close().await;
 }
 
@@ -92,7 +95,7 @@ async fn time_filter_selects_new_failures_and_reports_undated_ones() {
     scene.fail(new.into_iter().chain(old).chain([letter(1)])).await;
 
     assert_eq!(scene.listed(&["--failed-since", "1h"]), ["new-2", "new-1"]);
-    let bound = humantime::format_rfc3339(SystemTime::now() - Duration::from_secs(300)).to_string();
+    let bound = rfc3339(SystemTime::now() - Duration::from_secs(300));
     assert_eq!(scene.listed(&["--failed-since", "1h", "--failed-before", &bound]), ["new-1"]);
     let dry_run = scene.dlq("replay", &["--failed-before", "1day", "--dry-run"]);
     assert_eq!(dry_run.objects()[0]["replayed"], 60);

@@ -21,6 +21,7 @@ use super::{
 use crate::{
     checkout::{Checkout, is_halted, is_waiting},
     database::Database,
+    times::parse_rfc3339,
 };
 
 fn instance(id: &str) -> String {
@@ -173,7 +174,7 @@ async fn activity_names_each_subject_and_the_time_of_its_action() {
             assert!(activity.body.contains(subject), "{subject}: {}", activity.body);
         }
         assert_eq!(activity.attributes("href", "/actions/"), actions);
-        let newest = humantime::parse_rfc3339(&activity.attributes("datetime", "")[0]).unwrap();
+        let newest = parse_rfc3339(&activity.attributes("datetime", "")[0]).unwrap();
         assert!(newest > between);
     }
     scene.close().await;

@@ -16,7 +16,7 @@ use serde_json::Value;
 use sqlx::SqlitePool;
 
 use super::{PATIENCE, Site, finding};
-use crate::database::Database;
+use crate::{database::Database, times::rfc3339};
 
 const DOCUMENTS: [&str; 2] =
     [include_str!("../../../../README.md"), include_str!("../../../../docs/operations/on-call.md")];
@@ -53,7 +53,7 @@ impl Transcript<'_> {
             .text
             .replace(&mq.consuming().address().expect("an address"), "amqp://guest@localhost:5672/")
             .replace(&mq.broker_version().expect("a version"), "4.0.5")
-            .replace(&humantime::format_rfc3339(first_seen).to_string(), "2026-03-06T21:30:00Z");
+            .replace(&rfc3339(first_seen), "2026-03-06T21:30:00Z");
         let text = with_fixed_failure_times(text);
         insta::allow_duplicates!(insta::assert_snapshot!("an-incident", text));
         for document in DOCUMENTS {
@@ -74,7 +74,7 @@ impl Transcript<'_> {
 /// The messages fail during the test, so their times differ between runs.
 fn with_fixed_failure_times(mut text: String) -> String {
     for seconds in 0..600 {
-        let cell = humantime::format_duration(Duration::from_secs(seconds)).to_string();
+        let cell = format!("{:#}", jiff::SignedDuration::from_secs(seconds));
         text = text.replace(&format!("  {cell:<6}  "), "  12m     ");
     }
     let (before, after) = text.split_once("\n  failed      ").expect("a time of failure");

@@ -8,7 +8,7 @@ use testkit::eventually;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{PATIENCE, column, on_every_site};
-use crate::support::Run as _;
+use crate::{support::Run as _, times::rfc3339};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ"]
@@ -66,7 +66,7 @@ async fn publish_envelopes_warns_about_messages_past_the_retention() {
     on_every_site(async |site| {
         let ago = |hours: u64| {
             let sent = SystemTime::now() - Duration::from_secs(hours * 3_600);
-            humantime::format_rfc3339_millis(sent).to_string()
+            rfc3339(sent)
         };
         for (message, warns) in [
             (json!({ "body": 1, "id": "old", "first_seen": ago(7 * 24 + 1) }), true),

@@ -26,6 +26,7 @@ use serde_json::Value;
 use crate::{
     database::{Database, Kind},
     support::{Run as _, acemq, closed_port},
+    times::sql_time,
 };
 
 /// The outbox in the types that a Rails migration gives it: on PostgreSQL its times have no zone.
@@ -38,7 +39,7 @@ const RAILS: &str = "CREATE TABLE acemq_outbox (id varchar(64) NOT NULL PRIMARY 
 /// An SQL time `hours` and a half hours ago, so that its displayed age is stable during a test.
 fn hours_ago(hours: u64) -> String {
     let at = SystemTime::now() - Duration::from_secs(hours * 3600 + 1800);
-    format!("'{}'", humantime::format_rfc3339_micros(at)).replace('T', " ").replace('Z', "")
+    format!("'{}'", sql_time(at))
 }
 
 const FUTURE: &str = "'2099-01-01 00:00:00.000000'";

@@ -17,7 +17,10 @@ use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, Sqlite, SqlitePool};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, PostgresDatabase, eventually};
 
-use crate::support::{Run as _, acemq};
+use crate::{
+    support::{Run as _, acemq},
+    times::rfc3339,
+};
 
 const RUNBOOK: &str = include_str!("../../../../docs/operations/recovery.md");
 const WAIT: Duration = Duration::from_secs(60);
@@ -133,7 +136,7 @@ impl System {
     /// Runs the commands under a heading of the runbook.
     fn follow(&self, heading: &str) {
         let section = RUNBOOK.split("\n## ").find(|it| it.starts_with(heading)).expect(heading);
-        let since = humantime::format_rfc3339(self.started_at).to_string();
+        let since = rfc3339(self.started_at);
         for line in section.lines().filter_map(|line| line.trim().strip_prefix("acemq ")) {
             let (line, file) = line.split_once(" > ").unwrap_or((line, "output"));
             let ended = acemq([])

@@ -14,6 +14,7 @@ use super::hours_ago;
 use crate::{
     database::{Database, Kind},
     support::Run as _,
+    times::parse_rfc3339,
 };
 
 async fn charge(euros: u32, _: StepContext) -> Result<String, HandlerError> {
@@ -110,8 +111,7 @@ async fn settle(database: &Database, pool: Pool<impl SqlDatabase>) {
         "saga list --unresolved",
     ]);
     let words = transcript.split(' ');
-    let words =
-        words.map(|word| if humantime::parse_rfc3339(word).is_ok() { "TIME" } else { word });
+    let words = words.map(|word| if parse_rfc3339(word).is_some() { "TIME" } else { word });
     insta::assert_snapshot!("settling", words.collect::<Vec<_>>().join(" "));
 
     let step = &database.json("saga show booking 'trip 8'")[0]["steps"][0];

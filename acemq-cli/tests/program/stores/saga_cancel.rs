@@ -5,7 +5,10 @@ use acemq_sql::{HandlerTransaction, SqlDatabase, SqlSagaStore};
 use sqlx::{MySqlPool, PgPool, Pool, SqlitePool};
 use testkit::eventually;
 
-use crate::database::{Database, Kind};
+use crate::{
+    database::{Database, Kind},
+    times::parse_rfc3339,
+};
 
 // promise: SG-19
 #[tokio::test]
@@ -69,7 +72,7 @@ async fn cancel<DB: SqlDatabase>(database: &Database, pool: Pool<DB>) {
 pub(super) fn without_times(transcript: &str) -> String {
     let line = |line: &str| {
         let words = line.split_whitespace().map(|word| match word.trim_start_matches('(') {
-            word if humantime::parse_rfc3339(word).is_ok() => "TIME",
+            word if parse_rfc3339(word).is_some() => "TIME",
             exit_code if exit_code.ends_with(']') => exit_code,
             word if word.starts_with(|first: char| first.is_ascii_digit()) => "N",
             _ => word,

@@ -9,7 +9,10 @@ use super::{
     parts::{field, number},
     view::View,
 };
-use crate::commands::console::{app::App, history::PastAction};
+use crate::{
+    commands::console::{app::App, history::PastAction},
+    duration::parse_timestamp,
+};
 
 pub(super) fn find<'a>(app: &'a App, id: &str) -> Option<&'a PastAction> {
     app.history.iter().find(|action| action.id == id)
@@ -26,7 +29,7 @@ pub(super) fn row(action: &PastAction) -> Row<'_> {
         details: action.details.iter().map(|(name, value)| (&**name, &**value)).collect(),
         state: action.state(),
         done: action.done,
-        started_at: humantime::parse_rfc3339(&action.time).ok(),
+        started_at: parse_timestamp(&action.time),
         user: action.user.as_ref(),
     }
 }

@@ -22,7 +22,7 @@ use crate::{
     },
     failure::Failure,
     guard::QUORUM_ORDER,
-    output::timestamp,
+    output::{timestamp, timestamp_in_seconds},
 };
 
 /// A new body, and the page on which it was typed.
@@ -52,7 +52,7 @@ pub(super) async fn discard(
         Failure::usage("there is no directory in which to save discarded messages")
             .help("restart the console with --discard-dir")
     })?;
-    let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string().replace(':', "");
+    let time = timestamp_in_seconds(SystemTime::now()).replace(':', "");
     let file = folder.join(format!("discarded-{time}-{:.8}.jsonl", random_id()?));
     preview_listed(&app, &queue, Target::File(file), &query(&uri)?, &fields).await
 }
@@ -140,8 +140,7 @@ pub(super) async fn preview(
     );
     details.extend(selection.period.since.map(|at| ("failed since", timestamp(at))));
     details.extend(selection.period.before.map(|at| ("failed before", timestamp(at))));
-    details
-        .push(("snapshot taken", humantime::format_rfc3339_seconds(snapshot.taken_at).to_string()));
+    details.push(("snapshot taken", timestamp_in_seconds(snapshot.taken_at)));
     let title = match (&target, &body) {
         (Target::File(_), _) => format!("Discard {}", amount(count, "message")),
         (_, None) => format!("Replay {}", amount(count, "message")),

@@ -11,7 +11,7 @@ use super::{
     Story,
     hotel::{Booking, Fate, Hotel},
 };
-use crate::{console::PATIENCE, support::Run as _};
+use crate::{console::PATIENCE, support::Run as _, times::parse_rfc3339};
 
 struct Truth {
     fate: Fate,
@@ -194,7 +194,7 @@ impl Story {
     }
 
     fn assert_causes_come_first(&self) {
-        let time = |step: &Value| humantime::parse_rfc3339(step["at"].as_str()?).ok();
+        let time = |step: &Value| parse_rfc3339(step["at"].as_str()?);
         let mut published = BTreeMap::<&str, Option<SystemTime>>::new();
         for entry in self.entries.iter().filter(|entry| entry["steps"][0]["state"] == "published") {
             let times = Vec::from_iter(list(&entry["steps"]).iter().filter_map(time));
