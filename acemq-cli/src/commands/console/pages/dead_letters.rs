@@ -30,14 +30,16 @@ pub(super) async fn page(app: &App, queue: &str, parameters: &Parameters) -> Vie
     // In this order, a read that has just ended is shown with its result.
     let running = app.actions.running_on(queue);
     let Indexed { snapshot, failure: failed, .. } = app.indexed(queue);
-    let letters = match &snapshot {
-        Some(snapshot) => letters(app, queue, snapshot, parameters).await,
+    // Taken once, so that a new sample cannot make the counts and the notice disagree.
+    let summarized = snapshot.as_ref().map(|snapshot| (snapshot, snapshot.summary()));
+    let letters = match &summarized {
+        Some((snapshot, summary)) => letters(app, queue, snapshot, summary, parameters).await,
         None => {
             let text = "The console lists a snapshot. Reading leaves the messages in the queue.";
             Ok(html! { section.card { (empty("Not read yet", text)) } })
         }
     };
-    let summary = snapshot.as_ref().map(|snapshot| (snapshot.summary(), snapshot.taken_at));
+    let summary = summarized.map(|(snapshot, summary)| (summary, snapshot.taken_at));
     let change = summary.as_ref().and_then(|(summary, _)| change(app, queue, summary));
     let reading = queue_path("snapshots", queue);
     let content = html! {
@@ -87,9 +89,14 @@ pub(super) async fn page(app: &App, queue: &str, parameters: &Parameters) -> Vie
     View::new(queue, content).refresh(millis).refusing(letters.err())
 }
 
-async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -> Page<Markup> {
+async fn letters(
+    app: &App,
+    queue: &str,
+    snapshot: &Snapshot,
+    summary: &Summary,
+    at: &Parameters,
+) -> Page<Markup> {
     let filter = at.filter();
-    let summary = snapshot.summary();
     if summary.count == 0 && summary.unread == 0 {
         let empty = empty("No dead letters in this snapshot", "Read the queue for new ones.");
         return Ok(html! { section.card { (empty) } });
@@ -99,7 +106,7 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
     let page =
         snapshot.page(&selection, filter.sort.unwrap_or_default(), at.cursor(), PAGE).await?;
     let found = snapshot.causes(selection.period).await?;
-    let is_current = is_current(app, queue, &summary);
+    let is_current = is_current(app, queue, summary);
     let position = |letter: Option<&Letter>| letter.map(|letter| letter.position);
     let previous = Parameters { before: position(page.letters.first()), ..at.filter() };
     let next = Parameters { after: position(page.letters.last()), ..at.filter() };
@@ -108,8 +115,8 @@ async fn letters(app: &App, queue: &str, snapshot: &Snapshot, at: &Parameters) -
             (filter_form(app, queue, &filter, !selection.is_everything()))
             @if selection.search.is_none() { (causes(queue, &found, &filter, is_current)) }
             @else if let Some(reason) = &selection.reason { p.muted { "With the reason: " (reason) } }
-            @if selection.period.is_bounded() { (period_note(&found, &summary, is_current)) }
-            @for note in search_notes(&summary).filter(|_| selection.search.is_some()) { p.muted { (note) } }
+            @if selection.period.is_bounded() { (period_note(&found, summary, is_current)) }
+            @for note in search_notes(summary).filter(|_| selection.search.is_some()) { p.muted { (note) } }
         }
         section.card {
             @if page.letters.is_empty() && summary.unread > 0 {
