@@ -21,7 +21,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         text => SpanParser::new().parse_span(text).ok(),
     };
     span.and_then(length).filter(|length| *length <= MAX_DURATION).ok_or_else(|| {
-        "expected a duration of at most 100 years, such as 30s, 1h 30m or 7d".to_owned()
+        "expected a duration with units, such as 30s, 1h 30m or 7d, of at most 100 years".to_owned()
     })
 }
 
