@@ -213,6 +213,7 @@ on_every_broker! {
             .mq
             .consumer::<String>(&*fixture.queue)
             .idempotent(MemoryIdempotencyStore::new())
+            .allow_missing_ids()
             .retry(RetryPolicy::fixed(2, MOMENT))
             .start(always_fails)
             .await

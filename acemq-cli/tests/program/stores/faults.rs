@@ -168,9 +168,8 @@ async fn stored_text_is_escaped_and_ids_stay_whole() {
     let added = database.json(&format!("outbox add --queue '{noise}' 1"));
     database.run(&format!("UPDATE acemq_outbox SET attempts = 10, last_error = '{noise}'")).await;
     database.command(&format!("schemas register '{noise}' - --format own")).fed("\x1b[2J").done();
-    for line in
-        ["outbox status", "outbox stuck", "idempotency status", "schemas list", "schemas show 1"]
-    {
+    let show = format!("schemas show {}", database.json("schemas list")[0]["id"]);
+    for line in ["outbox status", "outbox stuck", "idempotency status", "schemas list", &show] {
         let text = on_terminal(&python, 40, database.command(line).arg("--quiet"));
         assert!(!text.contains(['\x1b', '\x07', '\u{202e}']), "{text:?}");
         assert!(text.lines().map(|line| line.width()).max().unwrap() <= 40, "{text}");

@@ -48,7 +48,7 @@ async fn only_database_clock_counts_despite_skew() {
 
         // Two hours later on the database's clock, everything has expired.
         let later = database.pool_with_clock_skew(ahead + 2 * 3_600).await;
-        let later = Idempotency::new(later.unwrap());
+        let later = Idempotency::new(later.unwrap()).retention(hour);
         own(&later, "held").await;
         assert!(!later.is_confirmed("done").await.unwrap());
         let begun = later.begin("committed", hour).await.unwrap();

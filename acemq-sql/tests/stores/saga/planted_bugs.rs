@@ -66,7 +66,7 @@ async fn bill(
     let id = if bug == Bug::RandomSagaId { unique("payment") } else { order.id().to_owned() };
     let _ = saga.start(&id, &()).await?;
     if bug == Bug::DirectSend {
-        mq.send_to_queue("receipts", order.payload()).await?;
+        acemq::outside_transaction(mq.send_to_queue("receipts", order.payload())).await?;
     } else {
         let receipt = mq.publisher("", "receipts").record(order.payload()).await?;
         outbox.add(&mut tx, &receipt).await?;

@@ -227,7 +227,9 @@ impl Replica {
         types: &'static [Type],
         versions: &[Steps],
     ) -> Self {
-        let mq = acemq::connect(&servers.broker).await.expect("connect");
+        // One process may run two routers on a queue only at different addresses.
+        let proxy = testkit::Proxy::in_front_of(&servers.broker).await;
+        let mq = acemq::connect(proxy.url_for(&servers.broker)).await.expect("connect");
         let pool = servers.pool().await;
         let router =
             types.iter().fold(Router::with_state(servers.clone()), |router, event| match event {
@@ -267,7 +269,7 @@ impl Replica {
             write: Box::new(move |entry| {
                 write(mq.clone(), pool.clone(), saga.clone(), entry).boxed()
             }),
-            _running: Box::new((subscription, worker, pipelines, relay)),
+            _running: Box::new((subscription, worker, pipelines, relay, proxy)),
         }
     }
 

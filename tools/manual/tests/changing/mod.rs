@@ -6,7 +6,7 @@ manual::block!("how_to_renaming", 1);
 use acemq::{Queue, Subscribe, consume::router::Kind, management::Management};
 use anyhow::ensure;
 use sqlx::PgPool;
-use testkit::{BrokerVersion, PostgresDatabase, VirtualHost, eventually};
+use testkit::{BrokerVersion, PostgresDatabase, Proxy, VirtualHost, eventually};
 
 use crate::DEADLINE;
 
@@ -33,7 +33,7 @@ struct Shop {
     mq: Client,
     pool: PgPool,
     /// The clients of the replicas, oldest first, with their consumers.
-    replicas: Vec<(Client, Vec<Consumer>)>,
+    replicas: Vec<(Client, Vec<Consumer>, Proxy)>,
     orders: i32,
     host: VirtualHost,
     _database: PostgresDatabase,
@@ -56,9 +56,11 @@ impl Shop {
         release: impl AsyncFn(&Client, PostgresIdempotency) -> acemq::Result<Consumers>,
     ) -> anyhow::Result<()> {
         for _ in 0..3 {
-            let mq = acemq::connect(self.host.url()).await?;
+            // One process may run two routers on a queue only at different addresses.
+            let proxy = Proxy::in_front_of(&self.host.url()).await;
+            let mq = acemq::connect(proxy.url_for(&self.host.url())).await?;
             let consumers = release(&mq, PostgresIdempotency::new(self.pool.clone())).await?;
-            self.replicas.push((mq, consumers.into()));
+            self.replicas.push((mq, consumers.into(), proxy));
             let orders = Vec::from_iter((1..=15).map(|n| OrderPlaced { id: self.orders + n }));
             self.mq.event_publisher().send_all(&orders).await?;
             self.orders += 15;

@@ -103,7 +103,10 @@ async fn cut_off_replica_hands_back_moved_partitions_until_it_recovers() {
     // It holds a prefetch when its partitions move.
     let router = Router::with_state(Arc::clone(&handled)).on(Changed::TYPE, slowly);
     let healthy = mq.subscribe("billing", router).partitions(8).await.unwrap();
-    let cut_off = replica(&mq, "billing", &store, &handled).partitions(8).await.unwrap();
+    // One process may run two routers on a queue only at different addresses.
+    let proxy = testkit::Proxy::in_front_of(&host.url()).await;
+    let other = acemq::connect(proxy.url_for(&host.url())).await.unwrap();
+    let cut_off = replica(&other, "billing", &store, &handled).partitions(8).await.unwrap();
     let mut rounds = 0;
     eventually("a partition has moved", SOON, async || {
         let sends = KEYS.chars().map(|key| send_to(&mq, "billing", Changed(key, rounds)));
