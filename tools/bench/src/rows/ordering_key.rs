@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use acemq::{
-    ConsumerBuilder, HandlerError, Message, OutboxRelay,
+    ConsumerBuilder, HandlerError, Message, OutboxRelay, Queue,
     codec::RawBytes,
     outbox::{OutboxRelayBuilder, RelayOrder},
 };
@@ -14,7 +14,7 @@ use sqlx::{AssertSqlSafe, Executor as _, Postgres, SqlStr};
 
 use super::consume::{close, default_consumer};
 use crate::{
-    bench::{Bench, QueueKind::Quorum, declare, table_name, wait_for_depth},
+    bench::{Bench, queue_name, table_name, wait_for_depth},
     countdown::Countdown,
     events::{self, Keys},
     finding::Measure,
@@ -102,7 +102,9 @@ async fn with_backlog(
     keys: Keys,
     measure: impl AsyncFnOnce(OutboxRelayBuilder, &str) -> Result<Reading>,
 ) -> Result<Reading> {
-    let queue = declare(&bench.mq, Quorum).await?;
+    let queue = queue_name();
+    // An ordered consumer refuses a queue that drops messages at its delivery limit.
+    bench.mq.declare_queue(&Queue::new(&queue).delivery_limit(i32::MAX.unsigned_abs())).await?;
     let took = outbox::in_postgres(bench, async |outbox: &Outbox<Postgres>| {
         events::fill(outbox, &bench.mq, &queue, bench.messages, keys).await?;
         let relay = OutboxRelay::builder(&bench.mq, outbox.store.clone()).order(order_of(side));
