@@ -92,6 +92,12 @@ async fn partitions_spread_with_two_spare_channels_and_leave_the_marker_on_close
     .await;
 }
 
+/// A client at an address of its own, because a process may run only one router on a queue.
+async fn other_process(host: &VirtualHost) -> (Client, testkit::Proxy) {
+    let proxy = testkit::Proxy::in_front_of(&host.url()).await;
+    (acemq::connect(proxy.url_for(&host.url())).await.unwrap(), proxy)
+}
+
 // promise: OR-11
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
@@ -103,9 +109,7 @@ async fn cut_off_replica_hands_back_moved_partitions_until_it_recovers() {
     // It holds a prefetch when its partitions move.
     let router = Router::with_state(Arc::clone(&handled)).on(Changed::TYPE, slowly);
     let healthy = mq.subscribe("billing", router).partitions(8).await.unwrap();
-    // One process may run two routers on a queue only at different addresses.
-    let proxy = testkit::Proxy::in_front_of(&host.url()).await;
-    let other = acemq::connect(proxy.url_for(&host.url())).await.unwrap();
+    let (other, _proxy) = other_process(&host).await;
     let cut_off = replica(&other, "billing", &store, &handled).partitions(8).await.unwrap();
     let mut rounds = 0;
     eventually("a partition has moved", SOON, async || {
@@ -238,7 +242,7 @@ mod soak {
     #[ignore = "soak; needs RabbitMQ"]
     async fn replica_with_overloaded_store_gives_way() {
         let host = VirtualHost::create(BrokerVersion::V4).await;
-        let mq = acemq::connect(host.url()).await.unwrap();
+        let (mq, _proxy) = other_process(&host).await;
         let router =
             Router::with_codec(Log::default(), Overloaded::default()).on(Changed::TYPE, record);
         let _overloaded = mq.subscribe("billing", router).partitions(8).await.unwrap();
@@ -276,8 +280,9 @@ mod soak {
             mq.subscribe("billing", router).partitions(8).await.unwrap()
         };
         let [first, _second] = [healthy().await, healthy().await];
+        let (other, _proxy) = other_process(&host).await;
         let cut_off =
-            replica(&mq, "billing", &Remote::down(), &handled).partitions(8).await.unwrap();
+            replica(&other, "billing", &Remote::down(), &handled).partitions(8).await.unwrap();
         for number in 0..each {
             let sends = KEYS.chars().map(|key| send_to(&mq, "billing", Changed(key, number)));
             futures_util::future::join_all(sends).await;
