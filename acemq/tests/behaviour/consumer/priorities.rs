@@ -1,11 +1,15 @@
 //! Queues that are not first in, first out.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use acemq::{HandlerError, Message, Queue, RetryPolicy};
+use acemq::{HandlerError, Message, Queue, RetryPolicy, consume::Router};
+use tokio::sync::Semaphore;
 
 use super::fixture::{Fixture, next, recorder};
-use crate::{on_every_rabbitmq, support::wire};
+use crate::{
+    on_every_rabbitmq,
+    support::{Broker, wire},
+};
 
 on_every_rabbitmq! {
     // A classic priority queue is strict on every version, like a quorum queue on RabbitMQ 4.3.
@@ -54,4 +58,36 @@ on_every_rabbitmq! {
         assert!(!waiting.properties.contains_key("priority"), "{waiting:?}");
         fixture.mq.close().await.unwrap();
     }
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn priority_of_5_overtakes_backlog_if_prefetch_is_the_concurrency() {
+    let overtakes = async |broker: Broker| {
+        let (mq, queue) = (broker.client().await, broker.name("jobs"));
+        broker.leaves(format!("{queue}.retry.quorum.2m"));
+        let (record, mut seen) = recorder::<u32>();
+        let finished = Arc::new(Semaphore::new(0));
+        let run = move |finished: Arc<Semaphore>, job: Message<u32>| {
+            let recorded = record(job);
+            async move {
+                recorded.await?;
+                finished.acquire().await?.forget();
+                Ok::<_, HandlerError>(())
+            }
+        };
+        let router = Router::with_state(Arc::clone(&finished)).on("job", run);
+        let _jobs = mq.subscribe(&queue, router).consumer(|it| it.prefetch(1)).await.unwrap();
+        let jobs = mq.publisher::<u32>("", &*queue).message_type("job");
+        jobs.send_all(&Vec::from_iter(0..30)).await.unwrap();
+        assert_eq!(*next(&mut seen).await.payload(), 0);
+
+        jobs.send(&99).priority(5).await.unwrap();
+        finished.add_permits(31);
+        // Before 4.3, every third delivery has the normal priority.
+        let following = [*next(&mut seen).await.payload(), *next(&mut seen).await.payload()];
+        assert!(following.contains(&99), "{following:?}");
+        mq.close().await.unwrap();
+    };
+    Broker::rabbitmq(testkit::amqp4_url()).run(overtakes).await;
 }

@@ -13,6 +13,7 @@ use acemq::{
 use tokio::{sync::mpsc, time::sleep};
 
 use super::fixture::{connected, in_queue};
+use crate::consumer::fixture::{next, recorder};
 
 const DAY: Duration = Duration::from_secs(86_400);
 const POLL: Duration = Duration::from_secs(1);
@@ -55,6 +56,22 @@ async fn delay_does_not_count_towards_message_age() {
 
     outbox.add(&mq.publisher::<u8>("", "orders").record(&1).after(DAY).await.unwrap());
     assert!(received.recv().await.unwrap() < DAY / 12);
+    mq.close().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn time_in_outbox_counts_towards_message_age_but_not_expiration() {
+    let broker = MemoryBroker::new();
+    let mq = connected(&broker).await;
+    let outbox = MemoryOutboxStore::new();
+    let codes = mq.publisher::<u8>("", "orders").expiration(Duration::from_secs(300));
+    outbox.add(&codes.record(&1).await.unwrap());
+    sleep(DAY).await;
+
+    let (record, mut seen) = recorder::<u8>();
+    let _consumer = mq.consumer("orders").start(record).await.unwrap();
+    let _relay = OutboxRelay::builder(&mq, outbox).start();
+    assert!(next(&mut seen).await.age() > DAY / 2);
     mq.close().await.unwrap();
 }
 
