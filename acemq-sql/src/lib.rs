@@ -138,7 +138,7 @@ pub use crate::{
     },
     transaction::{
         OpenTransaction,
-        handler::{HandlerTransaction, TransactionHold},
+        handler::HandlerTransaction,
         source::{Sqlx, TransactionSource},
     },
 };

@@ -28,7 +28,7 @@ async fn check(message: Message<String>) -> Result<(), HandlerError> {
     if payload.len() == PAYLOAD && payload.bytes().all(|byte| byte == b'x') {
         return Ok(());
     }
-    Err(HandlerError::fatal("this is not what was sent"))
+    Err(HandlerError::from(acemq::fatal("this is not what was sent")))
 }
 
 mod soak {

@@ -54,17 +54,17 @@ async fn ship(cents: u32, step: Step) -> Outcome<u32> {
     }
     match step.attempt() {
         _ if !has_trouble(&step, "lost") => Ok(cents),
-        1 => Err(HandlerError::transient("the courier did not answer")),
-        _ => Err(HandlerError::fatal("the courier rejected the token")),
+        1 => Err(HandlerError::from("the courier did not answer")),
+        _ => Err(HandlerError::from(acemq::fatal("the courier rejected the token"))),
     }
 }
 
 async fn award(cents: u32, step: Step) -> Outcome<u32> {
     if has_trouble(&step, "down") {
-        return Err(HandlerError::transient("the loyalty service is down"));
+        return Err(HandlerError::from("the loyalty service is down"));
     }
     if has_trouble(&step, "refused") {
-        return Err(HandlerError::fatal("the <account> is locked"));
+        return Err(HandlerError::from(acemq::fatal("the <account> is locked")));
     }
     Ok(cents)
 }
@@ -86,7 +86,7 @@ impl<DB: SqlDatabase> Checkout<DB> {
         };
         let failed = async |_: SagaFailure<u32>, step: Step, _: &mut HandlerTransaction<DB>| {
             if has_trouble(&step, "hook") {
-                return Err(HandlerError::fatal("the order is missing"));
+                return Err(HandlerError::from(acemq::fatal("the order is missing")));
             }
             Ok(())
         };
@@ -146,7 +146,7 @@ pub(crate) async fn halt_without_reply(pool: &Pool<Sqlite>, id: &str) {
     outbox.create_table_if_absent().await.expect("the table");
     let issue = async |_: u32, step: StepContext| {
         if step.attempt() > 1 {
-            return Err(HandlerError::fatal("the address is invalid"));
+            return Err(HandlerError::from(acemq::fatal("the address is invalid")));
         }
         let envelope = Envelope::new("invoice.wanted");
         Ok([OutboxRecord::new("", "invoices", "application/json", "700", &envelope)?])

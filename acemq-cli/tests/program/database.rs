@@ -89,7 +89,7 @@ impl Database {
     /// Adds 300 compensated instances of `order` from 2020, and the later `order/latest`.
     pub(crate) async fn add_saga_history(&self) {
         let store = MemorySagaStore::new();
-        let decline = async |(): (), _| Err::<(), _>(HandlerError::fatal("declined"));
+        let decline = async |(): (), _| Err::<(), _>(HandlerError::from(acemq::fatal("declined")));
         let saga = Saga::durable("order", store.clone()).step("pay", decline);
         _ = saga.build().expect("a saga").run("1", &()).await.expect("a result");
         let state = store.find("order/1").await.expect("a read").expect("an instance").state;

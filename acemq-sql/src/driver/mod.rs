@@ -77,7 +77,7 @@ use sqlx::{
 pub use self::{
     source::Source,
     stores::{Idempotency, SagaStore, StreamCheckpoints},
-    tx::{Tx, TxHold},
+    tx::Tx,
 };
 use crate::connection::{failure::failed, location::Location};
 pub use crate::database::{

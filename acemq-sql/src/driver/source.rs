@@ -4,11 +4,7 @@ use std::{error::Error as StdError, fmt, time::Duration};
 
 use sqlx::{PgPool, Postgres};
 
-use super::{
-    owned::Owned,
-    pool::DriverPool,
-    tx::{Tx, TxHold},
-};
+use super::{owned::Owned, pool::DriverPool, tx::Tx};
 use crate::{
     connection::pool_state::MAX_PERMIT_WAIT,
     database::{
@@ -18,7 +14,7 @@ use crate::{
     },
     dialects::postgres::transaction::fault_of,
     transaction::{
-        lending::{Lender, Loan},
+        claimed::Claimed,
         source::{Sealed, TransactionSource},
     },
 };
@@ -39,7 +35,6 @@ impl<D> Sealed for Source<D> {}
 
 impl<D: Driver> TransactionSource<Postgres> for Source<D> {
     type Transaction = Tx<D>;
-    type Hold = TxHold<D>;
     type Owned = Owned<D>;
 
     const IS_DRIVER: bool = true;
@@ -50,16 +45,16 @@ impl<D: Driver> TransactionSource<Postgres> for Source<D> {
         Ok(Owned::new(self.pool.clone(), timeout, Some(permit.await?)))
     }
 
-    fn wrap(loan: Loan<Owned<D>>, lender: Lender<Owned<D>>) -> (Tx<D>, TxHold<D>) {
-        (Tx { loan }, TxHold(lender))
+    fn wrap(claimed: Claimed<Owned<D>>) -> Tx<D> {
+        Tx(claimed)
     }
 
-    fn loan(transaction: &mut Tx<D>) -> &mut Loan<Owned<D>> {
-        &mut transaction.loan
+    fn into_claimed(transaction: Tx<D>) -> Claimed<Owned<D>> {
+        transaction.0
     }
 
-    fn lender(hold: &TxHold<D>) -> &Lender<Owned<D>> {
-        &hold.0
+    fn connection(transaction: &mut Tx<D>) -> &mut Owned<D> {
+        &mut transaction.0.connection
     }
 
     fn fault(error: &(dyn StdError + 'static)) -> Fault {

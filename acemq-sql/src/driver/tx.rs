@@ -15,10 +15,7 @@ use crate::{
         driver::{Driver, Execute},
         query::{Query, Row},
     },
-    transaction::{
-        lending::{Lender, Loan, lend},
-        owned::OwnedTransaction as _,
-    },
+    transaction::{claimed::Claimed, owned::OwnedTransaction as _},
 };
 
 /// The transaction of a handler or saga step, from your client's pool `D`.
@@ -29,9 +26,7 @@ use crate::{
 /// As with a [`HandlerTransaction`](crate::HandlerTransaction), do not run `COMMIT` or `ROLLBACK`:
 /// the message is then dead-lettered. An SQL error aborts the transaction even if you ignore it,
 /// unless you roll back to a savepoint.
-pub struct Tx<D: Driver> {
-    pub(super) loan: Loan<Owned<D>>,
-}
+pub struct Tx<D: Driver>(pub(super) Claimed<Owned<D>>);
 
 impl<D: Driver> Tx<D> {
     /// Begins a transaction for calling a handler in a unit test. Query it to see the handler's
@@ -45,7 +40,7 @@ impl<D: Driver> Tx<D> {
     pub async fn for_test(pool: &D) -> Result<Self> {
         let mut owned = Owned::new(DriverPool::new(pool.clone()), None, None);
         owned.begin().await.map_err(failed(|| "cannot begin a transaction".to_owned()))?;
-        Ok(Self { loan: lend(owned, None).0 })
+        Ok(Self(Claimed::new(owned, None)))
     }
 }
 
@@ -53,27 +48,27 @@ impl<D: Driver> Deref for Tx<D> {
     type Target = <D::Transaction as Deref>::Target;
 
     fn deref(&self) -> &Self::Target {
-        self.loan.get().transaction()
+        self.0.connection.transaction()
     }
 }
 
 impl<D: Driver<Transaction: DerefMut>> DerefMut for Tx<D> {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        self.loan.get_mut().transaction_mut()
+        self.0.connection.transaction_mut()
     }
 }
 
 impl<D: Driver> Execute for Tx<D> {
     async fn run_script(&mut self, sql: &str) -> Result<(), BoxError> {
-        self.loan.get_mut().transaction_mut().run_script(sql).await
+        self.0.connection.transaction_mut().run_script(sql).await
     }
 
     async fn run_query(&mut self, query: Query<'_>) -> Result<u64, BoxError> {
-        self.loan.get_mut().transaction_mut().run_query(query).await
+        self.0.connection.transaction_mut().run_query(query).await
     }
 
     async fn fetch_rows(&mut self, query: Query<'_>) -> Result<Vec<Row>, BoxError> {
-        self.loan.get_mut().transaction_mut().fetch_rows(query).await
+        self.0.connection.transaction_mut().fetch_rows(query).await
     }
 
     fn sqlstate(error: &(dyn StdError + 'static)) -> Option<String> {
@@ -81,34 +76,12 @@ impl<D: Driver> Execute for Tx<D> {
     }
 
     fn transaction_depth(&mut self) -> usize {
-        self.loan.get_mut().depth()
-    }
-}
-
-impl<D: Driver> Drop for Tx<D> {
-    fn drop(&mut self) {
-        self.loan.abandon();
+        self.0.connection.depth()
     }
 }
 
 impl<D: Driver> fmt::Debug for Tx<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tx").finish_non_exhaustive()
-    }
-}
-
-/// The consumer's handle to a [`Tx`] that a handler is using. Dropping it rolls back, at the latest
-/// when the handler drops the transaction.
-pub struct TxHold<D: Driver>(pub(super) Lender<Owned<D>>);
-
-impl<D: Driver> Drop for TxHold<D> {
-    fn drop(&mut self) {
-        drop(self.0.close());
-    }
-}
-
-impl<D: Driver> fmt::Debug for TxHold<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TxHold").finish_non_exhaustive()
     }
 }

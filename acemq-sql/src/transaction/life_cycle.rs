@@ -3,10 +3,10 @@
 //! 1. [`Transactions::open`] waits for the store's turn to write.
 //! 2. [`Opening::connect`] takes a connection, on which the store begins and runs its claim. If that
 //!    fails, [`Opening::recover`] decides whether to try again.
-//! 3. [`Opening::lend`] passes the transaction to the handler.
-//! 4. The consumer calls [`commit`] if the handler returns it, and [`roll_back`] if the handler drops it.
+//! 3. [`Opening::finish`] returns the transaction that the handler borrows.
+//! 4. The store commits it if the handler succeeds, and calls [`roll_back`] after an error.
 //!
-//! If the consumer is gone, closing the connection rolls back. The connection never returns to its pool
+//! If the transaction is dropped instead, closing the connection rolls back. The connection never returns to its pool
 //! while the transaction is open.
 
 use std::{error::Error as StdError, sync::Arc, time::Duration};
@@ -15,11 +15,7 @@ use acemq::{Error, ErrorKind, Result, consume::CommitError};
 use sqlx::Pool;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::{
-    lending::{Lender, lend},
-    owned::OwnedTransaction as _,
-    source::TransactionSource,
-};
+use super::{claimed::Claimed, owned::OwnedTransaction, source::TransactionSource};
 #[cfg(feature = "_postgres")]
 use crate::connection::location::Location;
 use crate::{
@@ -29,7 +25,6 @@ use crate::{
         fault::{AllowedForPool, Inaccessible},
         transaction::{Fault, TransactionDialect as _},
     },
-    sql::table::Table,
     store_table::{StoreSql, StoreTable},
 };
 
@@ -144,39 +139,24 @@ impl<DB: SqlDatabase, S: StoreSql<DB>, D: TransactionSource<DB>> Opening<'_, DB,
         }
     }
 
-    /// Splits the open transaction into the handler's part and the consumer's.
-    pub(crate) async fn lend(self, connection: D::Owned) -> Result<(D::Transaction, D::Hold)> {
-        self.lend_with(connection, |_| {}).await
-    }
-
-    /// Like [`lend`](Self::lend), and lets `keep` fill in the consumer's part.
-    pub(crate) async fn lend_with(
-        self,
-        mut connection: D::Owned,
-        keep: impl FnOnce(&mut Lender<D::Owned>),
-    ) -> Result<(D::Transaction, D::Hold)> {
+    /// Follows the store's claim.
+    pub(crate) async fn finish(self, mut connection: D::Owned) -> Result<Claimed<D::Owned>> {
         connection.before_handler().await.map_err(failed(self.context))?;
-        let (loan, mut lender) = lend(connection, self.write_permit);
-        keep(&mut lender);
-        Ok(D::wrap(loan, lender))
+        Ok(Claimed::new(connection, self.write_permit))
     }
 }
 
-/// Takes back the transaction that a handler or step returned. `borrower` says which, for errors.
-pub(crate) fn take_back<DB: SqlDatabase, D: TransactionSource<DB>>(
-    hold: &D::Hold,
-    mut transaction: D::Transaction,
+/// Refuses to commit over an open savepoint. `borrower` says "handler" or "step", for the error.
+pub(crate) fn check_depth<DB: SqlDatabase>(
+    connection: &mut impl OwnedTransaction<DB>,
     borrower: &str,
     context: impl Fn() -> String,
-) -> Result<D::Owned, CommitError> {
-    let misused = |how: &str| CommitError::RolledBack(misuse(context(), borrower, how));
-    let Some(mut connection) = D::lender(hold).take_returned(D::loan(&mut transaction)) else {
-        return Err(misused(&format!("returned another {borrower}'s transaction")));
-    };
+) -> Result<(), CommitError> {
     if connection.depth() > 1 {
-        return Err(misused("left a savepoint open; commit or drop what `begin` returns"));
+        let how = "left a savepoint open; commit or drop what `begin` returns";
+        return Err(CommitError::RolledBack(misuse(context(), borrower, how)));
     }
-    Ok(connection)
+    Ok(())
 }
 
 /// The error for a transaction that its handler or step has ended itself.
@@ -190,14 +170,13 @@ fn misuse(context: String, borrower: &str, how: &str) -> Error {
     Error::new(ErrorKind::Config, format!("{context}: the {borrower} {how}"))
 }
 
-/// Commits the transaction that a handler returned, or awaits `on_ended` if the handler has ended it.
-pub(crate) async fn commit<DB: SqlDatabase, D: TransactionSource<DB>>(
-    hold: &D::Hold,
-    transaction: D::Transaction,
+/// Commits a handler's transaction, or awaits `on_ended` if the handler has ended it.
+pub(crate) async fn commit<DB: SqlDatabase>(
+    mut connection: impl OwnedTransaction<DB>,
     context: impl Fn() -> String,
     on_ended: impl Future<Output = ()>,
 ) -> Result<(), CommitError> {
-    let connection = take_back::<DB, D>(hold, transaction, "handler", &context)?;
+    check_depth(&mut connection, "handler", &context)?;
     // The check also fails if an error has aborted the transaction on PostgreSQL, which would
     // roll back on COMMIT and report success.
     match connection.commit_if_open().await {
@@ -224,28 +203,12 @@ pub(crate) fn commit_error<DB: SqlDatabase>(
     outcome(failed(context)(cause))
 }
 
-/// Rolls back the transaction that a handler dropped. Returns whether its connection was lost.
+/// Returns whether the transaction's connection was lost.
 pub(crate) async fn roll_back<DB: SqlDatabase, D: TransactionSource<DB>>(
-    hold: D::Hold,
-    table: &Table,
+    transaction: D::Transaction,
 ) -> bool {
-    let Some(connection) = take_dropped::<DB, D>(&hold, table) else { return false };
-    connection.recover().await
-}
-
-pub(crate) fn take_dropped<DB: SqlDatabase, D: TransactionSource<DB>>(
-    hold: &D::Hold,
-    table: &Table,
-) -> Option<D::Owned> {
-    let connection = D::lender(hold).close();
-    if connection.is_none() {
-        tracing::error!(
-            %table,
-            "a failed handler or step still holds its transaction; drop it to free its locks and \
-             the pool connection"
-        );
-    }
-    connection
+    let claimed = D::into_claimed(transaction);
+    claimed.connection.recover().await
 }
 
 /// Whether the transaction failed for a transient reason, unrelated to its statements.

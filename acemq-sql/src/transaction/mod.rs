@@ -1,8 +1,12 @@
 //! The caller's transactions, and those that a store begins for handlers and saga steps.
+//!
+//! A store only writes in the caller's [`OpenTransaction`]. For a handler, it takes a connection from its
+//! [`source`], which is sqlx or a driver, and [`life_cycle`] begins and ends the transaction the same way
+//! for both.
 
+pub(crate) mod claimed;
 pub(crate) mod guarded;
 pub(crate) mod handler;
-pub(crate) mod lending;
 pub(crate) mod life_cycle;
 pub(crate) mod owned;
 pub(crate) mod source;

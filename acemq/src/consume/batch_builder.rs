@@ -13,8 +13,9 @@ use crate::{
     codec::{AnyFormat, Decode},
     error::HandlerError,
     handler::{
-        Ack, BatchStages, BatchTransactionalStore, InTurn, Message, Processor,
-        TransactionalHandler, TypedBatchProcessor, TypedProcessor, UserHandler,
+        Ack, BatchStages, BatchTransactionalStore, BorrowingHandler, InTurn, Message, Processor,
+        SharedTransactionalStore, TransactionalHandler, TypedBatchProcessor, TypedProcessor,
+        UserHandler,
     },
 };
 
@@ -50,20 +51,16 @@ impl<T, C> ConsumerBuilder<T, C> {
     }
 
     /// Like [`start_in_transaction`](Self::start_in_transaction), but waiting messages share one.
-    pub(super) fn start_in_shared_transaction<S, F, Fut>(
+    pub(super) fn start_in_shared_transaction<S: SharedTransactionalStore>(
         self,
         store: Arc<S>,
-        handler: F,
+        handler: BorrowingHandler<T, S::Transaction>,
     ) -> StartConsumer
     where
         T: Send + 'static,
         C: Decode<T>,
-        S: BatchTransactionalStore,
-        F: Fn(Message<T>, S::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
     {
         let can_share = store.can_share();
-        let handler = TransactionalHandler::new(handler);
         let (settings, processor) = self.into_transactional(store, handler);
         if !can_share {
             tracing::warn!(
@@ -119,9 +116,8 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
         start(parts, UserHandler::new(many), Fill::Fixed { size: self.size, wait: self.wait })
     }
 
-    /// Starts the consumer with an
-    /// `async fn(Vec<Message<T>>, Transaction) -> Result<Transaction, HandlerError>`. The handler's
-    /// writes and the keys of all its messages commit together, so each message takes effect
+    /// Starts the consumer with an `async fn(Vec<Message<T>>, &mut Tx) -> anyhow::Result<()>`. The
+    /// handler's writes and the keys of all its messages commit together, so each message takes effect
     /// exactly once. A failed batch is rolled back. See [`ConsumerBuilder::start_in_transaction`].
     ///
     /// # Errors
@@ -129,24 +125,28 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
     ///
     /// # Cancellation
     /// Dropping the future cancels the start.
-    pub fn start_in_transaction<S, F, Fut>(self, store: S, handler: F) -> StartConsumer
+    pub fn start_in_transaction<S: BatchTransactionalStore, E: Into<HandlerError>>(
+        self,
+        store: S,
+        handler: impl for<'a> TransactionalHandler<'a, (), Vec<Message<T>>, S::Transaction, E>,
+    ) -> StartConsumer {
+        self.start_borrowing(store, handler, ())
+    }
+
+    fn start_borrowing<S: BatchTransactionalStore, A: Clone + Send + Sync + 'static, E>(
+        self,
+        store: S,
+        handler: impl for<'a> TransactionalHandler<'a, A, Vec<Message<T>>, S::Transaction, E>,
+        state: A,
+    ) -> StartConsumer
     where
-        S: BatchTransactionalStore,
-        F: Fn(Vec<Message<T>>, S::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
+        E: Into<HandlerError>,
     {
-        let handler = Arc::new(handler);
-        let shared = Arc::clone(&handler);
-        let one = move |message: Message<T>, open: S::Transaction| shared(vec![message], open);
-        let many = move |batch: Message<Vec<Message<T>>>, open: S::Transaction| {
-            handler(batch.into_payload(), open)
-        };
+        let one = BorrowingHandler::of(handler.clone(), state.clone(), |message| vec![message]);
+        let many = BorrowingHandler::of(handler, state, Message::into_payload);
         let store = self.builder.configure_store(store);
-        start(
-            self.builder.into_transactional(store, TransactionalHandler::new(one)),
-            TransactionalHandler::new(many),
-            Fill::Fixed { size: self.size, wait: self.wait },
-        )
+        let parts = self.builder.into_transactional(store, one);
+        start(parts, many, Fill::Fixed { size: self.size, wait: self.wait })
     }
 }
 
@@ -203,25 +203,19 @@ impl<S: Clone + Send + Sync + 'static, T: Send + 'static, C: Decode<T>> BatchWit
         builder.start(move |messages| handler(state.clone(), messages).err_into())
     }
 
-    /// Starts the consumer with an
-    /// `async fn(S, Vec<Message<T>>, Transaction) -> Result<Transaction, E>`.
+    /// Starts the consumer with an `async fn(S, Vec<Message<T>>, &mut Tx) -> Result<(), E>`.
     ///
     /// # Errors
     /// See [`BatchBuilder::start_in_transaction`].
     ///
     /// # Cancellation
     /// Dropping the future cancels the start.
-    pub fn start_in_transaction<D, F, Fut, E>(self, store: D, handler: F) -> StartConsumer
-    where
-        D: BatchTransactionalStore,
-        F: Fn(S, Vec<Message<T>>, D::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<D::Transaction, E>> + Send + 'static,
-        E: Into<HandlerError> + 'static,
-    {
-        let Self { builder, state } = self;
-        builder.start_in_transaction(store, move |messages, transaction| {
-            handler(state.clone(), messages, transaction).err_into()
-        })
+    pub fn start_in_transaction<D: BatchTransactionalStore, E: Into<HandlerError>>(
+        self,
+        store: D,
+        handler: impl for<'a> TransactionalHandler<'a, (S,), Vec<Message<T>>, D::Transaction, E>,
+    ) -> StartConsumer {
+        self.builder.start_borrowing(store, handler, (self.state,))
     }
 }
 

@@ -79,7 +79,7 @@ impl Deduplicator {
         };
         let claim = match coalesced {
             Coalesced::Done(claim) => Ok(claim),
-            Coalesced::Alone(_turn) => bounded(|| self.store.try_claim_typed(key)).await?,
+            Coalesced::Alone(_turn) => bounded(|| self.store.claim(key)).await?,
         };
         // An earlier handler may have finished during the call, after its lease expired.
         let has_run = matches!(claim, Ok(Claim::Owned(_))) && self.has_run(key);
@@ -102,7 +102,7 @@ impl Deduplicator {
             .filter(|(_, key)| seen.insert(key.key()) && !self.has_run(key))
             .map(|(place, key)| (place, key.clone()))
             .unzip();
-        let found = bounded(|| self.store.try_claim_batch_typed(&distinct)).await;
+        let found = bounded(|| self.store.claim_batch(&distinct)).await;
         if found.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unsupported) {
             self.claims_batches.store(false, Ordering::Relaxed);
         }

@@ -96,18 +96,18 @@ pub enum Discard {
 /// Storage for outbox records.
 ///
 /// A custom store must implement [`claim_batch`](Self::claim_batch),
-/// [`mark_published`](Self::mark_published) and [`mark_failed`](Self::mark_failed). The methods can
-/// be written as `async fn`. Adding records is not part of the trait, because each store has its
-/// own transaction type, and must add a record in the caller's transaction.
+/// [`renew`](Self::renew), [`mark_published`](Self::mark_published) and
+/// [`mark_failed`](Self::mark_failed). The methods can be written as `async fn`. Adding records is
+/// not part of the trait, because each store has its own transaction type, and must add a record in
+/// the caller's transaction.
 ///
 /// A claim must be atomic in the database, or two relays can take the same record. It must also
 /// expire, or a crashed relay holds its records forever.
 ///
 /// A *fenced* method must ignore claims whose token no longer matches the record's.
 ///
-/// A wrapper must forward every method, including the provided ones. Without [`renew`](Self::renew),
-/// another relay publishes a slow batch again. Without [`stuck`](Self::stuck) and
-/// [`sample`](Self::sample), health and the gauges miss stuck records.
+/// A wrapper must forward every method, including the provided ones. Without [`stuck`](Self::stuck)
+/// and [`sample`](Self::sample), health and the gauges miss stuck records.
 pub trait OutboxStore: Send + Sync + 'static {
     /// Claims up to `size` unpublished records, oldest first, for at least `lease`. Must skip
     /// exhausted records and records that another relay holds.
@@ -170,14 +170,13 @@ pub trait OutboxStore: Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// Extends the claims to `lease` from now. Fenced. By default does nothing.
+    /// Extends the claims to `lease` from now, so that no other relay publishes a slow batch again.
+    /// Fenced.
     fn renew(
         &self,
-        _claims: &[RecordClaim],
-        _lease: Duration,
-    ) -> impl Future<Output = Result<()>> + Send {
-        async { Ok(()) }
-    }
+        claims: &[RecordClaim],
+        lease: Duration,
+    ) -> impl Future<Output = Result<()>> + Send;
 
     /// Counts the waiting, claimed and exhausted records.
     fn pending_count(&self) -> impl Future<Output = Result<u64>> + Send {

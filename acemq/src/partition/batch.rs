@@ -5,7 +5,7 @@ use std::fmt;
 use super::{Partitions, StartPartitionedConsumer};
 use crate::{
     codec::{AnyFormat, Decode},
-    consume::{Ack, BatchBuilder, BatchTransactionalStore, Message},
+    consume::{Ack, BatchBuilder, BatchTransactionalStore, Message, TransactionalHandler},
     error::HandlerError,
 };
 
@@ -41,12 +41,11 @@ impl<T: Send + 'static, C: Decode<T>> PartitionedBatchBuilder<T, C> {
     ///
     /// # Cancellation
     /// Dropping the future stops the consumers already started.
-    pub fn start_in_transaction<S, F, Fut>(self, store: S, handler: F) -> StartPartitionedConsumer
-    where
-        S: BatchTransactionalStore,
-        F: Fn(Vec<Message<T>>, S::Transaction) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<S::Transaction, HandlerError>> + Send + 'static,
-    {
+    pub fn start_in_transaction<S: BatchTransactionalStore, E: Into<HandlerError>>(
+        self,
+        store: S,
+        handler: impl for<'a> TransactionalHandler<'a, (), Vec<Message<T>>, S::Transaction, E>,
+    ) -> StartPartitionedConsumer {
         let each = self.each.start_in_transaction(store, handler);
         StartPartitionedConsumer::new(self.partitions, each)
     }

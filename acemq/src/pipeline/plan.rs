@@ -13,7 +13,7 @@ pub(super) struct Plan {
     pub(super) declared: String,
     pub(super) changes: Changes,
     /// Whether each hop gets its own message id.
-    pub(super) derives_hop_ids: bool,
+    pub(super) is_shared_with_family: bool,
     /// One publisher per step.
     publishers: Vec<Publisher<()>>,
 }
@@ -23,7 +23,7 @@ impl Plan {
         client: Client,
         name: String,
         steps: Vec<String>,
-        derives_hop_ids: bool,
+        is_shared_with_family: bool,
     ) -> Self {
         // The default message type is the pipeline's name, as for its input.
         let publisher = |step: &String| client.publisher(&*name, step).message_type(&*name);
@@ -34,7 +34,7 @@ impl Plan {
             client,
             name,
             steps,
-            derives_hop_ids,
+            is_shared_with_family,
         }
     }
 

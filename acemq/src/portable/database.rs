@@ -6,7 +6,7 @@ use super::{
     connection::{Connection, Control},
     failure::Failure,
     pool::{Pool, Session},
-    transaction::Transaction,
+    transaction::{Transaction, Tx},
     worker::Connect,
 };
 use crate::error::{BoxError, Result};
@@ -83,7 +83,7 @@ impl<C: Connection> Database<C> {
         let failed = |failure: Failure| failure.during("begin a transaction");
         let session = self.session().await.map_err(failed)?;
         session.control(Control::Begin).await.map_err(failed)?;
-        Ok(Transaction::new(session))
+        Ok(Transaction { tx: Tx::new(session, None) })
     }
 
     pub(super) async fn session(&self) -> Result<Session<C>, Failure> {

@@ -81,7 +81,7 @@ mod worker;
 pub use self::{
     connection::{Connection, Control, Value},
     database::Database,
-    inbox::{PortableInbox, transactional::InboxHold},
+    inbox::PortableInbox,
     outbox::PortableOutbox,
     transaction::{Transaction, Tx},
 };

@@ -1,9 +1,9 @@
-//! Transactions: the part that runs statements, and its owner, which commits.
+//! Transactions: the part that runs statements, and the wrapper that lets an application commit.
 
 use std::{
     fmt,
     ops::{Deref, DerefMut},
-    sync::{Arc, OnceLock, Weak},
+    sync::OnceLock,
 };
 
 use super::{
@@ -11,16 +11,15 @@ use super::{
     failure::Failure,
     pool::Session,
 };
+#[cfg(doc)]
+use crate::error::ErrorKind;
 use crate::{
-    error::{Error, ErrorKind, Result},
+    error::{Error, Result},
     handler::CommitError,
 };
 
-struct Open<C> {
-    session: Session<C>,
-    /// Databases differ in how much an error undoes, so nothing commits after one.
-    aborted_by: OnceLock<Failure>,
-}
+/// The last statement of a transaction, with its values. It must change a row.
+pub(super) type Proof = (String, Vec<Value>);
 
 /// An open transaction, as a handler receives it.
 ///
@@ -31,16 +30,25 @@ struct Open<C> {
 ///
 /// # Cancellation
 /// Dropping a method's future closes the connection, which rolls back.
-pub struct Tx<C>(Weak<Open<C>>);
+pub struct Tx<C> {
+    session: Session<C>,
+    /// Databases differ in how much an error undoes, so nothing commits after one.
+    aborted_by: OnceLock<Failure>,
+    proof: Option<Proof>,
+}
 
 impl<C: Connection> Tx<C> {
+    /// Takes a session whose transaction has begun.
+    pub(super) fn new(session: Session<C>, proof: Option<Proof>) -> Self {
+        Self { session, aborted_by: OnceLock::new(), proof }
+    }
+
     /// Runs a statement with one `?` for each value, and returns the number of rows that it changed.
     ///
     /// # Errors
     /// See [`call`](Self::call).
     pub async fn execute(&mut self, sql: &str, values: &[Value]) -> Result<u64> {
-        let open = self.usable()?;
-        open.session.execute(sql, values).await.map_err(|failure| open.abort(failure))
+        self.usable()?.execute(sql, values).await.map_err(|failure| self.fail(failure))
     }
 
     /// Runs a query with one `?` for each value, and returns its rows as text. `NULL` is empty.
@@ -48,8 +56,7 @@ impl<C: Connection> Tx<C> {
     /// # Errors
     /// See [`call`](Self::call).
     pub async fn query(&mut self, sql: &str, values: &[Value]) -> Result<Vec<Vec<String>>> {
-        let open = self.usable()?;
-        open.session.query(sql, values).await.map_err(|failure| open.abort(failure))
+        self.usable()?.query(sql, values).await.map_err(|failure| self.fail(failure))
     }
 
     /// Runs `call` with your own client, on the connection's thread.
@@ -57,38 +64,34 @@ impl<C: Connection> Tx<C> {
     /// # Errors
     /// [`ErrorKind::Store`] if this or an earlier call has failed, panicked or exceeded the
     /// [timeout](super::Database::timeout); [`Error::get_ref`] has the client's error.
-    /// [`ErrorKind::Closed`] if the transaction has ended.
     pub async fn call<T: Send + 'static>(
         &mut self,
         call: impl AsyncFnOnce(&mut C) -> Result<T, C::Error> + Send + 'static,
     ) -> Result<T> {
-        let open = self.usable()?;
-        open.session.call(call).await.map_err(|failure| open.abort(failure))
+        self.usable()?.call(call).await.map_err(|failure| self.fail(failure))
     }
 
     /// Keeps the transaction from committing.
     pub(super) fn abort(&self, cause: &str) {
-        if let Some(open) = self.0.upgrade() {
-            let _ = open.aborted_by.set(Failure::new(cause));
-        }
+        let _ = self.aborted_by.set(Failure::new(cause));
     }
 
-    fn usable(&self) -> Result<Arc<Open<C>>> {
-        let text = "cannot run a statement: its transaction has ended";
-        let open = self.0.upgrade().ok_or_else(|| Error::new(ErrorKind::Closed, text))?;
-        match open.aborted_by.get() {
+    fn usable(&self) -> Result<&Session<C>> {
+        match self.aborted_by.get() {
             Some(failure) => Err(failure.clone().during("use a transaction after this error")),
-            None => Ok(open),
+            None => Ok(&self.session),
         }
     }
-}
 
-impl<C: Connection> Open<C> {
-    async fn check(&self, proof: Option<(&str, &[Value])>) -> Result<(), Failure> {
+    fn fail(&self, failure: Failure) -> Error {
+        self.aborted_by.get_or_init(|| failure).clone().during("run a statement")
+    }
+
+    async fn check(&self) -> Result<(), Failure> {
         if let Some(failure) = self.aborted_by.get() {
             return Err(failure.clone());
         }
-        if let Some((sql, values)) = proof
+        if let Some((sql, values)) = &self.proof
             && self.session.execute(sql, values).await? == 0
         {
             return Err(Failure::new(
@@ -98,73 +101,17 @@ impl<C: Connection> Open<C> {
         self.session.check_open()
     }
 
-    fn abort(&self, failure: Failure) -> Error {
-        self.aborted_by.get_or_init(|| failure).clone().during("run a statement")
-    }
-}
-
-/// A transaction from [`Database::begin`](super::Database::begin). It dereferences to a [`Tx`], so a
-/// test can pass it to a handler. Dropping it closes its connection, which rolls back.
-#[must_use = "dropping a transaction rolls it back"]
-pub struct Transaction<C> {
-    open: Arc<Open<C>>,
-    tx: Tx<C>,
-}
-
-impl<C: Connection> Transaction<C> {
-    /// Takes a session whose transaction has begun.
-    pub(super) fn new(session: Session<C>) -> Self {
-        let open = Arc::new(Open { session, aborted_by: OnceLock::new() });
-        Self { tx: Tx(Arc::downgrade(&open)), open }
-    }
-
-    pub(super) fn lend(&self) -> Tx<C> {
-        Tx(Arc::downgrade(&self.open))
-    }
-
-    /// Commits, and returns the connection to the pool.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Store`] if it was rolled back, after an earlier error or by
-    /// [contention](Connection::is_contention). [`ErrorKind::InDoubt`] for any other failure.
-    ///
-    /// # Cancellation
-    /// If the future is dropped, the transaction may have committed.
-    pub async fn commit(self) -> Result<()> {
-        let committed = self.try_commit(None).await;
-        committed.map_err(|(CommitError::RolledBack(error) | CommitError::Unknown(error))| error)
-    }
-
-    /// Rolls back, and frees the connection.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Store`] if the connection was lost, which rolls back too.
-    ///
-    /// # Cancellation
-    /// Dropping the future rolls back.
-    pub async fn rollback(self) -> Result<()> {
-        let failed = |failure: Failure| failure.during("roll back");
-        let Open { session, aborted_by } = self.take().map_err(failed)?;
-        roll_back(session, aborted_by.get()).await.map_err(failed)
-    }
-
     /// Rolls back, and returns whether the connection was lost. One that we have closed for the
     /// handler's slow or panicking call is not, because a rerun would end in the same way.
     pub(super) async fn recover(self) -> bool {
-        let Ok(Open { session, aborted_by }) = self.take() else { return false };
+        let Self { session, aborted_by, .. } = self;
         session.check_open().is_ok() && roll_back(session, aborted_by.get()).await.is_err()
     }
 
-    /// `proof` is a last statement that must change a row.
-    pub(super) async fn try_commit(
-        self,
-        proof: Option<(&str, &[Value])>,
-    ) -> Result<(), CommitError> {
-        let undone = |failure: Failure| CommitError::RolledBack(failure.during("commit"));
-        let open = self.take().map_err(undone)?;
-        let was_open = open.session.check_open().is_ok();
-        let checked = open.check(proof).await;
-        let session = open.session;
+    pub(super) async fn try_commit(self) -> Result<(), CommitError> {
+        let was_open = self.session.check_open().is_ok();
+        let checked = self.check().await;
+        let session = self.session;
         if let Err(failure) = checked {
             let is_lost = was_open && roll_back(session, Some(&failure)).await.is_err();
             let failure = if is_lost { failure.lost() } else { failure };
@@ -176,14 +123,43 @@ impl<C: Connection> Transaction<C> {
         };
         // The rollback alone proves nothing, because some clients report success without a server.
         if roll_back(session, Some(&failure)).await.is_ok() && failure.is_contention() {
-            return Err(undone(failure));
+            return Err(CommitError::RolledBack(failure.during("commit")));
         }
         Err(CommitError::Unknown(failure.in_doubt()))
     }
+}
 
-    /// Invalidates every `Tx`, so that none can reach the connection's next transaction.
-    fn take(self) -> Result<Open<C>, Failure> {
-        Arc::into_inner(self.open).ok_or_else(|| Failure::new("a statement is still running"))
+/// A transaction from [`Database::begin`](super::Database::begin). It dereferences to a [`Tx`], so a
+/// test can pass it to a handler. Dropping it closes its connection, which rolls back.
+#[must_use = "dropping a transaction rolls it back"]
+pub struct Transaction<C> {
+    pub(super) tx: Tx<C>,
+}
+
+impl<C: Connection> Transaction<C> {
+    /// Commits, and returns the connection to the pool.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Store`] if it was rolled back, after an earlier error or by
+    /// [contention](Connection::is_contention). [`ErrorKind::InDoubt`] for any other failure.
+    ///
+    /// # Cancellation
+    /// If the future is dropped, the transaction may have committed.
+    pub async fn commit(self) -> Result<()> {
+        let committed = self.tx.try_commit().await;
+        committed.map_err(|(CommitError::RolledBack(error) | CommitError::Unknown(error))| error)
+    }
+
+    /// Rolls back, and frees the connection.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Store`] if the connection was lost, which rolls back too.
+    ///
+    /// # Cancellation
+    /// Dropping the future rolls back.
+    pub async fn rollback(self) -> Result<()> {
+        let Tx { session, aborted_by, .. } = self.tx;
+        roll_back(session, aborted_by.get()).await.map_err(|failure| failure.during("roll back"))
     }
 }
 

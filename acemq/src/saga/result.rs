@@ -66,12 +66,6 @@ impl<T> SagaResult<T> {
         &self.unresolved
     }
 
-    /// Whether a compensation failed.
-    #[must_use]
-    pub fn has_unresolved(&self) -> bool {
-        !self.unresolved.is_empty()
-    }
-
     /// Whether a failed saga may have left effects behind: a compensation failed, or the failed
     /// step is [in doubt](StepFailure::is_in_doubt) and no
     /// [`when_in_doubt`](super::SagaStepBuilder::when_in_doubt) handler undid it.
@@ -80,7 +74,7 @@ impl<T> SagaResult<T> {
         let is_still_in_doubt = self.failure().is_some_and(|failure| {
             failure.is_in_doubt() && !self.compensated.iter().any(|step| step == failure.step())
         });
-        self.has_unresolved() || is_still_in_doubt
+        !self.unresolved().is_empty() || is_still_in_doubt
     }
 
     /// Converts to the last step's output. This discards the compensation results, so check

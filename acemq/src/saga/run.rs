@@ -58,7 +58,7 @@ impl<T: 'static> RunSaga<T> {
 fn outcome<T>(result: &SagaResult<T>) -> &'static str {
     if result.is_complete() {
         "completed"
-    } else if result.has_unresolved() {
+    } else if !result.unresolved().is_empty() {
         "unresolved"
     } else {
         "compensated"

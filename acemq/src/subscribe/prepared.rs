@@ -9,7 +9,7 @@ use crate::{
         router::{InTransaction, Kind, Plain},
     },
     error::{Conflict, Error, ErrorKind, Result},
-    handler::{BatchTransactionalStore, TransactionalStore},
+    handler::{SharedTransactionalStore, TransactionalStore},
     topology::{DEAD_LETTER_EXCHANGE, Queue, Topology, dead_letter_queue, names::failures_queue},
     util::BoxFuture,
 };
@@ -83,7 +83,7 @@ impl<X: 'static, C: Send + Sync + 'static> Unrouted<InTransaction<X>, C> {
 
     pub(crate) fn in_shared_transaction(
         self,
-        inbox: impl BatchTransactionalStore<Transaction = X>,
+        inbox: impl SharedTransactionalStore<Transaction = X>,
     ) -> Prepared {
         let inbox = self.consumer.configure_store(inbox);
         self.route(

@@ -52,7 +52,7 @@ async fn request_error_states_cause_once() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     mq.declare_queue(&Queue::new("prices").dead_letters()).await.unwrap();
     let handler = async |message: Message<u32>| match message.payload() {
-        0 => Err(HandlerError::fatal("no such article")),
+        0 => Err(HandlerError::from(acemq::fatal("no such article"))),
         _ => Ok("not a number".to_owned()),
     };
     let _responder = mq.consumer::<u32>("prices").respond(handler).await.unwrap();

@@ -42,7 +42,7 @@ async fn flow(broker: &MemoryBroker, is_idempotent: bool) -> Result<Calls, BoxEr
             async move {
                 let n = *message.payload();
                 if queue == "orders" && n.is_multiple_of(3) && message.attempt() == 1 {
-                    return Err(HandlerError::transient("not yet"));
+                    return Err(HandlerError::from("not yet"));
                 }
                 calls.lock().unwrap().push((started.elapsed(), queue, n, message.redelivered()));
                 if queue == "orders" {

@@ -99,7 +99,7 @@ impl Load {
                 let number = key.rsplit('-').next().and_then(|number| number.parse::<usize>().ok());
                 if message.attempt() == 1 && number.is_some_and(|number| number % FAILS == 0) {
                     ledger.failed(key);
-                    return Err(HandlerError::transient("on purpose"));
+                    return Err(HandlerError::from("on purpose"));
                 }
                 ledger.effect(key);
                 Ok(())

@@ -140,7 +140,7 @@ mod tests {
                 (0..times).for_each(|_| ledger.effect(&key));
                 let fails = broken == Broken::Forgets && key == "4" && message.attempt() == 1;
                 std::future::ready(match fails {
-                    true => Err(HandlerError::transient("after its effect")),
+                    true => Err(HandlerError::from("after its effect")),
                     false => Ok(()),
                 })
             }

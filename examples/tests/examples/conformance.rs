@@ -107,5 +107,5 @@ async fn wrapper_without_typed_claims_fails() {
     let inbox = MemoryIdempotencyStore::new();
     let checked = conformance::idempotency(|time| Wrapper(inbox.clone().lease(time))).await;
     let error = checked.expect_err("it skips another event").to_string();
-    assert!(error.contains("`try_claim_typed`"), "{error}");
+    assert!(error.contains("`claim`"), "{error}");
 }

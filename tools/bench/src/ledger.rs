@@ -116,7 +116,7 @@ async fn post(
     if let Some(applied) = &ledger.applied {
         applied.send(()).map_err(HandlerError::fatal)?;
     }
-    if ledger.fails(number) { Err(HandlerError::fatal("on purpose")) } else { Ok(()) }
+    if ledger.fails(number) { Err(HandlerError::from(acemq::fatal("on purpose"))) } else { Ok(()) }
 }
 
 /// Sends messages with these numbers.

@@ -51,7 +51,7 @@ impl Tally {
             Box::pin(async move {
                 tokio::time::sleep(Duration::from_millis(behaviour.sleep_ms)).await;
                 if fails {
-                    return Err(HandlerError::transient(format!("the case fails {id}")));
+                    return Err(HandlerError::from(format!("the case fails {id}")));
                 }
                 Ok(output(message.into_payload()))
             })

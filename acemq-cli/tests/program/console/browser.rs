@@ -120,7 +120,7 @@ async fn charge(input: String, _: StepContext) -> Result<String, HandlerError> {
 }
 
 async fn refuse(_: String, _: StepContext) -> Result<(), HandlerError> {
-    Err(HandlerError::fatal(format!("refused {MARKUP}")))
+    Err(HandlerError::from(acemq::fatal(format!("refused {MARKUP}"))))
 }
 
 mod soak {

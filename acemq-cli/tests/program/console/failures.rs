@@ -40,13 +40,15 @@ type Switch = Arc<Mutex<Failing>>;
 
 async fn charge(on: Switch, _: Message<Placed>, _: &mut PostgresTx) -> Result<(), HandlerError> {
     let fails = *on.lock().expect("the lock") != Failing::Neither;
-    if fails { Err(HandlerError::fatal("the card is blocked")) } else { Ok(()) }
+    if fails { Err(HandlerError::from(acemq::fatal("the card is blocked"))) } else { Ok(()) }
 }
 
 async fn give_up(on: Switch, it: Message<Placed>, _: &mut PostgresTx) -> Result<(), HandlerError> {
-    it.envelope().error().ok_or_else(|| HandlerError::fatal("the copy has lost its reason"))?;
+    it.envelope()
+        .error()
+        .ok_or_else(|| HandlerError::from(acemq::fatal("the copy has lost its reason")))?;
     let fails = *on.lock().expect("the lock") == Failing::Both;
-    if fails { Err(HandlerError::fatal("the order is locked")) } else { Ok(()) }
+    if fails { Err(HandlerError::from(acemq::fatal("the order is locked"))) } else { Ok(()) }
 }
 
 struct Billing {

@@ -56,7 +56,7 @@ impl Scene {
 async fn failure_time_comes_from_the_consumer_or_the_broker_and_replay_clears_it() {
     let scene = Scene::new("dated").await;
     let (mq, start) = (&scene.mq, SystemTime::now() - Duration::from_secs(1));
-    let reject = async |_: Message<u32>| Err::<(), _>(HandlerError::fatal("refused"));
+    let reject = async |_: Message<u32>| Err::<(), _>(HandlerError::from(acemq::fatal("refused")));
     let consumer = mq.consumer(&*scene.queue).start(reject).await.unwrap();
     mq.send_to_queue(&scene.queue, &1).await.unwrap();
     mq.send_to_queue(&scene.queue, "undecodable").await.unwrap();

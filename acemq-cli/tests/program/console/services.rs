@@ -73,10 +73,10 @@ impl Event for Placed {
 
 async fn bill(billed: UnboundedSender<String>, order: Message<Placed>) -> Result<(), HandlerError> {
     match &*order.payload().currency {
-        "EUR" => {
-            billed.send(order.envelope().id().to_owned()).map_err(|_| HandlerError::fatal("ended"))
-        }
-        other => Err(HandlerError::fatal(format!("unknown currency {other}"))),
+        "EUR" => billed
+            .send(order.envelope().id().to_owned())
+            .map_err(|_| HandlerError::from(acemq::fatal("ended"))),
+        other => Err(HandlerError::from(acemq::fatal(format!("unknown currency {other}")))),
     }
 }
 

@@ -90,7 +90,9 @@ async fn database_with_failures() -> Database {
     database.run("UPDATE acemq_outbox SET attempts = 10, last_error = 'unroutable'").await;
     let store = SqliteSagaStore::new(SqlitePool::connect(&database.url).await.expect("a pool"));
     store.create_table_if_absent().await.expect("a table");
-    let fails = |_: u32, _: StepContext| async { Err::<(), _>(HandlerError::fatal("refused")) };
+    let fails = |_: u32, _: StepContext| async {
+        Err::<(), _>(HandlerError::from(acemq::fatal("refused")))
+    };
     let booking = Saga::durable("booking", store)
         .step("charge", |euros: u32, _: StepContext| async move { Ok::<_, HandlerError>(euros) })
         .compensate_with(fails)
@@ -115,12 +117,12 @@ pub(super) async fn assert_documented_resolution(site: &mut Site, python: &str) 
     let (works, seen) = (Arc::clone(&is_mended), Arc::clone(&handled));
     let handler = move |order: Message<Value>| {
         std::future::ready(if order.payload()["total"] == -1 {
-            Err(HandlerError::fatal("the total is negative"))
+            Err(HandlerError::from(acemq::fatal("the total is negative")))
         } else if works.load(Ordering::SeqCst) {
             seen.lock().expect("the lock").insert(order.payload().to_string());
             Ok(())
         } else {
-            Err(HandlerError::transient("payment timed out"))
+            Err(HandlerError::from("payment timed out"))
         })
     };
     let consumer = site.mq.consumer::<Value>("orders").start(handler).await.expect("a consumer");

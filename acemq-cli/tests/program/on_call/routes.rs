@@ -24,7 +24,7 @@ async fn billing(version: BrokerVersion) -> (VirtualHost, Site, Consumer) {
 
 async fn subscribe(site: &Site) -> Consumer {
     let charge = async |order: Message<u32>| match order.attempt() {
-        1 => Err(HandlerError::transient("the bank is unavailable")),
+        1 => Err(HandlerError::from("the bank is unavailable")),
         _ => Ok(()),
     };
     let second = Duration::from_secs(1);

@@ -234,7 +234,7 @@ async fn step_whose_error_begins_with_cancelled_is_traced_as_failed() {
     let broker = testkit::amqp4_url();
     let (checkout, database) = Checkout::on_sqlite().await;
     let fly = async |(): (), _: StepContext| {
-        Err::<(), _>(HandlerError::fatal("cancelled: by the airline"))
+        Err::<(), _>(HandlerError::from(acemq::fatal("cancelled: by the airline")))
     };
     let saga = Saga::durable("flight", SqlSagaStore::new(checkout.pool.clone())).step("fly", fly);
     _ = saga.build().unwrap().run("f-1", &()).await.unwrap();

@@ -68,7 +68,9 @@ async fn documented_insert_keeps_order_and_sets_properties() {
 
             let (sender, mut received) = tokio::sync::mpsc::unbounded_channel();
             let handler = move |message: Message<u32>| {
-                std::future::ready(sender.send(message).map_err(|_| HandlerError::fatal("ended")))
+                std::future::ready(
+                    sender.send(message).map_err(|_| HandlerError::from(acemq::fatal("ended"))),
+                )
             };
             let consumer = broker.mq.consumer(&*broker.queue).start(handler).await.unwrap();
             for number in 0..ROWS {

@@ -26,11 +26,19 @@ async fn reserve(_: String, _: StepContext) -> Result<u32, HandlerError> {
 }
 
 async fn release(_: u32, step: StepContext) -> Result<(), HandlerError> {
-    if step.id() == "trip 8" { Err(HandlerError::fatal("the hotel is closed")) } else { Ok(()) }
+    if step.id() == "trip 8" {
+        Err(HandlerError::from(acemq::fatal("the hotel is closed")))
+    } else {
+        Ok(())
+    }
 }
 
 async fn fly(_: u32, step: StepContext) -> Result<bool, HandlerError> {
-    if step.id() == "trip-6" { Ok(true) } else { Err(HandlerError::fatal("no seat is left")) }
+    if step.id() == "trip-6" {
+        Ok(true)
+    } else {
+        Err(HandlerError::from(acemq::fatal("no seat is left")))
+    }
 }
 
 #[tokio::test]
@@ -54,7 +62,9 @@ async fn settle(database: &Database, pool: Pool<impl SqlDatabase>) {
     let is_back = Arc::clone(&bank_is_back);
     let refund = move |_: String, _: StepContext| {
         let refunded = is_back.load(Ordering::Relaxed).then_some(());
-        async move { refunded.ok_or_else(|| HandlerError::fatal("the bank refused the refund")) }
+        async move {
+            refunded.ok_or_else(|| HandlerError::from(acemq::fatal("the bank refused the refund")))
+        }
     };
     let store = SqlSagaStore::new(pool.clone());
     let booking = Saga::durable("booking", store.clone())

@@ -56,15 +56,11 @@ pub(super) async fn check<D: Driver>(
     let runs = Arc::new(AtomicU32::new(0));
     let shared = Arc::clone(fixture);
     let counted = Arc::clone(&runs);
-    let handler = move |_: Message<String>, mut tx: Tx<D>| {
-        let fixture = Arc::clone(&shared);
+    let handler = async move |_: Message<String>, tx: &mut Tx<D>| {
         let run = counted.fetch_add(1, Ordering::SeqCst);
-        async move {
-            match handle(&fixture, &mut tx, run, (run == 0).then_some(fault)).await {
-                Ok(()) => Ok(tx),
-                Err(error) if in_anyhow => Err(HandlerError::from(Opaque(error))),
-                Err(error) => Err(HandlerError::from(error)),
-            }
+        match handle(&shared, tx, run, (run == 0).then_some(fault)).await {
+            Err(error) if in_anyhow => Err(HandlerError::from(Opaque(error))),
+            handled => handled.map_err(HandlerError::from),
         }
     };
     let consumer = mq.consumer::<String>(QUEUE).concurrency(2);

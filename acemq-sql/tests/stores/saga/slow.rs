@@ -65,7 +65,7 @@ async fn outage_longer_than_lease_repeats_no_step() {
         })
         .step("pay", |(), _| async {
             tokio::time::sleep(Duration::from_millis(20)).await;
-            Err::<(), _>(HandlerError::fatal("the card was declined"))
+            Err::<(), _>(HandlerError::from(acemq::fatal("the card was declined")))
         })
         .build()
         .unwrap();

@@ -94,7 +94,7 @@ async fn handler_timeout_limits_transaction_not_session() {
         let sender = sender.clone();
         async move {
             match message.payload().as_str() {
-                "fails" => return Err(acemq::HandlerError::fatal("on purpose")),
+                "fails" => return Err(acemq::HandlerError::from(acemq::fatal("on purpose"))),
                 "reads" => {
                     let read = sqlx::query_scalar::<_, String>(session);
                     sender.send(read.fetch_one(&mut *transaction).await?).unwrap();

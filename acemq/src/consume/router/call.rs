@@ -1,6 +1,6 @@
 //! A decoded payload with its handler, whatever their types.
 
-use std::{future::ready, sync::Arc};
+use std::{future::ready, marker::PhantomData, sync::Arc};
 
 use super::route::{Kind, Output, Route};
 use crate::handler::Message;
@@ -11,61 +11,60 @@ pub(super) trait Routed<K: Kind>: Send {
     /// The [ordering key](crate::Event::ordering_key) in the payload.
     fn ordering_key(&self) -> Option<String>;
 
-    fn call(
+    fn call<'a>(
         self: Box<Self>,
         message: Message<()>,
-        transaction: K::Transaction,
-    ) -> Output<K::Output>;
+        transaction: K::Transaction<'a>,
+    ) -> Output<'a, K>;
 }
 
-struct Decoded<T, F> {
-    payload: T,
+/// A handler, with what all its calls share.
+struct Bound<S, T, H, A> {
+    handler: H,
+    state: S,
     ordering_key: fn(&T) -> Option<String>,
-    handler: F,
+    signature: PhantomData<fn(A)>,
 }
 
-impl<K: Kind, T: Send, F> Routed<K> for Decoded<T, F>
-where
-    F: FnOnce(Message<T>, K::Transaction) -> Output<K::Output> + Send,
-{
+struct Decoded<S, T, H, A> {
+    payload: T,
+    route: Arc<Bound<S, T, H, A>>,
+}
+
+impl<K: Kind, S: Send + Sync, T: Send, H: Route<S, T, K, A>, A> Routed<K> for Decoded<S, T, H, A> {
     fn ordering_key(&self) -> Option<String> {
-        (self.ordering_key)(&self.payload)
+        (self.route.ordering_key)(&self.payload)
     }
 
-    fn call(
+    fn call<'a>(
         self: Box<Self>,
         message: Message<()>,
-        transaction: K::Transaction,
-    ) -> Output<K::Output> {
-        let Self { payload, handler, .. } = *self;
-        handler(message.map(|()| payload), transaction)
+        transaction: K::Transaction<'a>,
+    ) -> Output<'a, K> {
+        let Self { payload, route } = *self;
+        route.handler.call(&route.state, message.map(|()| payload), transaction)
     }
 }
 
 /// A message of a type that the router ignores.
 pub(super) struct Ignored;
 
-impl<K: Kind<Output: Send>> Routed<K> for Ignored {
+impl<K: Kind> Routed<K> for Ignored {
     fn ordering_key(&self) -> Option<String> {
         None
     }
 
-    fn call(self: Box<Self>, _: Message<()>, transaction: K::Transaction) -> Output<K::Output> {
-        Box::pin(ready(Ok(K::accept(transaction))))
+    fn call<'a>(self: Box<Self>, _: Message<()>, _: K::Transaction<'a>) -> Output<'a, K> {
+        Box::pin(ready(Ok(().into())))
     }
 }
 
 /// Returns a function that pairs a decoded payload with `handler`.
-pub(super) fn to_call<S: Send + Sync + 'static, T: Send + 'static, K: Kind, A>(
+pub(super) fn to_call<S: Send + Sync + 'static, T: Send + 'static, K: Kind, A: 'static>(
     handler: impl Route<S, T, K, A>,
     state: S,
     ordering_key: fn(&T) -> Option<String>,
 ) -> impl Fn(T) -> Call<K> + Clone + Send + Sync + 'static {
-    let route = Arc::new((Arc::new(handler), state));
-    move |payload| {
-        let route = Arc::clone(&route);
-        let handler =
-            move |message, transaction| Route::call(&route.0, &route.1, message, transaction);
-        Box::new(Decoded { payload, ordering_key, handler })
-    }
+    let route = Arc::new(Bound { handler, state, ordering_key, signature: PhantomData });
+    move |payload| Box::new(Decoded { payload, route: Arc::clone(&route) })
 }

@@ -56,8 +56,8 @@ impl Calls {
         self.is_held.subscribe().wait_for(|is_held| !is_held).await?;
         for payload in payloads {
             match &*payload {
-                "fail" => return Err(HandlerError::transient("on purpose")),
-                "fatal" => return Err(HandlerError::fatal("on purpose")),
+                "fail" => return Err(HandlerError::from("on purpose")),
+                "fatal" => return Err(HandlerError::from(acemq::fatal("on purpose"))),
                 "panic" => panic!("on purpose"),
                 "hang" => std::future::pending().await,
                 _ => {}
@@ -345,7 +345,11 @@ struct Doorman(Arc<Mutex<Vec<String>>>);
 
 impl ConsumeInterceptor for Doorman {
     fn before_handle(&self, message: &mut ConsumeContext) -> Result<(), HandlerError> {
-        if message.envelope.id() == "refused" { Err(HandlerError::fatal("no")) } else { Ok(()) }
+        if message.envelope.id() == "refused" {
+            Err(HandlerError::from(acemq::fatal("no")))
+        } else {
+            Ok(())
+        }
     }
 
     fn after_handle(&self, message: &ConsumeContext, settlement: Settlement) {

@@ -244,7 +244,7 @@ on_every_broker! {
             let recorded = record(message);
             async move {
                 recorded.await?;
-                Err::<(), _>(HandlerError::transient("not yet"))
+                Err::<(), _>(HandlerError::from("not yet"))
             }
         };
         let builder = fixture.mq.consumer::<String>(&*fixture.queue).retry(policy);

@@ -111,7 +111,7 @@ on_every_broker! {
             let fails = message.payload() == "fails";
             let record = record.clone();
             async move {
-                if fails { Err(HandlerError::transient("not yet")) } else { record(message).await }
+                if fails { Err(HandlerError::from("not yet")) } else { record(message).await }
             }
         };
         let consumer = fixture
@@ -253,7 +253,7 @@ async fn blocking_handlers_do_not_miss_heartbeats() {
                 let handler = |message: Message<String>| async move {
                     std::thread::sleep(Duration::from_millis(400));
                     if message.redelivered() {
-                        return Err(HandlerError::fatal("the connection was lost"));
+                        return Err(HandlerError::from(acemq::fatal("the connection was lost")));
                     }
                     Ok::<_, HandlerError>(())
                 };
@@ -298,7 +298,7 @@ async fn panic_after_handler_keeps_concurrency_limit() {
             let (running, most) = (Arc::clone(&running), Arc::clone(&most));
             async move {
                 if message.payload() == "fails" {
-                    return Err(HandlerError::fatal("no"));
+                    return Err(HandlerError::from(acemq::fatal("no")));
                 }
                 most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 for _ in 0..100 {

@@ -30,7 +30,7 @@ on_every_broker! {
         let (record, mut seen) = recorder::<u32>();
         let fail = move |message| {
             let recorded = record(message);
-            async { recorded.await.and(Err::<(), _>(HandlerError::transient("no"))) }
+            async { recorded.await.and(Err::<(), _>(HandlerError::from("no"))) }
         };
         let consumer = fixture.mq.consumer::<u32>(&*fixture.queue).retry(policy);
         let _consumer = consumer.start(fail).await.unwrap();

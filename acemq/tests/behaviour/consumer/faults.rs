@@ -207,7 +207,7 @@ on_every_broker! {
             .retry(RetryPolicy::fixed(2, Duration::from_millis(10)))
             .start(|message: Message<String>| async move {
                 match message.attempt() {
-                    1 => Err(HandlerError::transient("not yet")),
+                    1 => Err(HandlerError::from("not yet")),
                     _ => Ok(()),
                 }
             })

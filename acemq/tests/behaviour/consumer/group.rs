@@ -182,7 +182,7 @@ on_every_broker! {
         let handler = move |message: Message<String>| {
             let (record, fails) = (record.clone(), message.attempt() == 1);
             async move {
-                if fails { Err(HandlerError::transient("not yet")) } else { record(message).await }
+                if fails { Err(HandlerError::from("not yet")) } else { record(message).await }
             }
         };
         let start = fixture

@@ -66,7 +66,7 @@ on_every_broker! {
                     spy.handled(message.id());
                     async move {
                         match message.attempt() {
-                            1 => Err(HandlerError::transient("not yet")),
+                            1 => Err(HandlerError::from("not yet")),
                             _ => Ok(()),
                         }
                     }
@@ -184,7 +184,7 @@ on_every_broker! {
                     async move {
                         begun.notify_one();
                         taken_over.notified().await;
-                        Err::<(), _>(HandlerError::transient("too slow"))
+                        Err::<(), _>(HandlerError::from("too slow"))
                     }
                 }
             })

@@ -59,8 +59,8 @@ struct Judge;
 impl ConsumeInterceptor for Judge {
     fn before_handle(&self, message: &mut ConsumeContext) -> Result<(), HandlerError> {
         match message.envelope.message_type() {
-            "transient" if message.envelope.attempt() == 1 => Err(HandlerError::transient("later")),
-            "fatal" => Err(HandlerError::fatal("never")),
+            "transient" if message.envelope.attempt() == 1 => Err(HandlerError::from("later")),
+            "fatal" => Err(HandlerError::from(acemq::fatal("never"))),
             "panic" => panic!("an interceptor's own fault"),
             "marked" => {
                 message.envelope = message.envelope.clone().with_header("x-mark", "seen").unwrap();
@@ -96,7 +96,7 @@ on_every_broker! {
             .retry(RetryPolicy::fixed(2, Duration::from_millis(10)))
             .start(|message: Message<String>| async move {
                 match message.attempt() {
-                    1 => Err(HandlerError::transient("oops")),
+                    1 => Err(HandlerError::from("oops")),
                     _ => Ok(()),
                 }
             })
@@ -124,7 +124,7 @@ on_every_broker! {
         let mq = connect(&broker, Judge).await;
         let handler = |message: Message<String>| async move {
             assert_eq!(message.header("x-mark").unwrap().as_str(), Some("seen"));
-            Err::<(), _>(HandlerError::fatal("no"))
+            Err::<(), _>(HandlerError::from(acemq::fatal("no")))
         };
         let _consumer = mq.consumer::<String>(&*fixture.queue).start(handler).await.unwrap();
         fixture.mq.send_to_queue(&fixture.queue, "o-1").message_type("marked").await.unwrap();

@@ -153,7 +153,7 @@ on_every_rabbitmq! {
                         return Ok(());
                     }
                     gate.acquire().await?.forget();
-                    Err(HandlerError::transient("not yet"))
+                    Err(HandlerError::from("not yet"))
                 }
             }
         };

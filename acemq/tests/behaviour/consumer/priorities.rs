@@ -23,7 +23,7 @@ on_every_rabbitmq! {
         let handler = move |message: Message<String>| {
             let fails = message.payload() == "fails";
             let recorded = record(message);
-            async move { if fails { Err(HandlerError::transient("on purpose")) } else { recorded.await } }
+            async move { if fails { Err(HandlerError::from("on purpose")) } else { recorded.await } }
         };
         let builder = mq.consumer::<String>(&*queue).prefetch(1);
         let builder = builder.circuit_breaker(1, Duration::from_millis(200));
@@ -40,7 +40,7 @@ on_every_rabbitmq! {
         let waits = |suffix: &str| format!("{}.retry.quorum.{suffix}", fixture.queue);
         let fails = async |message: Message<String>| {
             let delay = Duration::from_secs(if message.payload() == "waits" { 60 } else { 1 });
-            Err::<(), _>(HandlerError::transient("on purpose").retry_after(delay))
+            Err::<(), _>(HandlerError::from("on purpose").retry_after(delay))
         };
         ["1s", "1m"].map(waits).into_iter().for_each(|queue| broker.leaves(queue));
         let second = Duration::from_secs(1);

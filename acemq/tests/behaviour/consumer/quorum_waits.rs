@@ -21,7 +21,7 @@ fn in_broker(attempts: u32, wait: Duration) -> RetryPolicy {
 async fn failing(fixture: &Fixture, policy: RetryPolicy) -> Consumer {
     let last = policy.max_attempts();
     let handler = move |message: Message<String>| async move {
-        if message.attempt() < last { Err(HandlerError::transient("not yet")) } else { Ok(()) }
+        if message.attempt() < last { Err(HandlerError::from("not yet")) } else { Ok(()) }
     };
     fixture.mq.consumer::<String>(&*fixture.queue).retry(policy).start(handler).await.unwrap()
 }
@@ -36,7 +36,7 @@ on_every_broker! {
         let (record, mut seen) = recorder::<String>();
         let fail = move |message| {
             let recorded = record(message);
-            async { recorded.await.and(Err::<(), _>(HandlerError::transient("not yet"))) }
+            async { recorded.await.and(Err::<(), _>(HandlerError::from("not yet"))) }
         };
         let policy = RetryPolicy::fixed(2, Duration::from_secs(3_600)).wait_in_classic_queues();
         let builder = fixture.mq.consumer(&*fixture.queue).retry(policy).declare(false);
@@ -53,7 +53,7 @@ on_every_broker! {
         let [classic, quorum] = ["1h", "quorum.1h"].map(|it| format!("{}.retry.{it}", fixture.queue));
         broker.leaves(&*classic);
         broker.leaves(&*quorum);
-        let fail = |_| async { Err::<(), _>(HandlerError::transient("not yet")) };
+        let fail = |_| async { Err::<(), _>(HandlerError::from("not yet")) };
         let builder = || fixture.mq.consumer::<String>(&*fixture.queue).retry(policy.clone());
         let error = builder().declare(false).start(fail).await.unwrap_err();
         assert_eq!((error.kind(), error.queue()), (ErrorKind::NotFound, Some(&*quorum)));
@@ -113,7 +113,7 @@ async fn assert_retries_survive_downtime(version: BrokerVersion) {
     let delay = Duration::from_secs(30);
     let (record, mut seen) = recorder::<bool>();
     let handler = move |message: Message<bool>| match *message.payload() && message.attempt() == 1 {
-        true => std::future::ready(Err(HandlerError::transient("not yet"))),
+        true => std::future::ready(Err(HandlerError::from("not yet"))),
         false => record(message),
     };
     let mut consumers = Vec::new();

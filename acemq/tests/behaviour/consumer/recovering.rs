@@ -160,7 +160,7 @@ on_every_broker! {
                     }
                     begun.notify_one();
                     finish.notified().await;
-                    Err(HandlerError::transient("the database went as well"))
+                    Err(HandlerError::from("the database went as well"))
                 }
             }
         };
@@ -346,7 +346,7 @@ mod soak {
             let recorded = record(message);
             async move {
                 recorded.await?;
-                if fails { Err(HandlerError::transient("not yet")) } else { Ok(()) }
+                if fails { Err(HandlerError::from("not yet")) } else { Ok(()) }
             }
         };
         let consumer = fixture

@@ -37,7 +37,7 @@ type Calls = Arc<Mutex<Vec<String>>>;
 /// The payload chooses the outcome.
 async fn handle(calls: Calls, message: Message<String>) -> Result<Ack, HandlerError> {
     calls.lock().unwrap().push(message.payload().clone());
-    let unavailable = || Err(HandlerError::transient("the bank is unavailable"));
+    let unavailable = || Err(HandlerError::from("the bank is unavailable"));
     match (message.payload().as_str(), message.attempt()) {
         ("always", _) | ("once", 1) => unavailable(),
         ("until redelivered", _) if !message.redelivered() => unavailable(),

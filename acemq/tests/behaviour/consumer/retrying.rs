@@ -21,7 +21,7 @@ fn in_broker(attempts: u32) -> RetryPolicy {
 }
 
 fn fails_until(attempt: u32, message: &Message<String>) -> Result<(), HandlerError> {
-    if message.attempt() < attempt { Err(HandlerError::transient("not yet")) } else { Ok(()) }
+    if message.attempt() < attempt { Err(HandlerError::from("not yet")) } else { Ok(()) }
 }
 
 on_every_broker! {
@@ -155,7 +155,7 @@ on_every_broker! {
             let recorded = record(message);
             async move {
                 recorded.await?;
-                Err::<(), _>(HandlerError::transient("not yet"))
+                Err::<(), _>(HandlerError::from("not yet"))
             }
         };
         let queue = Queue::new(&*fixture.queue).dead_letters().retries(in_broker(2));

@@ -167,7 +167,7 @@ async fn middleware_wraps_handler_and_controls_commit() {
         })
         .layer(async |message, next| match message.id() {
             "skipped" => Ok(()),
-            "vetoed" => next.run().await.and(Err(HandlerError::fatal("vetoed"))),
+            "vetoed" => next.run().await.and(Err(HandlerError::from(acemq::fatal("vetoed")))),
             _ => next.run().await,
         })
         .with_state("books")
@@ -279,6 +279,8 @@ async fn try_fn_adapts_saga_steps_and_keeps_fatal_errors() {
     assert_eq!(durable.run("t-1", &"2".to_owned()).await.unwrap().output(), Some(&2));
 
     assert!(!try_fn(parse)("two".to_owned()).await.unwrap_err().is_fatal());
-    let refuse = try_fn(async |_: u8, _: u8, _: u8| Err::<(), _>(HandlerError::fatal("sold out")));
+    let refuse = try_fn(async |_: u8, _: u8, _: u8| {
+        Err::<(), _>(HandlerError::from(acemq::fatal("sold out")))
+    });
     assert!(refuse(1, 2, 3).await.unwrap_err().is_fatal());
 }

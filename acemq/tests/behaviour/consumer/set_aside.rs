@@ -18,7 +18,7 @@ use crate::{
 const MOMENT: Duration = Duration::from_millis(20);
 
 async fn always_fails(_: Message<String>) -> Result<(), HandlerError> {
-    Err(HandlerError::transient("out of stock"))
+    Err(HandlerError::from("out of stock"))
 }
 
 on_every_broker! {
@@ -64,7 +64,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker).await;
         let handler = |message: Message<String>| async move {
             match message.payload().as_str() {
-                "fatal" => Err(HandlerError::fatal("no such customer")),
+                "fatal" => Err(HandlerError::from(acemq::fatal("no such customer"))),
                 "reject" => Ok(Ack::reject("a test order")),
                 _ => Ok(Ack::park("ask a person")),
             }
@@ -182,7 +182,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker).await;
         let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let handler = |_: Message<String>| async {
-            Err::<(), _>(HandlerError::fatal("ü".repeat(5_000)))
+            Err::<(), _>(HandlerError::from(acemq::fatal("ü".repeat(5_000))))
         };
         let _consumer = builder.start(handler).await.unwrap();
         fixture.send("o-1").await;
@@ -197,7 +197,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker).await;
         let builder = fixture.mq.consumer::<String>(&*fixture.queue);
         let handler = |_: Message<String>| async {
-            Err::<(), _>(HandlerError::fatal("ü".repeat(1_000)))
+            Err::<(), _>(HandlerError::from(acemq::fatal("ü".repeat(1_000))))
         };
         let _consumer = builder.start(handler).await.unwrap();
         // This leaves too little of the 128 KiB frame for the reason.
@@ -233,7 +233,7 @@ on_every_broker! {
             let recorded = record(message);
             async move {
                 recorded.await?;
-                if fails { Err(HandlerError::transient("out of stock")) } else { Ok(()) }
+                if fails { Err(HandlerError::from("out of stock")) } else { Ok(()) }
             }
         };
         let builder = fixture.mq.consumer::<String>(&*fixture.queue).declare(false);

@@ -46,9 +46,7 @@ async fn copy_exceeding_frame_max_is_dead_lettered() {
                     .mq
                     .consumer::<String>(&*fixture.queue)
                     .retry(RetryPolicy::fixed(attempts, std::time::Duration::ZERO))
-                    .start(async |_: Message<String>| {
-                        Err::<(), _>(HandlerError::transient("no bank"))
-                    })
+                    .start(async |_: Message<String>| Err::<(), _>(HandlerError::from("no bank")))
                     .await
                     .unwrap();
                 send_with_header(&broker.url, &fixture.queue, name, bytes).await;

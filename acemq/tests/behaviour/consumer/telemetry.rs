@@ -41,7 +41,7 @@ async fn consume_metrics_use_shared_names_and_outcomes() {
                 "accept" => Ok(Ack::accept()),
                 "reject" => Ok(Ack::reject("no")),
                 "park" => Ok(Ack::park("no")),
-                _ => Err(HandlerError::transient("no")),
+                _ => Err(HandlerError::from("no")),
             }
         })
         .await
@@ -124,7 +124,7 @@ async fn failed_copies_are_counted_by_target_queue() {
         .start(|message: Message<String>| async move {
             match message.payload().as_str() {
                 "reject" => Ok(Ack::reject("no")),
-                _ => Err(HandlerError::transient("no")),
+                _ => Err(HandlerError::from("no")),
             }
         })
         .await
@@ -233,7 +233,8 @@ async fn log_lines_of_a_message_have_its_correlation_id() {
     let broker = Broker::memory();
     let fixture = Fixture::new(&broker).await;
     let (log, _guard) = testkit::logs::of_this_thread();
-    let fail = async |_: Message<String>| Err::<(), _>(HandlerError::fatal("no stock"));
+    let fail =
+        async |_: Message<String>| Err::<(), _>(HandlerError::from(acemq::fatal("no stock")));
     let _consumer = fixture.mq.consumer(&*fixture.queue).start(fail).await.unwrap();
     let sent = fixture.mq.send_to_queue(&fixture.queue, "o-1");
     sent.id("id-1").correlation_id("checkout-7").await.unwrap();

@@ -117,7 +117,7 @@ on_every_broker! {
         let ignore = |message: Message<Event>| async move {
             match message.payload() {
                 Event::Other(..) => Ok(()),
-                _ => Err(HandlerError::fatal("not expected")),
+                _ => Err(HandlerError::from(acemq::fatal("not expected"))),
             }
         };
         let builder = fixture.mq.consumer::<Event>(&*fixture.queue).codec(events);

@@ -33,7 +33,7 @@ async fn handle(_: Message<String>) -> Result<(), HandlerError> {
 }
 
 async fn refuse(_: Message<String>) -> Result<(), HandlerError> {
-    Err(HandlerError::transient("out of stock"))
+    Err(HandlerError::from("out of stock"))
 }
 
 on_every_broker! {

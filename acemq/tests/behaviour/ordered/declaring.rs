@@ -11,7 +11,7 @@ use crate::{
 };
 
 async fn fail(_: Message<String>) -> Result<(), HandlerError> {
-    Err(HandlerError::transient("out of stock"))
+    Err(HandlerError::from("out of stock"))
 }
 
 async fn halted_consumer(mq: &Client, queue: &str) -> Consumer {

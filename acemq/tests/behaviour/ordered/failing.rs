@@ -39,7 +39,7 @@ impl Fails {
     async fn handle(self, message: Message<String>) -> Result<(), HandlerError> {
         let fails = message.payload() == self.at && !self.fixed.load(Ordering::SeqCst);
         self.log.handle(message).await?;
-        if fails { Err(HandlerError::transient("out of stock")) } else { Ok(()) }
+        if fails { Err(HandlerError::from("out of stock")) } else { Ok(()) }
     }
 
     fn handler(
@@ -182,7 +182,7 @@ on_every_broker! {
                     let payload = message.payload().clone();
                     log.handle(message).await?;
                     match &*payload {
-                        "0:0" => Err(HandlerError::fatal("no such customer")),
+                        "0:0" => Err(HandlerError::from(acemq::fatal("no such customer"))),
                         "0:1" => Ok(Ack::reject("a test order")),
                         "0:2" => Ok(Ack::park("ask a person")),
                         _ => Ok(Ack::accept()),

@@ -27,7 +27,7 @@ on_every_broker! {
             .retry(RetryPolicy::fixed(2, Duration::from_millis(5)))
             .start(move |message| {
                 drop(record(message));
-                async { Err::<(), _>(HandlerError::transient("out of stock")) }
+                async { Err::<(), _>(HandlerError::from("out of stock")) }
             })
             .await
             .unwrap();

@@ -85,7 +85,7 @@ on_every_broker! {
                 let log = log.clone();
                 async move {
                     log.handle(message).await?;
-                    if fails { Err(HandlerError::transient("out of stock")) } else { Ok(()) }
+                    if fails { Err(HandlerError::from("out of stock")) } else { Ok(()) }
                 }
             }
         };

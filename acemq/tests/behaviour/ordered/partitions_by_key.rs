@@ -87,7 +87,7 @@ on_every_broker! {
                 let log = log.clone();
                 async move {
                     if fails {
-                        return Err(HandlerError::transient("out of stock"));
+                        return Err(HandlerError::from("out of stock"));
                     }
                     log.handle(message).await
                 }

@@ -48,7 +48,7 @@ impl Two {
             async move {
                 let fails = message.payload() == "a:2" && !fixed.load(Ordering::SeqCst);
                 log.handle(message).await?;
-                if fails { Err(HandlerError::transient("out of stock")) } else { Ok(()) }
+                if fails { Err(HandlerError::from("out of stock")) } else { Ok(()) }
             }
         };
         self.orders.consumer::<String>().on_failure(on_failure).start(handler).await.unwrap()

@@ -58,7 +58,7 @@ on_every_broker! {
         let consumer = builder
             .on_failure(OnFailure::retry_in_place(2, SOON * 10))
             .start(async |_: acemq::Message<String>| {
-                Err::<(), _>(acemq::HandlerError::transient("not yet"))
+                Err::<(), _>(acemq::HandlerError::from("not yet"))
             })
             .await
             .unwrap();

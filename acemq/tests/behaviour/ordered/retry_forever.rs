@@ -47,7 +47,7 @@ impl Service {
         {
             self.failures.lock().unwrap().push((message.attempt(), Instant::now()));
             sleep(ATTEMPT).await;
-            return Err(HandlerError::transient("out of stock"));
+            return Err(HandlerError::from("out of stock"));
         }
         self.log.handle_batch(batch).await
     }
@@ -160,7 +160,7 @@ async fn reconnect_and_pause_during_backoff_keep_the_order() {
 async fn resume_key_and_shutdown_do_not_wait_for_retry_after() {
     let (mq, builder) = filled_queue(&Broker::memory()).await;
     let throttled =
-        async |_: Message<String>| Err::<(), _>(HandlerError::transient("429").retry_after(HOUR));
+        async |_: Message<String>| Err::<(), _>(HandlerError::from("429").retry_after(HOUR));
     let consumer = builder.start(throttled).await.unwrap();
     sleep(HOUR / 2).await;
     assert!(consumer.resume_key("0"));

@@ -84,7 +84,7 @@ impl Halted {
 }
 
 async fn fails_unless_fine(message: Message<String>) -> Result<(), HandlerError> {
-    if message.payload() == "fine" { Ok(()) } else { Err(HandlerError::transient("out of stock")) }
+    if message.payload() == "fine" { Ok(()) } else { Err(HandlerError::from("out of stock")) }
 }
 
 on_every_broker! {
@@ -101,7 +101,7 @@ on_every_broker! {
                 // The first attempt after the resume succeeds.
                 let last = marks.lock().unwrap().len() == 4;
                 async move {
-                    if last { Ok(()) } else { Err(HandlerError::transient("out of stock")) }
+                    if last { Ok(()) } else { Err(HandlerError::from("out of stock")) }
                 }
             }
         };

@@ -31,7 +31,7 @@ on_every_broker! {
                 seen.note(format!("{step}{}", message.attempt()));
                 async move {
                     if message.attempt() < attempt {
-                        return Err(HandlerError::transient(format!("{step} fails")));
+                        return Err(HandlerError::from(format!("{step} fails")));
                     }
                     Ok(Some(message.into_payload()))
                 }

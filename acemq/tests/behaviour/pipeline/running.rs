@@ -69,7 +69,7 @@ on_every_broker! {
         let seen = Seen::default();
         let decide = |message: Message<String>| async move {
             match message.payload().as_str() {
-                "fails" => Err(HandlerError::transient("no")),
+                "fails" => Err(HandlerError::from("no")),
                 "ends" => Ok(None),
                 _ => Ok(Some(message.into_payload())),
             }
@@ -135,7 +135,7 @@ on_every_broker! {
         let alone = move |_: Message<String>| {
             let most = Arc::clone(&most);
             async move {
-                let _alone = most.try_acquire().map_err(|_| HandlerError::fatal("not alone"))?;
+                let _alone = most.try_acquire().map_err(|_| HandlerError::from(acemq::fatal("not alone")))?;
                 tokio::task::yield_now().await;
                 Ok(())
             }

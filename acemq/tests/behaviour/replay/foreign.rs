@@ -143,7 +143,7 @@ async fn replayed_foreign_message_gets_stable_id() {
                 let recorded = record(message);
                 async move {
                     recorded.await?;
-                    if first { Err(HandlerError::transient("once")) } else { Ok(()) }
+                    if first { Err(HandlerError::from("once")) } else { Ok(()) }
                 }
             }
         };

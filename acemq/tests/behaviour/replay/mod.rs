@@ -15,7 +15,7 @@ use crate::{
 };
 
 async fn always_fails(_: Message<String>) -> Result<(), HandlerError> {
-    Err(HandlerError::transient("out of stock"))
+    Err(HandlerError::from("out of stock"))
 }
 
 /// Puts messages into a queue whose payloads are these numbers.

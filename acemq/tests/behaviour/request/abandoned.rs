@@ -55,7 +55,8 @@ async fn request_within_the_clock_skew_or_without_a_deadline_is_handled() {
 async fn replayed_request_is_handled_after_its_deadline() {
     let fixture = Fixture::new(&Broker::memory()).await;
     let requester = fixture.mq.requester().timeout(TIMEOUT).skip_abandoned().await.unwrap();
-    let fails = async |_: Message<String>| Err::<String, _>(HandlerError::fatal("a bug"));
+    let fails =
+        async |_: Message<String>| Err::<String, _>(HandlerError::from(acemq::fatal("a bug")));
     let failing = fixture.mq.consumer::<String>(&*fixture.queue).respond(fails).await.unwrap();
     fixture.requests(&requester).request(&"r".to_owned()).await.unwrap_err();
     sleep(Duration::from_secs(3_600)).await;

@@ -186,7 +186,7 @@ on_every_broker! {
     async fn responder_error_is_cut_to_1000_characters(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let handler =
-            |_: Message<String>| async { Err::<(), _>(HandlerError::fatal("é".repeat(200_000))) };
+            |_: Message<String>| async { Err::<(), _>(HandlerError::from(acemq::fatal("é".repeat(200_000)))) };
         let _responder = fixture.mq.consumer::<String>(&*fixture.queue).respond(handler).await.unwrap();
         let requester = fixture.requester().await;
         let error = fixture.requests(&requester).request(&"r-1".to_owned()).await.unwrap_err();

@@ -133,8 +133,8 @@ on_every_broker! {
             assert!(message.payload() != "panics at once", "no future");
             async move {
                 match &**message.payload() {
-                    "fatal" => Err(HandlerError::fatal("no such article")),
-                    "transient" => Err(HandlerError::transient("the database is away")),
+                    "fatal" => Err(HandlerError::from(acemq::fatal("no such article"))),
+                    "transient" => Err(HandlerError::from("the database is away")),
                     "panics" => panic!("out of range"),
                     _ => Ok("fine".to_owned()),
                 }
@@ -360,7 +360,7 @@ on_every_broker! {
                 runs.fetch_add(1, Ordering::SeqCst);
                 async move {
                     match (&**message.payload(), message.attempt()) {
-                        ("never", _) | (_, 1) => Err(HandlerError::transient("not yet")),
+                        ("never", _) | (_, 1) => Err(HandlerError::from("not yet")),
                         _ => shout(message).await,
                     }
                 }

@@ -41,8 +41,8 @@ async fn direct_reply_to_uses_no_queue_or_header() {
                 seen.lock().unwrap().push((address, header));
                 async move {
                     match (&**message.payload(), message.attempt()) {
-                        ("again", 1) => Err(HandlerError::transient("not yet")),
-                        ("fails", _) => Err(HandlerError::fatal("no such article")),
+                        ("again", 1) => Err(HandlerError::from("not yet")),
+                        ("fails", _) => Err(HandlerError::from(acemq::fatal("no such article"))),
                         ("large", _) => Ok("a".repeat(300_000)),
                         _ => shout(message).await,
                     }

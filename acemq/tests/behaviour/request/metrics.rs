@@ -19,7 +19,7 @@ async fn requests_are_counted_and_timed_by_outcome() {
     let handler = |message: Message<String>| async move {
         match &**message.payload() {
             "slow" => std::future::pending().await,
-            "fails" => Err(HandlerError::fatal("no")),
+            "fails" => Err(HandlerError::from(acemq::fatal("no"))),
             _ => Ok(message.into_payload()),
         }
     };

@@ -40,7 +40,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker).await;
         let handler = |message: Message<String>| async move {
             match &**message.payload() {
-                "fails" => Err(HandlerError::fatal("no such article")),
+                "fails" => Err(HandlerError::from(acemq::fatal("no such article"))),
                 _ => Ok(1_250),
             }
         };
@@ -88,7 +88,8 @@ on_every_broker! {
 async fn error_reply_to_a_nestjs_request_is_its_error_packet() {
     let broker = crate::support::Broker::memory();
     let fixture = Fixture::new(&broker).await;
-    let fails = async |_: Message<Value>| Err::<(), _>(HandlerError::fatal("no such article"));
+    let fails =
+        async |_: Message<Value>| Err::<(), _>(HandlerError::from(acemq::fatal("no such article")));
     let _responder = fixture.mq.consumer::<Value>(&*fixture.queue).respond(fails).await.unwrap();
     fixture.mq.declare_queue(&Queue::new("replies")).await.unwrap();
     for id in ["c-1", "not the correlation id"] {

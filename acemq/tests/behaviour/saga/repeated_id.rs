@@ -36,7 +36,7 @@ async fn run_with_another_input_conflicts_before_anything_runs() {
     let noted = calls.clone();
     let charge = move |card: String, step: StepContext| {
         noted.note(&card, &step);
-        ready(Err::<(), _>(HandlerError::fatal("declined")))
+        ready(Err::<(), _>(HandlerError::from(acemq::fatal("declined"))))
     };
     let saga = Saga::durable("trip", store).step("charge", charge).build().unwrap();
     let (blocked, good) = ("blocked card".to_owned(), "good card".to_owned());

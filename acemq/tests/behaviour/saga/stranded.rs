@@ -49,8 +49,8 @@ where
         calls.note(action, &step);
         match step.attempt() {
             _ if action != fails => Ok(()),
-            1 => Err(HandlerError::in_doubt("504")),
-            _ => Err(HandlerError::fatal("refused")),
+            1 => Err(HandlerError::from(acemq::in_doubt("504"))),
+            _ => Err(HandlerError::from(acemq::fatal("refused"))),
         }
     };
     let [charge, refund, void, book, cancel] = [(); 5].map(|()| call.clone());

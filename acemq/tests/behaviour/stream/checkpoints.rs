@@ -288,7 +288,7 @@ on_every_rabbitmq! {
         };
         let handler = |message: Message<u64>| {
             let fails = *message.payload() == 2;
-            std::future::ready(if fails { Err(HandlerError::transient("no")) } else { Ok(()) })
+            std::future::ready(if fails { Err(HandlerError::from("no")) } else { Ok(()) })
         };
         let consumer = reader().start(handler).await.unwrap();
         let mut states = consumer.states();

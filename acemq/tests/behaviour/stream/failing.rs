@@ -46,7 +46,7 @@ fn failing_at(
 }
 
 fn not_now() -> HandlerError {
-    HandlerError::transient("not now")
+    HandlerError::from("not now")
 }
 
 async fn stopped(consumer: &StreamConsumer) -> StreamStop {
@@ -170,7 +170,7 @@ on_every_rabbitmq! {
     async fn fatal_stream_handler_error_is_not_retried(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..2).await;
-        let (handler, seen) = failing_at(0, || HandlerError::fatal("never"));
+        let (handler, seen) = failing_at(0, || HandlerError::from(acemq::fatal("never")));
         let reader = log.reader().from(StreamOffset::First);
         let reader = reader.on_failure(OnFailure::retry_in_place(5, MOMENT));
         let consumer = reader.start(handler).await.unwrap();

@@ -49,7 +49,7 @@ async fn interceptors_and_metrics_see_every_attempt() {
         log.write(0..1).await;
         let third_time = async |message: Message<u64>| match message.attempt() {
             3 => Ok(()),
-            _ => Err(HandlerError::transient("not yet")),
+            _ => Err(HandlerError::from("not yet")),
         };
         let reader = mq.stream_consumer(&*log.stream).from(StreamOffset::First);
         let reader = reader.on_failure(OnFailure::retry_in_place(3, Duration::from_millis(1)));

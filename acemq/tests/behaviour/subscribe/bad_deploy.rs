@@ -10,7 +10,7 @@ const WARNING: [&str; 2] = ["WARN", "every message is failing"];
 /// Fails the events with the key `x`.
 async fn charge(event: Message<Changed>) -> Handled {
     match event.payload().0 {
-        'x' => Err(HandlerError::transient("no such column")),
+        'x' => Err(HandlerError::from("no such column")),
         _ => Ok(()),
     }
 }

@@ -102,7 +102,7 @@ async fn failing_event_gets_ten_attempts_then_is_dead_lettered() {
     let attempts = Log::default();
     let fail = async |attempts: Log<Instant>, _: Message<Changed>| -> Handled {
         attempts.lock().unwrap().push(Instant::now());
-        Err(HandlerError::transient("the bank is unavailable"))
+        Err(HandlerError::from("the bank is unavailable"))
     };
     let router = Router::with_state(Arc::clone(&attempts)).on_event(fail);
     let _consumer = mq.subscribe("billing", router).await.unwrap();
@@ -145,7 +145,7 @@ async fn ordered_key_outlasts_an_outage_while_others_continue() {
     let recovery = Instant::now() + HOUR / 3;
     let apply = async |(handled, recovery): (Log<Changed>, Instant), event: Message<Changed>| {
         if *event.payload() == Changed('a', 1) && Instant::now() < recovery {
-            return Err(HandlerError::transient("the bank is unavailable"));
+            return Err(HandlerError::from("the bank is unavailable"));
         }
         handled.lock().unwrap().push(*event.payload());
         Ok(())

@@ -210,7 +210,7 @@ async fn failing_key_is_held_and_does_not_stop_other_partitions() {
     let (_broker, mq) = client().await;
     let handled = Log::default();
     let fail = async |handled: Log<Changed>, event: Message<Changed>| match event.payload() {
-        Changed('a', _) => Err(HandlerError::transient("no stock")),
+        Changed('a', _) => Err(HandlerError::from("no stock")),
         _ => record(handled, event).await,
     };
     let router = Router::with_state(Arc::clone(&handled)).on_event(fail);

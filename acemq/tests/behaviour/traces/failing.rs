@@ -17,7 +17,7 @@ async fn fail(message: Message<String>) -> Result<Ack, HandlerError> {
     match message.payload().as_str() {
         "reject" => Ok(Ack::reject("no such customer")),
         "park" => Ok(Ack::park("ä".repeat(5_000))),
-        _ => Err(HandlerError::transient("the bank is away")),
+        _ => Err(HandlerError::from("the bank is away")),
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
 use crate::consumer::fixture::{Fixture, recorder};
 
 async fn invert(number: Message<u32>) -> Result<u32, HandlerError> {
-    100_u32.checked_div(*number.payload()).ok_or_else(|| HandlerError::transient("it is zero"))
+    100_u32.checked_div(*number.payload()).ok_or_else(|| HandlerError::from("it is zero"))
 }
 
 // promise: TE-5

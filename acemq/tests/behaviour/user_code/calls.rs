@@ -121,7 +121,7 @@ impl Shop {
         match self.condition {
             _ if !order.payload().starts_with("failing") => {}
             Condition::ConsumerTimeout(job) => sleep(job).await,
-            _ => return Err(HandlerError::fatal("declined")),
+            _ => return Err(HandlerError::from(acemq::fatal("declined"))),
         }
         Ok(())
     }

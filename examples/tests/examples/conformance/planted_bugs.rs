@@ -78,10 +78,10 @@ impl IdempotencyStore for Inbox {
     }
 
     async fn try_claim(&self, key: &str) -> Result<Claim> {
-        Ok(self.try_claim_typed(&TypedKey::untyped(key)).await?.expect("it has no type"))
+        Ok(self.claim(&TypedKey::untyped(key)).await?.expect("it has no type"))
     }
 
-    async fn try_claim_typed(&self, key: &TypedKey) -> TypedClaim<Claim> {
+    async fn claim(&self, key: &TypedKey) -> TypedClaim<Claim> {
         let _turn = self.own_mutex.lock().await;
         if let Some(row) = self.live(key.key()) {
             return Ok(match row.token {

@@ -58,7 +58,7 @@ impl Servers {
 
     fn pass(&self, account: i32, held: i32) -> Result<(), HandlerError> {
         let is_held = account == held && self.holds.load(Ordering::Acquire);
-        if is_held { Err(HandlerError::transient(HOLDING)) } else { Ok(()) }
+        if is_held { Err(HandlerError::from(HOLDING)) } else { Ok(()) }
     }
 }
 

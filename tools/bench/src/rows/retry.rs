@@ -51,7 +51,7 @@ async fn half_fail_once(bench: &Bench, side: Side) -> Result<Reading> {
             let (left, first_attempts, redeliveries) = &*state;
             redeliveries.fetch_add(message.redelivered().into(), Ordering::Relaxed);
             if message.attempt() == 1 && first_attempts.fetch_add(1, Ordering::Relaxed) % 2 == 1 {
-                return std::future::ready(Err(HandlerError::transient("not yet")));
+                return std::future::ready(Err(HandlerError::from("not yet")));
             }
             left.count();
             std::future::ready(Ok(()))

@@ -121,7 +121,11 @@ async fn subscriptions(mq: &Client) -> Result<()> {
 async fn subscription_in_partitions(mq: &Client) -> Result<()> {
     let (sender, handled) = mpsc::channel();
     let handler = move |message: Message<Order>| {
-        ready(sender.send(message).map_err(|_| HandlerError::fatal("the test has ended")))
+        ready(
+            sender
+                .send(message)
+                .map_err(|_| HandlerError::from(acemq::fatal("the test has ended"))),
+        )
     };
     let consumer = service::subscribe_in_partitions(mq, handler).await?;
     eventually("all are handled", DEADLINE, async || consumer.counters().acknowledged == 3).await;
@@ -145,7 +149,11 @@ async fn partitions(mq: &Client, ledger: Partitions) -> Result<()> {
 
     let (sender, handled) = mpsc::channel();
     let handler = move |message: Message<Order>| {
-        ready(sender.send(message).map_err(|_| HandlerError::fatal("the test has ended")))
+        ready(
+            sender
+                .send(message)
+                .map_err(|_| HandlerError::from(acemq::fatal("the test has ended"))),
+        )
     };
     let consumer = ledger.consumer::<Order>().start(handler).await?;
     eventually("all are handled", DEADLINE, async || consumer.counters().acknowledged == 4).await;

@@ -72,10 +72,10 @@ fn definitions<DB: SqlDatabase>(
 pub(crate) async fn leave<DB: SqlDatabase>(pool: &Pool<DB>, prefix: &str) -> Result<()> {
     let (earlier, saga) = definitions(pool, prefix, |call| match call {
         "doubtful ship #2" | "halted reward #1" | "refused ship #1" => {
-            Err(HandlerError::fatal("no such customer"))
+            Err(HandlerError::from(acemq::fatal("no such customer")))
         }
         "doubtful ship #1" | "refused refund #1" | "refused refund #2" | "retrying reward #1" => {
-            Err(HandlerError::transient("504"))
+            Err(HandlerError::from("504"))
         }
         "retrying reward #2" => Err(acemq::retry_after(BACKOFF, "429").into()),
         _ => Ok(()),

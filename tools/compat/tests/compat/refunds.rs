@@ -30,7 +30,7 @@ async fn subscribe<F>(
 where
     F: Future<Output = Result<(), HandlerError>> + Send + 'static,
 {
-    let fail = async |_: Message<Order>| Err::<(), _>(HandlerError::fatal(REASON));
+    let fail = async |_: Message<Order>| Err::<(), _>(HandlerError::from(acemq::fatal(REASON)));
     let subscribe = mq.subscribe("refunds", Router::new().on(TYPE, fail));
     Ok(subscribe.on_dead_letter(Router::new().on(TYPE, on_dead_letter)).await?)
 }

@@ -135,7 +135,9 @@ pub(crate) async fn subscribe(
 ) -> Result<(Consumer, mpsc::UnboundedReceiver<Message<Order>>)> {
     let (sender, handled) = mpsc::unbounded_channel();
     let forward = move |order: Message<Order>| {
-        ready(sender.send(order).map_err(|_| HandlerError::fatal("the test has ended")))
+        ready(
+            sender.send(order).map_err(|_| HandlerError::from(acemq::fatal("the test has ended"))),
+        )
     };
     let subscribe = mq.subscribe(queue, Router::new().on_event(forward));
     Ok((if is_ordered { subscribe.ordered() } else { subscribe }.await?, handled))
@@ -192,7 +194,9 @@ pub(crate) async fn receive(
 ) -> Result<Vec<Message<Order>>> {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     let handler = move |message: Message<Order>| {
-        let sent = sender.send(message).map_err(|_| HandlerError::fatal("the test has ended"));
+        let sent = sender
+            .send(message)
+            .map_err(|_| HandlerError::from(acemq::fatal("the test has ended")));
         async move { sent }
     };
     let consumer = mq.consumer::<Order>(queue).codec(codec).retry(retry()).start(handler).await?;

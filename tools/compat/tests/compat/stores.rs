@@ -258,7 +258,7 @@ async fn step_in_doubt<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
     let charge = service::charge(pool, move |call| {
         let is_charge = call.contains("charge");
         sender.send(call)?;
-        if is_charge { Err(HandlerError::fatal("card declined")) } else { Ok(()) }
+        if is_charge { Err(HandlerError::from(acemq::fatal("card declined"))) } else { Ok(()) }
     })?;
     assert_eq!(charge.run("doubtful", &100).await?.compensated(), ["card"]);
     assert_eq!(Vec::from_iter(calls.try_iter()), ["doubtful charge #2", "doubtful void #1"]);

@@ -53,9 +53,9 @@ impl IdempotencyStore for Recording {
         self.inner.is_confirmed(key).await
     }
 
-    async fn try_claim_typed(&self, key: &TypedKey) -> TypedClaim<Claim> {
+    async fn claim(&self, key: &TypedKey) -> TypedClaim<Claim> {
         let from = Moment::now();
-        let claim = self.inner.try_claim_typed(key).await?;
+        let claim = self.inner.claim(key).await?;
         if matches!(claim, Ok(Claim::Owned(_))) {
             self.ledger.record_since(from, Event::Claimed, id(key.key()));
             self.fuse.reached(CrashPoint::AfterClaim, id(key.key()));
@@ -63,9 +63,9 @@ impl IdempotencyStore for Recording {
         Ok(claim)
     }
 
-    async fn try_claim_batch_typed(&self, keys: &[TypedKey]) -> acemq::Result<Vec<Option<Claim>>> {
+    async fn claim_batch(&self, keys: &[TypedKey]) -> acemq::Result<Vec<Option<Claim>>> {
         let from = Moment::now();
-        let claims = self.inner.try_claim_batch_typed(keys).await?;
+        let claims = self.inner.claim_batch(keys).await?;
         // A line each, because the driver recognizes a relay's claim by its several ids.
         for claim in &claims {
             if let Some(Claim::Owned(lease)) = claim {

@@ -38,12 +38,12 @@ impl<S: TransactionalStore> TransactionalStore for Fused<S> {
         self.inner.begin(key, wait).await
     }
 
-    async fn begin_typed(
+    async fn begin(
         &self,
         key: &TypedKey,
         wait: Duration,
     ) -> TypedClaim<TransactionClaim<S::Transaction, S::Hold>> {
-        let begun = self.inner.begin_typed(key, wait).await?;
+        let begun = self.inner.begin(key, wait).await?;
         if matches!(begun, Ok(TransactionClaim::Owned { .. })) {
             self.fuse.reached(CrashPoint::AfterClaim, iter::once(key.key()));
         }
@@ -100,12 +100,12 @@ impl<S: BatchTransactionalStore> BatchTransactionalStore for Fused<S> {
         self.inner.begin_batch(keys, wait).await
     }
 
-    async fn begin_batch_typed(
+    async fn begin_batch(
         &self,
         keys: &[TypedKey],
         wait: Duration,
     ) -> acemq::Result<BatchClaim<S::Transaction, S::Hold>> {
-        let begun = self.inner.begin_batch_typed(keys, wait).await?;
+        let begun = self.inner.begin_batch(keys, wait).await?;
         self.fuse.reached(CrashPoint::AfterClaim, keys.iter().map(TypedKey::key));
         Ok(begun)
     }

@@ -226,7 +226,7 @@ async fn request_op_answers_fails_or_times_out_without_dlq() {
         let responder =
             mq.consumer(name).respond(
                 async |request: Message<Value>| match request.payload()["id"].as_str() {
-                    Some("fails") => Err(HandlerError::fatal("no such article")),
+                    Some("fails") => Err(HandlerError::from(acemq::fatal("no such article"))),
                     _ => Ok(request.envelope().reply_to().map(str::to_owned)),
                 },
             );

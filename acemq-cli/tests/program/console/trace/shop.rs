@@ -87,9 +87,9 @@ async fn bill(
     transaction: &mut PostgresTx,
 ) -> Result<(), HandlerError> {
     match order.payload().0.as_str() {
-        RETRYING => return Err(HandlerError::transient("the bank is unavailable")),
+        RETRYING => return Err(HandlerError::from("the bank is unavailable")),
         DEAD if order.envelope().replayed().count == 0 => {
-            return Err(HandlerError::fatal("the card is <b>blocked</b>"));
+            return Err(HandlerError::from(acemq::fatal("the card is <b>blocked</b>")));
         }
         _ => {}
     }
@@ -98,7 +98,7 @@ async fn bill(
 }
 
 async fn ship(order: Message<Packed>, _: &mut PostgresTx) -> Result<(), HandlerError> {
-    if order.payload().0 == HELD { Err(HandlerError::transient("no courier")) } else { Ok(()) }
+    if order.payload().0 == HELD { Err(HandlerError::from("no courier")) } else { Ok(()) }
 }
 
 async fn book(_: Message<Invoiced>, _: &mut PostgresTx) -> Result<(), HandlerError> {

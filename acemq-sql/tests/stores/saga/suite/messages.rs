@@ -62,8 +62,9 @@ async fn message_steps_use_relay_and_resume_on_reply() {
         .start(move |room: Message<u32>| {
             let (saga, told) = (answering.clone(), told.clone());
             async move {
-                let id =
-                    saga.id_in(room.envelope()).ok_or_else(|| HandlerError::fatal("whose?"))?;
+                let id = saga
+                    .id_in(room.envelope())
+                    .ok_or_else(|| HandlerError::from(acemq::fatal("whose?")))?;
                 let outcome = saga.reply(id, "room", room.payload()).await?;
                 let _ = told.send(outcome);
                 Ok::<_, HandlerError>(())

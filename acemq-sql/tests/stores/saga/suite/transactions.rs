@@ -59,7 +59,9 @@ async fn step_writes_messages_and_state_commit_together() {
         .step_in_transaction("pay", pay)
         .compensate_in_transaction(refund)
         .step_in_transaction("ship", ship)
-        .step("refuse", |_: u32, _| std::future::ready(Err::<u32, _>(HandlerError::fatal("no"))))
+        .step("refuse", |_: u32, _| {
+            std::future::ready(Err::<u32, _>(HandlerError::from(acemq::fatal("no"))))
+        })
         .build()
         .unwrap();
     let result = saga.run("o-1", &1).await.unwrap();
@@ -112,7 +114,7 @@ async fn failed_transactional_step_rolls_back_without_doubt() {
         async move {
             take_effect(&mut transaction, &format!("{attempt}")).await?;
             match attempt {
-                0 => Err(HandlerError::transient("not now")),
+                0 => Err(HandlerError::from("not now")),
                 1 => std::future::pending().await,
                 2 => panic!("what is that"),
                 _ => {

@@ -31,7 +31,7 @@ async fn handle(calls: Calls, messages: Vec<Message<String>>, mut open: Transact
     for message in &messages {
         take_effect(&mut open, message).await?;
     }
-    if payloads.contains(&"fail") { Err(HandlerError::transient("on purpose")) } else { Ok(open) }
+    if payloads.contains(&"fail") { Err(HandlerError::from("on purpose")) } else { Ok(open) }
 }
 
 /// Starts a consumer whose first batch has all of these orders.

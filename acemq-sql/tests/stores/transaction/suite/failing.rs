@@ -24,10 +24,10 @@ async fn handler_error_panic_or_timeout_rolls_back() {
             outbox.add(&mut transaction, &record(&order)).await?;
             take_effect(&mut transaction, &message).await?;
             match (message.attempt(), message.payload().as_str()) {
-                (1, "fails") => Err(HandlerError::transient("on purpose")),
+                (1, "fails") => Err(HandlerError::from("on purpose")),
                 (1, "panics") => panic!("on purpose"),
                 (1, "hangs") => std::future::pending().await,
-                (_, "fatal") => Err(HandlerError::fatal("on purpose")),
+                (_, "fatal") => Err(HandlerError::from(acemq::fatal("on purpose"))),
                 _ => Ok(transaction),
             }
         }
@@ -60,7 +60,7 @@ async fn retry_does_not_contend_with_previous_attempt() {
     let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
         take_effect(&mut transaction, &message).await?;
         if message.attempt() < 5 {
-            return Err(HandlerError::transient("on purpose"));
+            return Err(HandlerError::from("on purpose"));
         }
         Ok(transaction)
     };
@@ -114,7 +114,7 @@ async fn leaked_transaction_is_logged_and_rolled_back() {
                 return Ok(transaction);
             }
             keep.lock().unwrap().push(transaction);
-            Err(HandlerError::transient("on purpose"))
+            Err(HandlerError::from("on purpose"))
         }
     };
     let pool = shop.database.another_pool().await;

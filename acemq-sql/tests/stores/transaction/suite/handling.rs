@@ -154,7 +154,7 @@ async fn handler_keeps_session_lock_wait_and_savepoints() {
         if let Some((asked, usual)) = LOCK_WAIT {
             let wait: String = sqlx::query_scalar(asked).fetch_one(&mut *transaction).await?;
             if wait != usual {
-                return Err(HandlerError::fatal(format!("a wait of {wait}")));
+                return Err(HandlerError::from(acemq::fatal(format!("a wait of {wait}"))));
             }
         }
         // Dropping a savepoint rolls back its writes.

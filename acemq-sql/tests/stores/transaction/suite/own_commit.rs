@@ -12,7 +12,7 @@ use testkit::eventually;
 use super::{COMMITS, Handled, Idempotency, SOON, Shop, Transaction, database};
 
 async fn is_parked(store: &Idempotency, key: &str) -> bool {
-    match store.begin_typed(&TypedKey::untyped(key), SOON).await.unwrap() {
+    match store.begin(&TypedKey::untyped(key), SOON).await.unwrap() {
         Ok(TransactionClaim::AlreadyConfirmed) => false,
         Ok(_) => panic!("{key} has not committed"),
         Err(reason) => reason.to_string().contains("committed the transaction itself"),
@@ -79,7 +79,7 @@ async fn copy_that_overtakes_failed_handler_leaves_plain_duplicate() {
 async fn commit_and_begin_in_failed_batch_parks_or_warns_of_each_message() {
     async fn commit_then_fail(_: Vec<Message<String>>, mut open: Transaction) -> Handled {
         sqlx::Executor::execute(&mut *open, "COMMIT; BEGIN").await?;
-        Err(HandlerError::transient("on purpose"))
+        Err(HandlerError::from("on purpose"))
     }
     let (log, _guard) = testkit::logs::of_this_thread();
     let shop = Shop::open().await;

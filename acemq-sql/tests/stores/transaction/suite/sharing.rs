@@ -43,7 +43,7 @@ async fn handle(
     };
     run(&format!("INSERT INTO effects (id) VALUES ('{name}')")).await?;
     match name {
-        "fail" => return Err(HandlerError::fatal("on purpose")),
+        "fail" => return Err(HandlerError::from(acemq::fatal("on purpose"))),
         "commit" => run(COMMITS).await.map_err(HandlerError::fatal)?,
         "rollback" => run("ROLLBACK").await.map_err(HandlerError::fatal)?,
         "swallow" => drop(run("SELECT * FROM missing").await),

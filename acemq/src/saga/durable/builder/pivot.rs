@@ -3,7 +3,7 @@
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    DurableSagaBuilder, DurableStepBuilder,
+    DurableSagaBuilder, DurableStepBuilder, Latest,
     message_step::{MessageStep, add_message_action},
     presets::external,
 };
@@ -63,38 +63,12 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
     }
 }
 
-impl<In: DeserializeOwned, S: SagaStore, State: Send + Sync + 'static>
-    DurableSagaBuilder<In, S, State>
-{
-    /// Adds a first step that calls another system, and must be the pivot. See
-    /// [`DurableStepBuilder::external_action`].
-    pub fn external_action<N, Fut, E>(
-        self,
-        name: impl Into<String>,
-        action: impl FnOnce(In, StepContext<State>) -> Fut + Clone + Send + Sync + 'static,
-    ) -> DurableStepBuilder<In, In, N, S, State>
-    where
-        N: Serialize,
-        Fut: Future<Output = Result<N, E>> + Send + 'static,
-        E: Into<HandlerError>,
-    {
-        let action = external(&self.draft.state, action);
-        self.draft.add_step(name.into(), action).errors_in_doubt().without_undo()
-    }
-
-    /// Adds a first step that another service performs, and that must be the pivot. See
-    /// [`DurableStepBuilder::message_action`].
-    pub fn message_action<Reply: DeserializeOwned>(
-        self,
-        name: impl Into<String>,
-        action: impl MessageStep<In, State>,
-    ) -> DurableStepBuilder<In, In, Reply, S, State> {
-        add_message_action(self.draft, name.into(), action).without_undo()
-    }
-}
-
-impl<In, Cur, N: DeserializeOwned, S: SagaStore, State: Send + Sync + 'static>
-    DurableStepBuilder<In, Cur, N, S, State>
+impl<In, S, State, Cur, N, L> DurableSagaBuilder<In, S, State, Cur, N, L>
+where
+    S: SagaStore,
+    State: Send + Sync + 'static,
+    N: DeserializeOwned,
+    L: Latest<S>,
 {
     /// Adds an [`external_step`](Self::external_step) without an undo. [`build`](Self::build) refuses
     /// it unless it is the [pivot](Self::pivot) or follows it.

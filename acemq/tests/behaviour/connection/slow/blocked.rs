@@ -256,7 +256,7 @@ async fn dead_letter_gets_own_timeout_late_in_block() {
     let counted = Arc::clone(&calls);
     let consumer = mq.consumer::<u8>("orders").start(move |_: Message<u8>| {
         counted.fetch_add(1, Ordering::SeqCst);
-        async { Err::<(), _>(HandlerError::fatal("invalid order")) }
+        async { Err::<(), _>(HandlerError::from(acemq::fatal("invalid order"))) }
     });
     let consumer = consumer.await.unwrap();
     tokio::time::sleep(Duration::from_secs(29)).await;

@@ -64,7 +64,7 @@ async fn message_sent_after_clock_step_keeps_its_retries() {
         set_clock("+1h");
         let later = broker.client().await;
         let policy = RetryPolicy::fixed(3, MINUTE).give_up_after(10 * MINUTE);
-        let fail = async |_: Message<String>| Err::<(), _>(HandlerError::transient("not yet"));
+        let fail = async |_: Message<String>| Err::<(), _>(HandlerError::from("not yet"));
         let consumer = later.consumer(&*fixture.queue).retry(policy).start(fail).await.unwrap();
         fixture.send("o-1").await;
         eventually("the attempt has failed", SOON, async || {

@@ -237,7 +237,11 @@ async fn frames_of(url: &str, size: usize) {
             let recorded = record(message);
             async move {
                 recorded.await?;
-                if fails { Err(HandlerError::fatal("r".repeat(2 * size))) } else { Ok(()) }
+                if fails {
+                    Err(HandlerError::from(acemq::fatal("r".repeat(2 * size))))
+                } else {
+                    Ok(())
+                }
             }
         };
         mq.consumer::<String>(&*queue).start(handler).await.unwrap()

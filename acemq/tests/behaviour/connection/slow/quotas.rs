@@ -135,7 +135,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker).await;
         let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
         fixture.send(&"x".repeat(2_000)).await;
-        let fails = async |_: Message<String>| Err::<(), _>(HandlerError::transient("on purpose"));
+        let fails = async |_: Message<String>| Err::<(), _>(HandlerError::from("on purpose"));
         let builder = mq.consumer::<String>(&*fixture.queue);
         let consumer = builder.retry(RetryPolicy::fixed(2, Duration::ZERO)).start(fails).await.unwrap();
         fixture.eventually_ready(&fixture.dead_letters(), 1).await;

@@ -40,7 +40,7 @@ type Calls = Arc<Mutex<Vec<Instant>>>;
 async fn call((calls, until): (Calls, Instant), message: Message<i32>) -> Result<(), HandlerError> {
     calls.lock().unwrap().push(Instant::now());
     match *message.payload() < 0 || Instant::now() < until {
-        true => Err(HandlerError::transient("the bank is unavailable")),
+        true => Err(HandlerError::from("the bank is unavailable")),
         false => Ok(()),
     }
 }
@@ -126,7 +126,7 @@ on_every_broker! {
 async fn drain_timeout_names_handler_and_flushes_retries() {
     let (broker, mq) = orders(Queue::new("orders"), [-1, 1]).await;
     let handle = async |message: Message<i32>| match message.payload() {
-        -1 => Err(HandlerError::transient("no")),
+        -1 => Err(HandlerError::from("no")),
         _ => std::future::pending::<Result<(), _>>().await,
     };
     let builder = mq.consumer("orders").retry(RetryPolicy::fixed(2, 29 * SECOND));
@@ -232,7 +232,7 @@ async fn uncopyable_message_stays_in_consumer() {
     mq.delete_queue("orders.dlq").await.unwrap();
     let slow = async |_: Message<i32>| {
         sleep(SECOND).await;
-        Err::<(), _>(HandlerError::fatal("invalid"))
+        Err::<(), _>(HandlerError::from(acemq::fatal("invalid")))
     };
     let consumer = mq.consumer("orders").prefetch(1).declare(false).start(slow).await.unwrap();
     mq.send_to_queue("orders", &-2).await.unwrap();
@@ -367,7 +367,7 @@ async fn retry_after_replaces_the_delay() {
             calls.lock().unwrap().push(Instant::now());
             let delay = SECOND * message.payload().cast_unsigned();
             match message.attempt() {
-                1 => Err(HandlerError::transient("429").retry_after(delay)),
+                1 => Err(HandlerError::from("429").retry_after(delay)),
                 _ => Ok(()),
             }
         };

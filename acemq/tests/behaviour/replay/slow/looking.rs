@@ -69,7 +69,7 @@ on_every_broker! {
     async fn peek_find_returns_envelope_and_body(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let failing = fixture.mq.consumer::<String>(&*fixture.queue);
-        let fails = |_: Message<String>| async { Err::<(), _>(HandlerError::fatal("no such card")) };
+        let fails = |_: Message<String>| async { Err::<(), _>(HandlerError::from(acemq::fatal("no such card"))) };
         let failing = failing.start(fails).await.unwrap();
         fixture.mq.send_to_queue(&fixture.queue, "o-1").id("id-1").header("x-tenant", "acme").await.unwrap();
         let raw = fixture.mq.publisher::<Bytes>("", fixture.dead_letters());
@@ -102,7 +102,7 @@ on_every_broker! {
         let fails = |message: Message<String>| async move {
             let number = number(message.body());
             let reason = if number.is_multiple_of(3) { "no such card" } else { "card declined" };
-            Err::<(), _>(HandlerError::fatal(reason))
+            Err::<(), _>(HandlerError::from(acemq::fatal(reason)))
         };
         let failing = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
         let failing = failing.start(fails).await.unwrap();

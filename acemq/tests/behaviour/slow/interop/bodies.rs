@@ -33,7 +33,7 @@ async fn consume(
     let (sender, payloads) = unbounded_channel();
     let handler = move |message: Message<Value>| {
         std::future::ready(match message.attempt() {
-            1 => Err(HandlerError::transient("again")),
+            1 => Err(HandlerError::from("again")),
             _ => sender.send(message.into_payload()).map_err(HandlerError::fatal),
         })
     };
@@ -151,7 +151,7 @@ on_every_broker! {
         }
         let (sender, mut messages) = unbounded_channel();
         let handler = move |message: Message<Value>| {
-            std::future::ready(sender.send(message).map_err(|_| HandlerError::fatal("closed")))
+            std::future::ready(sender.send(message).map_err(|_| HandlerError::from(acemq::fatal("closed"))))
         };
         let consumer = fixture.mq.consumer(&*fixture.queue).start(handler).await.unwrap();
         eventually("all are handled", SOON, async || consumer.counters().acknowledged == 12).await;

@@ -68,8 +68,10 @@ async fn in_shop(test: impl AsyncFnOnce(Shop)) {
 /// The header `first` makes the first attempt fail, or dead-letters the message until its replay.
 fn check<T>(message: &Message<T>) -> Result<(), HandlerError> {
     match message.header("first").and_then(|first| first.as_str()) {
-        Some("fails") if message.attempt() == 1 => Err(HandlerError::transient("not yet")),
-        Some("dies") if message.envelope().replayed().count == 0 => Err(HandlerError::fatal("no")),
+        Some("fails") if message.attempt() == 1 => Err(HandlerError::from("not yet")),
+        Some("dies") if message.envelope().replayed().count == 0 => {
+            Err(HandlerError::from(acemq::fatal("no")))
+        }
         _ => Ok(()),
     }
 }

@@ -100,7 +100,7 @@ on_every_rabbitmq! {
         // Each message is retried once, and its copy must be dispatched in the same way.
         let handler = move |message: Message<&'static str>| {
             sender.send((*message.payload(), message.envelope().message_type().to_owned())).unwrap();
-            async move { if message.attempt() == 1 { Err(HandlerError::transient("again")) } else { Ok(()) } }
+            async move { if message.attempt() == 1 { Err(HandlerError::from("again")) } else { Ok(()) } }
         };
         let consumer = fixture.mq.consumer(queue).codec(types);
         let policy = RetryPolicy::fixed(2, Duration::from_millis(1));

@@ -11,7 +11,7 @@ use crate::{consumer::fixture::Fixture, on_every_rabbitmq};
 /// Fails once, so that every reply is made from a retry's copy.
 async fn shout(request: Message<String>) -> Result<String, HandlerError> {
     match (&**request.payload(), request.attempt()) {
-        (_, 1) | ("fails", _) => Err(HandlerError::transient("not now")),
+        (_, 1) | ("fails", _) => Err(HandlerError::from("not now")),
         (text, _) => Ok(text.to_uppercase()),
     }
 }

@@ -88,7 +88,7 @@ async fn unhealthy_components_fire_alerts_until_they_recover() {
     mq.health_check("database", call.clone());
     let handler = move |_: Message<u32>| {
         let called = call();
-        async { called.await.map_err(HandlerError::transient) }
+        async { called.await.map_err(HandlerError::from) }
     };
     let breaker = mq.consumer("breaker").retry(RetryPolicy::fixed(100, SECOND));
     let ordered = |queue, policy| mq.consumer(queue).ordered_by_routing_key().on_failure(policy);
@@ -177,7 +177,7 @@ async fn every_loop_on_a_refusal_fires_alert_until_it_ends() {
     for queue in ["failing", "responding"] {
         mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
     }
-    let fail = async |_: Message<u32>| Err::<(), _>(HandlerError::transient("unavailable"));
+    let fail = async |_: Message<u32>| Err::<(), _>(HandlerError::from("unavailable"));
     let _consumer = mq.consumer("failing").start(fail).await.unwrap();
     let _responder =
         mq.consumer("responding").respond(async |_: Message<u32>| Ok(1)).await.unwrap();

@@ -109,7 +109,7 @@ async fn scrape_of_troubled_service() -> Vec<Series> {
     for queue in queues {
         mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
     }
-    let fail = async |_: Message<u32>| Err::<(), _>(HandlerError::transient("no"));
+    let fail = async |_: Message<u32>| Err::<(), _>(HandlerError::from("no"));
     let reject = async |_: Message<u32>| Ok(Ack::reject("no"));
     let hang = async |_: Message<u32>| std::future::pending::<Result<(), HandlerError>>().await;
     let unavailable = Spy::on(MemoryIdempotencyStore::new());

@@ -363,7 +363,7 @@ async fn make_the_stream_anew_under_a_handler(broker: Broker) {
         async move {
             if first {
                 held.acquire().await?.forget();
-                return Err(HandlerError::fatal("of the old stream"));
+                return Err(HandlerError::from(acemq::fatal("of the old stream")));
             }
             let _ = record.send(message);
             Ok(())

@@ -161,7 +161,7 @@ async fn partition_does_not_move_between_attempts_in_place() {
     let fail_once = async |attempts: Log<u32>, event: Message<Changed>| -> Handled {
         attempts.lock().unwrap().push(event.attempt());
         match event.attempt() {
-            1 => Err(HandlerError::transient("the bank is busy")),
+            1 => Err(HandlerError::from("the bank is busy")),
             _ => Ok(()),
         }
     };

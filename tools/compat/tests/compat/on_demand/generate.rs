@@ -58,7 +58,7 @@ async fn messages() -> Result<()> {
     crash(&broker, &mq).await?;
 
     let fail = async |message: Message<service::Order>| match message.id() {
-        "dead" | "discarded" => Err::<(), _>(HandlerError::fatal("no such customer")),
+        "dead" | "discarded" => Err::<(), _>(HandlerError::from(acemq::fatal("no such customer"))),
         _ => Err(std::io::Error::other("the warehouse is unavailable").into()),
     };
     let _consumer = mq.consumer("orders").retry(service::retry()).start(fail).await?;
@@ -300,7 +300,7 @@ async fn fill_timers<DB: SqlDatabase>(pool: &Pool<DB>, mq: &acemq::Client) -> Re
 
 /// Leaves a charge in doubt that waits for its retry.
 async fn fill_doubts<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
-    let charge = service::charge(pool, |_| Err(HandlerError::transient("504")))?;
+    let charge = service::charge(pool, |_| Err(HandlerError::from("504")))?;
     let worker = charge.worker().start();
     ensure!(charge.start("doubtful", &100).await? == acemq::SagaBegun::New);
     eventually("it is in doubt", DEADLINE, async || {
@@ -345,7 +345,7 @@ async fn fill_sagas<DB: SqlDatabase>(
     let trip = service::trip(pool, mq, |call: String| async move {
         match call.split('(').next() {
             Some("crashed pay") => pending().await,
-            Some("compensating pay") => Err(HandlerError::fatal("card declined")),
+            Some("compensating pay") => Err(HandlerError::from(acemq::fatal("card declined"))),
             Some("retrying pay" | "compensating cancel") => {
                 Err(std::io::Error::other("unavailable").into())
             }

@@ -60,7 +60,7 @@ async fn previous_release_cancels_saga_with_hook_but_not_with_pivot() -> Result<
     }
     let with_pivot = Saga::durable("order", store).with_earlier(with_hook);
     let refuse_once = async |(): (), step: StepContext| match step.attempt() {
-        1 => Err(HandlerError::fatal("no such customer")),
+        1 => Err(HandlerError::from(acemq::fatal("no such customer"))),
         _ => Ok(()),
     };
     let with_pivot = with_pivot.transactional_step("pack", apply).pivot();

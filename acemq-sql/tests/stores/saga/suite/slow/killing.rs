@@ -43,7 +43,7 @@ fn orders(pool: &Pool) -> Numbers {
     };
     let ship = |given: u32, _: StepContext, transaction: HandlerTransaction<Db>| async move {
         if given.is_multiple_of(3) {
-            return Err(HandlerError::fatal("no ship goes there"));
+            return Err(HandlerError::from(acemq::fatal("no ship goes there")));
         }
         Ok((given, transaction))
     };

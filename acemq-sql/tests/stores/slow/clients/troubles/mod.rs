@@ -87,7 +87,7 @@ async fn book<S: Store>(shop: Arc<Shop>, order: Message<String>, tx: &mut S::Tx)
         Trouble::Switchover => S::execute(tx, shop.server.demote_sql()).await?,
         Trouble::SlowStatement => {
             S::execute(tx, shop.server.slow_sql()).await?;
-            return Err(HandlerError::transient("a busy machine has missed the limit"));
+            return Err(HandlerError::from("a busy machine has missed the limit"));
         }
         Trouble::LostCommitResponse => {
             S::execute(tx, &insert).await?;

@@ -96,10 +96,10 @@ async fn handle(service: Service, batch: Vec<Message<i32>>) -> Result<(), Handle
         event(Step::Started).append_to(log);
         match payload {
             POISON => std::process::exit(CRASHED),
-            HOPELESS => return Err(HandlerError::transient("never")),
-            ..0 => return Err(HandlerError::fatal("invalid")),
+            HOPELESS => return Err(HandlerError::from("never")),
+            ..0 => return Err(HandlerError::from(acemq::fatal("invalid"))),
             _ if config.is_flaky && payload % 2 == 1 && message.attempt() == 1 => {
-                return Err(HandlerError::transient("not yet"));
+                return Err(HandlerError::from("not yet"));
             }
             _ => {}
         }
