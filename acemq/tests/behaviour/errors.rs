@@ -3,7 +3,7 @@
 use acemq::{
     BoxError, ErrorKind, HandlerError, Message, OutboxRecord, Queue,
     claim_check::{ClaimCheckStore as _, FileClaimCheckStore},
-    outbox::StoredRecord,
+    outbox::store::StoredRecord,
     publish::{PublishContext, PublishInterceptor},
     testing::MemoryBroker,
 };

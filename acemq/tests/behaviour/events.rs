@@ -58,8 +58,7 @@ async fn sent_recorded_and_batched_events_reach_their_handlers() {
     let ((broker, mq), log) = (client().await, Log::default());
     let router =
         Router::with_state(Arc::clone(&log)).on_event(note::<Placed>).on_event(note::<Paid>);
-    mq.declare(&router.topology(Queue::new("billing").dead_letters())).await.unwrap();
-    let _consumer = mq.consumer("billing").route(router).await.unwrap();
+    let _consumer = mq.subscribe("billing", router).await.unwrap();
 
     mq.send(&Placed(1)).await.unwrap();
     mq.send(&Viewed(1)).await.unwrap();
@@ -120,6 +119,5 @@ async fn event_without_subscriber_fails_unless_allowed() {
 async fn two_handlers_for_one_event_fail_to_start() {
     let (_broker, mq) = client().await;
     let router = Router::with_state(Log::default()).on_event(note::<Paid>).on_event(note::<Paid>);
-    mq.declare(&router.topology(Queue::new("billing").dead_letters())).await.unwrap();
-    assert_eq!(mq.consumer("billing").route(router).await.unwrap_err().kind(), ErrorKind::Config);
+    assert_eq!(mq.subscribe("billing", router).await.unwrap_err().kind(), ErrorKind::Config);
 }

@@ -50,7 +50,10 @@ async fn start(component: &str, mq: &Client, queue: &str, stream: &str) -> Resul
         }
         "saga worker" => {
             let step = async |input: u32, _: StepContext| Ok::<_, HandlerError>(input);
-            let saga = Saga::durable("order", MemorySagaStore::new()).step("pay", step).build()?;
+            let saga = Saga::durable("order", MemorySagaStore::new())
+                .external_action("pay", step)
+                .pivot()
+                .build()?;
             closer(saga.worker().owned_by(mq).start(), |it| it.close().boxed())
         }
         "maintenance" => closer(Maintenance::builder(mq).start(), |it| it.close().boxed()),

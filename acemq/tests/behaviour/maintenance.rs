@@ -12,7 +12,10 @@ use acemq::{
     ErrorKind, Queue,
     idempotency::{IdempotencyStore, MemoryIdempotencyStore},
     maintenance::Maintenance,
-    outbox::{ClaimedRecord, FailedRecord, MemoryOutboxStore, OutboxStore, RecordClaim},
+    outbox::{
+        MemoryOutboxStore, OutboxStore,
+        store::{ClaimedRecord, FailedRecord, RecordClaim},
+    },
     testing::MemoryBroker,
 };
 use tokio::time::{Instant, sleep};
@@ -85,6 +88,10 @@ impl OutboxStore for Troubled {
             2 => std::future::pending().await,
             _ => Ok(7),
         }
+    }
+
+    async fn renew(&self, _: &[RecordClaim], _: Duration) -> acemq::Result<()> {
+        Ok(())
     }
 }
 

@@ -2,12 +2,7 @@
 
 use std::time::Duration;
 
-use acemq::{
-    HandlerError, RetryPolicy, Saga,
-    maintenance::Maintenance,
-    saga::{MemorySagaStore, StepContext},
-    testing::MemoryBroker,
-};
+use acemq::{maintenance::Maintenance, testing::MemoryBroker};
 
 /// Asserts that `scenario` logs exactly one warning for each text.
 async fn warns(expected: &[&str], scenario: impl Future<Output = ()>) {
@@ -32,25 +27,6 @@ async fn dropped_maintenance_warns_unless_closed() {
         mq.close().await.unwrap();
     })
     .await;
-}
-
-#[tokio::test]
-async fn saga_step_without_retry_policy_warns() {
-    async fn call((): (), _: StepContext) -> Result<(), HandlerError> {
-        Ok(())
-    }
-    let pay = || Saga::durable("checkout", MemorySagaStore::new()).step("pay", call);
-    let once = || pay().retry(RetryPolicy::none());
-    let cases: [(_, &[&str]); 5] = [
-        (pay(), &["`retry`"]),
-        (once(), &[]),
-        (once().compensate_with(call), &["`compensation_retry`"]),
-        (once().when_in_doubt(call), &["`compensation_retry`"]),
-        (once().compensate_with(call).compensation_retry(RetryPolicy::none()), &[]),
-    ];
-    for (saga, expected) in cases {
-        warns(expected, async { drop(saga.build().unwrap()) }).await;
-    }
 }
 
 #[tokio::test]

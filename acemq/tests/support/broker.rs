@@ -76,7 +76,7 @@ impl Broker {
         let name = testkit::unique("line");
         self.leftovers.lock().unwrap().exchanges.push(name.clone());
         for step in steps {
-            for suffix in ["", ".dlq", ".parked"] {
+            for suffix in ["", ".dlq", ".parked", ".retry.quorum.2m"] {
                 self.leaves(format!("{name}.{step}{suffix}"));
             }
         }

@@ -12,8 +12,8 @@ use std::{
 use acemq::{
     Error, ErrorKind, OutboxRecord, Result,
     outbox::{
-        ClaimedRecord, FailedRecord, MemoryOutboxStore, OutboxSignal, OutboxStore, RecordClaim,
-        StuckRecord,
+        MemoryOutboxStore, OutboxStore, StuckRecord,
+        store::{ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim},
     },
 };
 
@@ -60,6 +60,10 @@ impl OutboxStore for Minimal {
             let again = lists.claimed.iter().find(|r| r.id() == failure.claim.id()).cloned();
             lists.waiting.extend(again);
         }
+        Ok(())
+    }
+
+    async fn renew(&self, _: &[RecordClaim], _: Duration) -> Result<()> {
         Ok(())
     }
 }

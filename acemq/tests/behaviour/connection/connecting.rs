@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use acemq::{
-    ErrorKind, HandlerError, Message, OutboxRelay, Queue, connection::ConnectionState,
-    outbox::MemoryOutboxStore,
+    ErrorKind, HandlerError, Message, OutboxRelay, Queue,
+    connection::ConnectionState,
+    outbox::{MemoryOutboxStore, RelayState},
 };
 use testkit::{BrokerVersion, Node, eventually, unique};
 use tokio::runtime::Handle;
@@ -62,7 +63,7 @@ on_every_broker! {
         let outbox = MemoryOutboxStore::new();
         outbox.add(&publisher.record(&"o-1".into()).await.unwrap());
         let relay = OutboxRelay::builder(&mq, outbox).start();
-        assert!(!relay.is_running());
+        assert_eq!(relay.state(), RelayState::Stopped);
         closed(relay.drain_once().await.unwrap_err());
         relay.close().await.unwrap();
     }

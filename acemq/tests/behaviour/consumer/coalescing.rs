@@ -7,7 +7,7 @@ use std::{
 
 use acemq::{
     Consumer, Error, ErrorKind, Result,
-    idempotency::{Claim, IdempotencyStore, Lease, MemoryIdempotencyStore},
+    idempotency::{Claim, IdempotencyStore, Lease, MemoryIdempotencyStore, TypedClaim, TypedKey},
 };
 use tokio::time::sleep;
 
@@ -28,10 +28,6 @@ struct Remote {
 }
 
 impl IdempotencyStore for Remote {
-    async fn claim(&self, key: &str) -> Result<bool> {
-        self.store.claim(key).await
-    }
-
     async fn is_confirmed(&self, key: &str) -> Result<bool> {
         self.store.is_confirmed(key).await
     }
@@ -44,23 +40,35 @@ impl IdempotencyStore for Remote {
         self.store.release(lease).await
     }
 
-    async fn try_claim(&self, key: &str) -> Result<Claim> {
+    async fn claim(&self, key: &TypedKey) -> TypedClaim<Claim> {
         self.claims.lock().unwrap().push(1);
-        sleep(if key.ends_with("/locked") { ROUND_TRIP * 1_000 } else { ROUND_TRIP }).await;
-        self.store.try_claim(key).await
+        sleep(if key.key().ends_with("/locked") { ROUND_TRIP * 1_000 } else { ROUND_TRIP }).await;
+        self.store.claim(key).await
     }
 
-    async fn try_claim_batch(&self, keys: &[&str]) -> Result<Vec<Option<Claim>>> {
+    async fn claim_batch(&self, keys: &[TypedKey]) -> Result<Vec<Option<Claim>>> {
         self.claims.lock().unwrap().push(keys.len());
         sleep(ROUND_TRIP).await;
-        if keys.iter().any(|key| key.ends_with("/broken")) {
+        if keys.iter().any(|key| key.key().ends_with("/broken")) {
             return Err(Error::new(ErrorKind::Store, "claim keys: on purpose"));
         }
         let mut claims = Vec::new();
         for key in keys {
-            claims.push(Some(self.store.try_claim(key).await?));
+            claims.push(self.store.claim(key).await?.ok());
         }
         Ok(claims)
+    }
+
+    async fn renew(&self, lease: &Lease) -> Result<bool> {
+        self.store.renew(lease).await
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        IdempotencyStore::lease(&self.store)
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        IdempotencyStore::retention(&self.store)
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 use acemq::{
     Result,
     health::HealthStatus,
-    idempotency::{IdempotencyStore, Lease},
+    idempotency::{Claim, IdempotencyStore, Lease, TypedClaim, TypedKey},
 };
 use testkit::eventually;
 
@@ -23,11 +23,16 @@ use crate::{
 struct Keys(Arc<Mutex<HashMap<String, bool>>>);
 
 impl IdempotencyStore for Keys {
-    async fn claim(&self, key: &str) -> Result<bool> {
+    async fn claim(&self, key: &TypedKey) -> TypedClaim<Claim> {
         let mut keys = self.0.lock().unwrap();
-        let is_new = !keys.contains_key(key);
-        keys.entry(key.to_owned()).or_default();
-        Ok(is_new)
+        Ok(Ok(match keys.get(key.key()) {
+            Some(true) => Claim::AlreadyConfirmed,
+            Some(false) => Claim::InProgress,
+            None => {
+                keys.insert(key.key().to_owned(), false);
+                Claim::Owned(Lease::new(key.key(), ""))
+            }
+        }))
     }
 
     async fn is_confirmed(&self, key: &str) -> Result<bool> {
@@ -43,6 +48,18 @@ impl IdempotencyStore for Keys {
         self.0.lock().unwrap().remove(lease.key());
         Ok(())
     }
+
+    async fn renew(&self, _: &Lease) -> Result<bool> {
+        Ok(true)
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        None
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        None
+    }
 }
 
 // promise: ID-7
@@ -52,7 +69,7 @@ async fn minimal_store_tells_in_progress_from_duplicate() {
     let fixture = Fixture::new(&broker).await;
     let store = Keys::default();
     let theirs = Lease::new(format!("{}/id-1", fixture.queue), "");
-    assert!(store.claim(theirs.key()).await.unwrap());
+    assert!(matches!(store.try_claim(theirs.key()).await, Ok(Claim::Owned(_))));
     let (record, mut seen) = recorder::<String>();
     let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store.clone());
     let consumer = builder.start(record).await.unwrap();
@@ -75,7 +92,7 @@ async fn long_deferred_message_degrades_health() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let store = Keys::default();
     let theirs = Lease::new(format!("{}/id-1", fixture.queue), "");
-    assert!(store.claim(theirs.key()).await.unwrap());
+    assert!(matches!(store.try_claim(theirs.key()).await, Ok(Claim::Owned(_))));
     let (record, _seen) = recorder::<String>();
     let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store.clone());
     let consumer = builder.start(record).await.unwrap();
@@ -92,16 +109,4 @@ async fn long_deferred_message_degrades_health() {
     store.confirm(&theirs).await.unwrap();
     eventually("it is a duplicate", SOON, async || consumer.counters().duplicates == 1).await;
     assert_eq!(fixture.mq.health().await.status, HealthStatus::Up);
-}
-
-#[tokio::test]
-async fn memory_store_releases_claim_without_token() {
-    let store = acemq::idempotency::MemoryIdempotencyStore::new();
-    let lease = Lease::new("k", "");
-    assert!(store.claim("k").await.unwrap());
-    store.release(&lease).await.unwrap();
-    assert!(store.claim("k").await.unwrap());
-    store.confirm(&lease).await.unwrap();
-    store.release(&lease).await.unwrap();
-    assert!(store.is_confirmed("k").await.unwrap());
 }

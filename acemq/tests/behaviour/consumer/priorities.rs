@@ -40,7 +40,7 @@ on_every_rabbitmq! {
         let waits = |suffix: &str| format!("{}.retry.quorum.{suffix}", fixture.queue);
         let fails = async |message: Message<String>| {
             let delay = Duration::from_secs(if message.payload() == "waits" { 60 } else { 1 });
-            Err::<(), _>(HandlerError::from("on purpose").retry_after(delay))
+            Err::<(), _>(HandlerError::from(acemq::retry_after(delay, "on purpose")))
         };
         ["1s", "1m"].map(waits).into_iter().for_each(|queue| broker.leaves(queue));
         let second = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use acemq::{
     RetryPolicy, Topology,
     consume::{ConsumerState, OnFailure, Router},
     health::HealthStatus,
-    idempotency::{IdempotencyStore as _, MemoryIdempotencyStore},
+    idempotency::{Claim, IdempotencyStore as _, MemoryIdempotencyStore},
     pipeline::Pipeline,
 };
 use testkit::{eventually, logs};
@@ -243,7 +243,8 @@ async fn store_outage_and_foreign_claim_hold_message_without_copy() {
     sleep(HOUR).await;
     assert!(matches!(consumer.state(), ConsumerState::Waiting { .. }));
 
-    assert!(store.claim(&format!("{}/healthy", service.queue)).await.unwrap());
+    let claim = store.try_claim(&format!("{}/healthy", service.queue)).await.unwrap();
+    assert!(matches!(claim, Claim::Owned(_)));
     spy.fail(&[]);
     sleep(HOUR).await;
 

@@ -6,11 +6,11 @@ use std::{
 };
 
 use acemq::{
-    Ack, BoxError, Client, Envelope, ErrorKind, HandlerError, Message, OutboxRelay, Publisher,
-    Queue, Saga,
-    consume::{CommitError, Router, TransactionClaim, TransactionalStore},
+    BoxError, Client, Envelope, ErrorKind, HandlerError, Message, OutboxRelay, Publisher, Queue,
+    RetryPolicy, Saga,
+    consume::{CommitError, Router, TransactionClaim, Transactional, TransactionalStore},
+    idempotency::{TypedClaim, TypedKey},
     outbox::MemoryOutboxStore,
-    saga::{MemorySagaStore, StepContext},
     testing::MemoryBroker,
     try_fn,
 };
@@ -36,27 +36,40 @@ async fn reasons(broker: &MemoryBroker, queue: &str) -> Vec<String> {
 /// A database whose transactions are lists of lines.
 struct Database(Log);
 
-impl TransactionalStore for Database {
+impl Transactional for Database {
     type Transaction = Vec<String>;
-    type Hold = ();
 
-    async fn begin(
-        &self,
-        key: &str,
-        _: Duration,
-    ) -> acemq::Result<TransactionClaim<Vec<String>, ()>> {
-        Ok(TransactionClaim::Owned { transaction: vec![key.to_owned()], hold: () })
+    async fn roll_back(&self, _: Vec<String>) -> bool {
+        false
     }
 
-    async fn commit(&self, (): (), transaction: Vec<String>) -> Result<(), CommitError> {
+    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+
+    fn is_contention(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+}
+
+impl TransactionalStore for Database {
+    async fn begin(
+        &self,
+        key: &TypedKey,
+        _: Duration,
+    ) -> TypedClaim<TransactionClaim<Vec<String>>> {
+        Ok(Ok(TransactionClaim::Owned(vec![key.key().to_owned()])))
+    }
+
+    async fn commit(&self, transaction: Vec<String>) -> Result<(), CommitError> {
         self.0.lock().unwrap().push(transaction.join(" "));
         Ok(())
     }
 
-    async fn roll_back(&self, (): ()) {}
+    fn set_handler_timeout(&mut self, _: Duration) {}
 
-    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
-        false
+    fn retention(&self) -> Option<Duration> {
+        None
     }
 }
 
@@ -66,8 +79,8 @@ async fn placed(log: Log, message: Message<u64>) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn cancelled(message: Message<String>) -> Result<Ack, HandlerError> {
-    Ok(Ack::reject(format!("{} has shipped", message.payload())))
+async fn cancelled(message: Message<String>) -> Result<(), HandlerError> {
+    Err(acemq::fatal(format!("{} has shipped", message.payload())).into())
 }
 
 #[tokio::test]
@@ -75,7 +88,7 @@ async fn router_dispatches_by_message_type() {
     let ((broker, mq), log) = (orders().await, Log::default());
     let router =
         Router::with_state(Arc::clone(&log)).on("placed", placed).on("cancelled", cancelled);
-    let _consumer = mq.consumer("orders").route(router).await.unwrap();
+    let _consumer = mq.subscribe("orders", router).retry(RetryPolicy::none()).await.unwrap();
     for cents in [250, 0] {
         mq.send_to_queue("orders", &cents).message_type("placed").await.unwrap();
     }
@@ -100,7 +113,7 @@ async fn empty_or_duplicate_router_fails_to_start() {
     let (_broker, mq) = orders().await;
     let duplicate = Router::new().on("a", cancelled).on("a", cancelled);
     for (router, fault) in [(Router::new(), "no handler"), (duplicate, "two handlers")] {
-        let error = mq.consumer("orders").route(router).await.unwrap_err();
+        let error = mq.subscribe("orders", router).await.unwrap_err();
         assert!(error.kind() == ErrorKind::Config && error.to_string().contains(fault), "{error}");
     }
 }
@@ -108,19 +121,24 @@ async fn empty_or_duplicate_router_fails_to_start() {
 async fn book(
     shop: &'static str,
     message: Message<u64>,
-    mut lines: Vec<String>,
-) -> Result<Vec<String>, BoxError> {
+    lines: &mut Vec<String>,
+) -> Result<(), BoxError> {
     lines.push(format!("{shop} booked {}", u8::try_from(*message.payload())?));
-    Ok(lines)
+    Ok(())
 }
 
 #[tokio::test]
 async fn router_runs_handlers_in_transactions() {
     let ((broker, mq), log) = (orders().await, Log::default());
-    let refund = async |_: Message<String>, lines: Vec<String>| anyhow::Ok(lines);
+    let refund = async |_: Message<String>, _: &mut Vec<String>| anyhow::Ok(());
     let router = Router::with_state("books").on("placed", book).on("refunded", refund);
-    let builder = mq.consumer("orders").idempotency_key(|message| format!("key-{}", message.id()));
-    let _consumer = builder.route_in_transaction(Database(Arc::clone(&log)), router).await.unwrap();
+    let _consumer = mq
+        .subscribe("orders", router)
+        .retry(RetryPolicy::none())
+        .consumer(|consumer| consumer.idempotency_key(|message| format!("key-{}", message.id())))
+        .in_transaction(Database(Arc::clone(&log)))
+        .await
+        .unwrap();
     mq.send_to_queue("orders", &7).message_type("placed").id("1").await.unwrap();
     mq.send_to_queue("orders", &999).message_type("placed").id("2").await.unwrap();
     mq.send_to_queue("orders", "o-1").message_type("refunded").id("3").await.unwrap();
@@ -135,7 +153,7 @@ async fn handlers_may_use_their_own_error_types() {
         anyhow::Context::context(message.payload().parse::<u8>().map(drop), "parse the amount")
     }
     let (broker, mq) = orders().await;
-    let _consumer = mq.consumer("orders").try_start(parse).await.unwrap();
+    let _consumer = mq.consumer("orders").start(try_fn(parse)).await.unwrap();
     mq.send_to_queue("orders", "x").await.unwrap();
     assert_eq!(
         reasons(&broker, "orders.dlq").await,
@@ -243,17 +261,16 @@ async fn dropping_a_running_handle_logs_a_warning() {
     }
 }
 
-async fn book_small(message: Message<u64>, mut lines: Vec<String>) -> anyhow::Result<Vec<String>> {
+async fn book_small(message: Message<u64>, lines: &mut Vec<String>) -> anyhow::Result<()> {
     lines.push(format!("booked {}", u8::try_from(*message.payload())?));
-    Ok(lines)
+    Ok(())
 }
 
 #[tokio::test]
 async fn transactional_handler_may_return_anyhow_error() {
     let ((broker, mq), log) = (orders().await, Log::default());
     let database = Database(Arc::clone(&log));
-    let _consumer =
-        mq.consumer("orders").try_start_in_transaction(database, book_small).await.unwrap();
+    let _consumer = mq.consumer("orders").start_in_transaction(database, book_small).await.unwrap();
     mq.send_to_queue("orders", &25).id("a").await.unwrap();
     mq.send_to_queue("orders", &256).id("b").await.unwrap();
     let failed = reasons(&broker, "orders.dlq").await;
@@ -272,11 +289,6 @@ async fn try_fn_adapts_saga_steps_and_keeps_fatal_errors() {
     let saga = Saga::named("trip").step("parse", try_fn(parse)).build().unwrap();
     assert_eq!(saga.run("2".to_owned()).await.output(), Some(&2));
     assert_eq!(saga.run("two".to_owned()).await.output(), None);
-
-    let step = try_fn(async |seats: String, _: StepContext| parse(seats).await);
-    let durable =
-        Saga::durable("trip", MemorySagaStore::new()).step("parse", step).build().unwrap();
-    assert_eq!(durable.run("t-1", &"2".to_owned()).await.unwrap().output(), Some(&2));
 
     assert!(!try_fn(parse)("two".to_owned()).await.unwrap_err().is_fatal());
     let refuse = try_fn(async |_: u8, _: u8, _: u8| {

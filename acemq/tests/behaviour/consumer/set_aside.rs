@@ -11,7 +11,7 @@ use bytes::Bytes;
 use testkit::eventually;
 
 use crate::{
-    consumer::fixture::{Fixture, SOON, next, recorder, settled},
+    consumer::fixture::{Fixture, SOON, next, recorder},
     on_every_broker,
 };
 
@@ -60,12 +60,12 @@ on_every_broker! {
     }
 
     // promise: RT-2
-    async fn fatal_error_reject_and_park_skip_retries(broker: Broker) {
+    async fn fatal_error_and_park_skip_retries(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let handler = |message: Message<String>| async move {
             match message.payload().as_str() {
-                "fatal" => Err(HandlerError::from(acemq::fatal("no such customer"))),
-                "reject" => Ok(Ack::reject("a test order")),
+                "fatal" => Err(acemq::fatal("no such customer").into()),
+                "reject" => Err(acemq::fatal("a test order").into()),
                 _ => Ok(Ack::park("ask a person")),
             }
         };
@@ -95,23 +95,6 @@ on_every_broker! {
             (counters.rejected, counters.parked, counters.retried, counters.dead_lettered),
             (2, 1, 0, 0)
         );
-        fixture.mq.close().await.unwrap();
-    }
-
-    async fn ack_retry_retries_message(broker: Broker) {
-        let fixture = Fixture::new(&broker).await;
-        let handler = |message: Message<String>| async move {
-            Ok::<_, HandlerError>(match message.attempt() {
-                1 => Ack::retry("not yet"),
-                _ => Ack::accept(),
-            })
-        };
-        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
-        let consumer =
-            builder.retry(RetryPolicy::fixed(2, MOMENT)).start(handler).await.unwrap();
-        fixture.send("o-1").await;
-        settled(&consumer, 1).await;
-        assert_eq!(consumer.counters().retried, 1);
         fixture.mq.close().await.unwrap();
     }
 

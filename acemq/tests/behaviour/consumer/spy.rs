@@ -7,7 +7,7 @@ use std::{
 
 use acemq::{
     Error, ErrorKind, Result,
-    idempotency::{Claim, IdempotencyStore, Lease, MemoryIdempotencyStore},
+    idempotency::{Claim, IdempotencyStore, Lease, MemoryIdempotencyStore, TypedClaim, TypedKey},
 };
 
 /// A recorded call.
@@ -111,17 +111,13 @@ impl Spy {
 }
 
 impl IdempotencyStore for Spy {
-    async fn claim(&self, key: &str) -> Result<bool> {
-        Ok(matches!(self.try_claim(key).await?, Claim::Owned(_)))
-    }
-
     async fn is_confirmed(&self, key: &str) -> Result<bool> {
         self.store.is_confirmed(key).await
     }
 
-    async fn try_claim(&self, key: &str) -> Result<Claim> {
-        self.note(Call::Claim, key)?;
-        self.store.try_claim(key).await
+    async fn claim(&self, key: &TypedKey) -> TypedClaim<Claim> {
+        self.note(Call::Claim, key.key())?;
+        self.store.claim(key).await
     }
 
     async fn confirm(&self, lease: &Lease) -> Result<()> {

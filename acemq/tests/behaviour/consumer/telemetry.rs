@@ -39,7 +39,7 @@ async fn consume_metrics_use_shared_names_and_outcomes() {
         .start(|message: Message<String>| async move {
             match message.payload().as_str() {
                 "accept" => Ok(Ack::accept()),
-                "reject" => Ok(Ack::reject("no")),
+                "reject" => Err(acemq::fatal("no").into()),
                 "park" => Ok(Ack::park("no")),
                 _ => Err(HandlerError::from("no")),
             }
@@ -123,7 +123,7 @@ async fn failed_copies_are_counted_by_target_queue() {
         .retry(policy)
         .start(|message: Message<String>| async move {
             match message.payload().as_str() {
-                "reject" => Ok(Ack::reject("no")),
+                "reject" => Err::<(), _>(acemq::fatal("no").into()),
                 _ => Err(HandlerError::from("no")),
             }
         })

@@ -13,7 +13,7 @@ use acemq::{
     connection::ComponentKind,
     consume::{ConsumerState, OnFailure},
     health::HealthStatus,
-    idempotency::{IdempotencyStore, Lease, MemoryIdempotencyStore},
+    idempotency::{Claim, IdempotencyStore, Lease, MemoryIdempotencyStore, TypedClaim, TypedKey},
     maintenance::Maintenance,
     outbox::{MemoryOutboxStore, OutboxStore as _},
     saga::{MemorySagaStore, SagaWorkerState, StepContext},
@@ -202,7 +202,7 @@ struct Away {
 }
 
 impl IdempotencyStore for Away {
-    async fn claim(&self, key: &str) -> acemq::Result<bool> {
+    async fn claim(&self, key: &TypedKey) -> TypedClaim<Claim> {
         match self.back.load(Ordering::SeqCst) {
             true => self.inner.claim(key).await,
             false => Err(Error::new(ErrorKind::Store, "claim a key: the database is away")),
@@ -219,6 +219,18 @@ impl IdempotencyStore for Away {
 
     async fn release(&self, lease: &Lease) -> acemq::Result<()> {
         self.inner.release(lease).await
+    }
+
+    async fn renew(&self, lease: &Lease) -> acemq::Result<bool> {
+        self.inner.renew(lease).await
+    }
+
+    fn lease(&self) -> Option<Duration> {
+        IdempotencyStore::lease(&self.inner)
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        IdempotencyStore::retention(&self.inner)
     }
 }
 
@@ -306,7 +318,10 @@ async fn failed_purge_degrades_maintenance() {
 async fn owned_saga_worker_is_listed_and_closed_with_client() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let saga = Saga::durable("booking", MemorySagaStore::new())
-        .step("book", |city: String, _: StepContext| async { Ok::<_, HandlerError>(city) })
+        .external_action("book", |city: String, _: StepContext| async {
+            Ok::<_, HandlerError>(city)
+        })
+        .pivot()
         .build()
         .unwrap();
     let worker = saga.worker().owned_by(&mq).start();

@@ -50,7 +50,7 @@ on_every_broker! {
     }
 
     // promise: OR-1
-    async fn ordering_key_from_payload_or_routing_key(broker: Broker) {
+    async fn ordering_key_from_payload_or_envelope(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let exchange = testkit::unique("by_key");
         let topology = acemq::Topology::new()
@@ -61,7 +61,9 @@ on_every_broker! {
             for number in 0..20 {
                 for key in ["0", "1", "2"] {
                     let sent = fixture.mq.publisher::<String>(&*exchange, key);
-                    sent.send(&payload(key, number)).await.unwrap();
+                    let payload = payload(key, number);
+                    let send = sent.send(&payload);
+                    if by_payload { send } else { send.ordering_key(key) }.await.unwrap();
                 }
             }
             let log = Log::default();
@@ -70,7 +72,7 @@ on_every_broker! {
             let builder = if by_payload {
                 builder.ordered_by(|payload: &String| key_of(payload).to_owned())
             } else {
-                builder.ordered_by_routing_key()
+                builder.ordered_by_key()
             };
             let consumer = builder.start(handler).await.unwrap();
             settled(&consumer, 60).await;

@@ -182,8 +182,8 @@ on_every_broker! {
                     let payload = message.payload().clone();
                     log.handle(message).await?;
                     match &*payload {
-                        "0:0" => Err(HandlerError::from(acemq::fatal("no such customer"))),
-                        "0:1" => Ok(Ack::reject("a test order")),
+                        "0:0" => Err(acemq::fatal("no such customer").into()),
+                        "0:1" => Err(acemq::fatal("a test order").into()),
                         "0:2" => Ok(Ack::park("ask a person")),
                         _ => Ok(Ack::accept()),
                     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acemq::{
     Envelope, ErrorKind, Event, Exchange, HandlerError, HeaderValue, Message, Queue, RetryPolicy,
-    Topology,
+    Topology, pipeline::Pipeline,
 };
 
 use super::partitions_of;
@@ -76,7 +76,8 @@ async fn ordering_key_survives_pipeline_hops() {
     let shout = |message: Message<String>| async move {
         Ok::<_, HandlerError>(Some(message.payload().to_uppercase()))
     };
-    let line = mq.pipeline("line").step("a", shout).last("b", record).start().await.unwrap();
+    let line =
+        Pipeline::builder(&mq, "line").step("a", shout).last("b", record).start().await.unwrap();
     line.send(&"placed".to_owned()).ordering_key("o-1").await.unwrap();
     let last = next(&mut seen).await;
     assert_eq!((last.payload().as_str(), last.envelope().ordering_key()), ("PLACED", Some("o-1")));

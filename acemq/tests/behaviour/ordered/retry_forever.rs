@@ -159,8 +159,9 @@ async fn reconnect_and_pause_during_backoff_keep_the_order() {
 #[tokio::test(start_paused = true)]
 async fn resume_key_and_shutdown_do_not_wait_for_retry_after() {
     let (mq, builder) = filled_queue(&Broker::memory()).await;
-    let throttled =
-        async |_: Message<String>| Err::<(), _>(HandlerError::from("429").retry_after(HOUR));
+    let throttled = async |_: Message<String>| {
+        Err::<(), _>(HandlerError::from(acemq::retry_after(HOUR, "429")))
+    };
     let consumer = builder.start(throttled).await.unwrap();
     sleep(HOUR / 2).await;
     assert!(consumer.resume_key("0"));

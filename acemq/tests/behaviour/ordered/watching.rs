@@ -142,7 +142,7 @@ async fn in_place_attempts_and_halts_are_counted() {
     let consumer = fixture
         .mq
         .consumer::<String>(&*fixture.queue)
-        .ordered_by_routing_key()
+        .ordered_by_key()
         .on_failure(OnFailure::retry_in_place(3, MOMENT))
         .start(fails_unless_fine)
         .await
@@ -187,7 +187,7 @@ async fn each_in_place_attempt_has_own_span() {
     let consumer = fixture
         .mq
         .consumer::<String>(&*fixture.queue)
-        .ordered_by_routing_key()
+        .ordered_by_key()
         .on_failure(OnFailure::retry_in_place(2, MOMENT))
         .start(fails_unless_fine)
         .await

@@ -16,7 +16,7 @@ use crate::{
 
 /// Starts a release with the steps `a`, `middle` and `z`.
 async fn release(fixture: &Fixture, seen: &Seen, middle: Option<&'static str>) -> Pipeline<String> {
-    let mut steps = fixture.mq.pipeline(&*fixture.name).step("a", seen.step("a"));
+    let mut steps = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", seen.step("a"));
     if let Some(middle) = middle {
         steps = steps.step(middle, seen.step(middle));
     }

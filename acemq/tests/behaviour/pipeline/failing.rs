@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use acemq::{HandlerError, Message, Queue, RetryPolicy, Topology};
+use acemq::{HandlerError, Message, Queue, RetryPolicy, Topology, pipeline::Pipeline};
 use testkit::eventually;
 
 use crate::{
@@ -37,14 +37,13 @@ on_every_broker! {
                 }
             }
         };
-        let line = fixture
-            .mq
-            .pipeline::<String>(&*fixture.name)
+        let line = Pipeline::<String>::builder(&fixture.mq, &*fixture.name)
             .step("a", fails_until(3, "a"))
             .retry(RetryPolicy::fixed(3, MOMENT))
             .step("b", fails_until(2, "b"))
             .retry(RetryPolicy::fixed(2, MOMENT))
             .step("c", fails_until(2, "c"))
+            .retry(RetryPolicy::none())
             .last("d", seen.last())
             .start()
             .await
@@ -65,10 +64,9 @@ on_every_broker! {
     async fn unroutable_next_step_fails_and_keeps_input(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b", "later", "end"]).await;
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
+            .retry(RetryPolicy::none())
             .step("b", seen.step("b"))
             .retry(RetryPolicy::fixed(100, Duration::from_millis(50)))
             .last("end", seen.last())
@@ -105,13 +103,12 @@ on_every_broker! {
             assert!(message.payload() != "at once", "no future");
             async move {
                 assert!(message.payload() != "later", "in the future");
-                Ok(Some(message.into_payload()))
+                anyhow::Ok(Some(message.into_payload()))
             }
         };
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", fragile)
+            .retry(RetryPolicy::none())
             .last("b", seen.last())
             .start()
             .await
@@ -137,15 +134,14 @@ on_every_broker! {
             move |message: Message<u32>| {
                 ran.fetch_add(1, Ordering::SeqCst);
                 let size = *message.payload() as usize;
-                async move { Ok(Some(if size == 0 { vec![f64::NAN] } else { vec![0.5; size] })) }
+                async move { anyhow::Ok(Some(if size == 0 { vec![f64::NAN] } else { vec![0.5; size] })) }
             }
         };
         let mq = acemq::connect(&*broker.url).largest_body(1_000).await.unwrap();
-        let line = mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&mq, &*fixture.name)
             .step("a", count)
             .retry(RetryPolicy::fixed(5, MOMENT))
-            .last("b", async |_: Message<Vec<f64>>| Ok(()))
+            .last("b", async |_: Message<Vec<f64>>| anyhow::Ok(()))
             .start()
             .await
             .unwrap();
@@ -178,11 +174,15 @@ async fn blocked_broker_holds_input_without_using_attempts() {
         let seen = seen.clone();
         move |message: Message<String>| {
             seen.note(format!("attempt {}", message.attempt()));
-            async move { Ok(Some(message.into_payload())) }
+            async move { anyhow::Ok(Some(message.into_payload())) }
         }
     };
     let start = || {
-        mq.pipeline("line").step("a", attempts.clone()).last("b", seen.last()).start().into_future()
+        Pipeline::builder(&mq, "line")
+            .step("a", attempts.clone())
+            .last("b", seen.last())
+            .start()
+            .into_future()
     };
     let line = start().await.unwrap();
     line.step("a").unwrap().close().await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use acemq::{Client, HandlerError, Message};
+use acemq::{Client, ConsumerBuilder, HandlerError, Message, idempotency::IdempotencyStore};
 use testkit::eventually;
 
 use crate::{
@@ -40,6 +40,13 @@ impl Fixture {
         let dead = wire::take(&self.broker, &queue).await;
         dead.iter().map(|dead| dead.headers["x-acemq-error"].clone()).collect()
     }
+}
+
+/// The consumer options of a step that deduplicates in `store`.
+pub(crate) fn idempotent(
+    store: impl IdempotencyStore,
+) -> impl FnOnce(ConsumerBuilder<()>) -> ConsumerBuilder<()> + Send + 'static {
+    |consumer| consumer.idempotent(store)
 }
 
 /// The payloads that steps have received, in order.

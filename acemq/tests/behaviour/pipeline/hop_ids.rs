@@ -6,9 +6,10 @@ use std::{
 };
 
 use acemq::{
-    Envelope, HandlerError, Message,
+    ConsumerBuilder, Envelope, HandlerError, Message,
     idempotency::{MemoryIdempotencyStore, SharedIdempotencyStore},
     itinerary::Itinerary,
+    pipeline::Pipeline,
 };
 use testkit::eventually;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -16,7 +17,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use crate::{
     consumer::fixture::SOON,
     on_every_broker,
-    pipeline::fixture::{Fixture, Seen},
+    pipeline::fixture::{Fixture, Seen, idempotent},
     support::Broker,
 };
 
@@ -34,15 +35,11 @@ fn noting<O: Copy>(
 
 /// The envelopes that the steps see of one message that goes through a, b, a and c, first on a
 /// declared route and then on an itinerary.
-async fn envelopes(broker: &Broker, mode: &str) -> [Vec<Envelope>; 2] {
+async fn envelopes(broker: &Broker, is_shared: bool) -> [Vec<Envelope>; 2] {
     let fixture = Fixture::new(broker, &["a", "b", "c"]).await;
     let (sender, mut seen) = unbounded_channel();
-    let builder = fixture.mq.pipeline::<u8>(&*fixture.name);
-    let builder = match mode {
-        "derived" => builder.derive_hop_ids(),
-        "shared" => builder.queues_shared_with_family(),
-        _ => builder,
-    };
+    let builder = Pipeline::<u8>::builder(&fixture.mq, &*fixture.name);
+    let builder = if is_shared { builder.shared_with_family() } else { builder };
     let line = builder
         .step("a", noting(&sender, Some(1_u8)))
         .filter("b", noting(&sender, true))
@@ -73,16 +70,14 @@ async fn envelopes(broker: &Broker, mode: &str) -> [Vec<Envelope>; 2] {
 
 on_every_broker! {
     async fn hop_keeps_message_id_by_default(broker: Broker) {
-        for run in envelopes(&broker, "default").await {
+        for run in envelopes(&broker, false).await {
             assert!(run.iter().all(|envelope| envelope.id() == "m-1"), "{run:?}");
         }
     }
 
     async fn derived_hop_ids_differ_at_every_hop(broker: Broker) {
-        for mode in ["derived", "shared"] {
-            for run in envelopes(&broker, mode).await {
-                assert_eq!(run.iter().map(Envelope::id).collect::<HashSet<_>>().len(), 4, "{run:?}");
-            }
+        for run in envelopes(&broker, true).await {
+            assert_eq!(run.iter().map(Envelope::id).collect::<HashSet<_>>().len(), 4, "{run:?}");
         }
     }
 
@@ -91,19 +86,18 @@ on_every_broker! {
         let fixture = Fixture::new(&broker, &["a", "b", "c", "d"]).await;
         let seen = Seen::default();
         let store = SharedIdempotencyStore::new(MemoryIdempotencyStore::new());
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
+            .shared_with_family()
             .step("a", seen.step("a"))
             .step("b", seen.step("b"))
-            .idempotent(store.clone())
-            .key_shared_with_family()
+            .consumer(idempotent(store.clone()))
+            .consumer(ConsumerBuilder::key_shared_with_family)
             .step("c", seen.step("c"))
-            .idempotent(store.clone())
-            .key_shared_with_family()
+            .consumer(idempotent(store.clone()))
+            .consumer(ConsumerBuilder::key_shared_with_family)
             .last("d", seen.last())
-            .idempotent(store)
-            .key_shared_with_family()
+            .consumer(idempotent(store.clone()))
+            .consumer(ConsumerBuilder::key_shared_with_family)
             .start()
             .await
             .unwrap();
@@ -118,14 +112,14 @@ on_every_broker! {
         fixture.mq.close().await.unwrap();
     }
 
-    async fn joined_step_derives_hop_ids_on_request(broker: Broker) {
+    async fn joined_step_shared_with_family_derives_hop_ids(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a"]).await;
         let next = broker.name("next");
         for queue in [&fixture.queue("a"), &next] {
             fixture.mq.declare_queue(&acemq::Queue::new(queue)).await.unwrap();
         }
-        let joined = fixture.mq.pipeline(&*fixture.name).derive_hop_ids();
-        let _step = joined.join("a", Seen::default().step("a")).start().await.unwrap();
+        let joined = Pipeline::builder(&fixture.mq, &*fixture.name).shared_with_family();
+        let _step = joined.step("a", Seen::default().step("a")).join().await.unwrap();
         let slip = Itinerary::empty().then("", fixture.queue("a"), "").then("", &*next, "");
         let send = fixture.mq.send_to_queue(&fixture.queue("a"), "1").id("m-1");
         send.header(Itinerary::HEADER, slip.to_header()).await.unwrap();

@@ -5,6 +5,7 @@ use std::time::Duration;
 use acemq::{
     Message, RetryPolicy,
     idempotency::{IdempotencyStore as _, MemoryIdempotencyStore},
+    pipeline::Pipeline,
 };
 use testkit::eventually;
 use tokio::sync::mpsc::unbounded_channel;
@@ -15,7 +16,7 @@ use crate::{
         spy::{Call, Spy},
     },
     on_every_broker,
-    pipeline::fixture::{Fixture, Seen},
+    pipeline::fixture::{Fixture, Seen, idempotent},
 };
 
 on_every_broker! {
@@ -25,13 +26,11 @@ on_every_broker! {
         // The first step's output is published, but its key is never confirmed.
         let hangs = Spy::on(MemoryIdempotencyStore::new()).confirm_takes(100 * SOON);
         let handled = Spy::on(MemoryIdempotencyStore::new());
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
-            .idempotent(hangs.clone())
+            .consumer(idempotent(hangs.clone()))
             .last("b", seen.last())
-            .idempotent(handled.clone())
+            .consumer(idempotent(handled.clone()))
             .start()
             .await
             .unwrap();
@@ -42,12 +41,10 @@ on_every_broker! {
         eventually("the second step is done", SOON, is_done).await;
         drop(line); // the process is killed
 
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
             .last("b", seen.last())
-            .idempotent(handled.clone())
+            .consumer(idempotent(handled.clone()))
             .start()
             .await
             .unwrap();
@@ -69,13 +66,11 @@ on_every_broker! {
     async fn revisited_step_is_not_a_duplicate(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let (seen, store) = (Seen::default(), Spy::on(MemoryIdempotencyStore::new()));
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
-            .idempotent(store.clone())
+            .consumer(idempotent(store.clone()))
             .step("b", seen.step("b"))
-            .idempotent(store.clone())
+            .consumer(idempotent(store.clone()))
             .last("c", seen.last())
             .start()
             .await
@@ -107,11 +102,9 @@ on_every_broker! {
     async fn failed_hop_releases_claim(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "end"]).await;
         let (seen, store) = (Seen::default(), Spy::on(MemoryIdempotencyStore::new()));
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
-            .idempotent(store.clone())
+            .consumer(idempotent(store.clone()))
             .retry(RetryPolicy::fixed(2, Duration::from_millis(10)))
             .last("end", seen.last())
             .start()
@@ -132,13 +125,11 @@ on_every_broker! {
         let (begun, mut running) = unbounded_channel();
         let hangs = move |_: Message<String>| {
             begun.send(()).unwrap();
-            std::future::pending()
+            std::future::pending::<anyhow::Result<Option<String>>>()
         };
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline::<String>(&*fixture.name)
-            .step::<String, _, _>("a", hangs)
+        let line = Pipeline::<String>::builder(&fixture.mq, &*fixture.name)
+            .step("a", hangs)
             .last("b", seen.last())
             .start()
             .await
@@ -147,9 +138,7 @@ on_every_broker! {
         running.recv().await.unwrap();
         drop(line);
         eventually("it is back", SOON, async || fixture.ready(&fixture.queue("a")).await == 1).await;
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
             .last("b", seen.last())
             .start()

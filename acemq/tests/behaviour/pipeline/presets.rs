@@ -1,11 +1,12 @@
 //! Steps with the presets of a subscription, state, any error type and consumer options.
 
-use std::{future::pending, time::Duration};
+use std::time::Duration;
 
 use acemq::{
-    ErrorKind, Message, RetryPolicy,
+    ErrorKind, Exchange, Message, Queue, RetryPolicy, Topology,
     codec::{Json, Text},
     idempotency::MemoryIdempotencyStore,
+    itinerary::Itinerary,
     pipeline::Pipeline,
 };
 use testkit::eventually;
@@ -160,39 +161,23 @@ async fn step_reads_avro_without_writer_schema() {
 on_every_broker! {
     async fn presets_and_joined_steps_take_over_queues_declared_without_them(broker: Broker) {
         let (fixture, seen) = (Fixture::new(&broker, &["a", "b", "c"]).await, Seen::default());
-        let old = fixture.mq.pipeline(&*fixture.name).step("a", seen.step("a"));
-        let old = old.step("b", seen.step("b")).last("c", seen.last()).start().await.unwrap();
-        old.close().await.unwrap();
-        old.send(&"x".to_owned()).await.unwrap();
+        let (mut old, mut slip) = (Topology::from(Exchange::direct(&*fixture.name)), Itinerary::empty());
+        for step in ["a", "b", "c"] {
+            let queue = fixture.queue(step);
+            old = old.queue(Queue::new(&*queue).dead_letters()).bind(queue, &*fixture.name, step);
+            slip = slip.then(&*fixture.name, step, "");
+        }
+        fixture.mq.declare(&old).await.unwrap();
+        let first = fixture.mq.publisher::<String>(&*fixture.name, "a");
+        first.send(&"x".to_owned()).header(Itinerary::HEADER, slip.to_header()).await.unwrap();
 
         let steps = || Pipeline::<String>::builder(&fixture.mq, &*fixture.name).with_state(seen.clone());
-        // Without delay queues, which this test would leave behind.
-        let once = RetryPolicy::none;
-        let new = steps().step("a", shout).retry(once()).last("b", note).retry(once());
-        let new = new.start().await.unwrap();
-        let joined = steps().last("c", note).retry(once()).join().await.unwrap();
+        let new = steps().step("a", shout).last("b", note).start().await.unwrap();
+        let joined = steps().last("c", note).join().await.unwrap();
         seen.eventually(&["X", "X"]).await;
         joined.close().await.unwrap();
         new.close().await.unwrap();
         fixture.mq.close().await.unwrap();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn hidden_builder_prefetches_two_per_handler_but_at_least_twenty() {
-    const RUNS: u64 = 50;
-    for (prefetch, handlers, held) in [(None, 1, 20), (None, 16, 32), (Some(5), 16, 5)] {
-        let (fixture, _) = in_memory().await;
-        let mut line = fixture.mq.pipeline(&*fixture.name).last("a", async |_| pending().await);
-        if let Some(count) = prefetch {
-            line = line.prefetch(count);
-        }
-        let line = line.concurrency(handlers).start().await.unwrap();
-        for run in 0..RUNS {
-            line.send(&run).await.unwrap();
-        }
-        let step = line.step("a").unwrap();
-        assert_eq!(step.stats().await.unwrap().waiting, RUNS - held);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Per-message routes.
 
-use acemq::{ErrorKind, Message, itinerary::Itinerary};
+use acemq::{ErrorKind, Message, itinerary::Itinerary, pipeline::Pipeline};
 use testkit::eventually;
 
 use crate::{
@@ -14,9 +14,7 @@ on_every_broker! {
     async fn messages_take_different_routes_through_pipeline(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b", "c", "d"]).await;
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
             .step("b", seen.step("b"))
             .step("c", seen.step("c"))
@@ -44,9 +42,7 @@ on_every_broker! {
     async fn joined_step_runs_in_separate_client(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
             .step("b", seen.step("b"))
             .last("c", seen.last())
@@ -57,8 +53,8 @@ on_every_broker! {
         line.step("c").unwrap().close().await.unwrap();
 
         let other = broker.client().await;
-        let joined = other.pipeline(&*fixture.name).join("b", seen.step("B")).start().await.unwrap();
-        let last = other.pipeline(&*fixture.name).join_last("c", seen.last()).start().await.unwrap();
+        let joined = Pipeline::builder(&other, &*fixture.name).step("b", seen.step("B")).join().await.unwrap();
+        let last = Pipeline::builder(&other, &*fixture.name).last("c", seen.last()).join().await.unwrap();
         let run = line.send(&"o-1".to_owned()).await.unwrap();
         seen.eventually(&["o-1a", "o-1aB", "o-1aB."]).await;
         assert_eq!(run.run_id.len(), 36);
@@ -76,7 +72,7 @@ on_every_broker! {
 
     async fn joining_undeclared_step_is_not_found(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a"]).await;
-        let start = fixture.mq.pipeline(&*fixture.name).join("a", Seen::default().step("a")).start();
+        let start = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", Seen::default().step("a")).join();
         let error = start.await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
         assert!(error.to_string().contains(&fixture.queue("a")), "{error}");
@@ -86,9 +82,7 @@ on_every_broker! {
     async fn route_continues_after_last_step(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
             .last("b", seen.last())
             .start()
@@ -106,7 +100,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker, &["a"]).await;
         let seen = Seen::default();
         let line =
-            fixture.mq.pipeline(&*fixture.name).last("a", seen.last()).start().await.unwrap();
+            Pipeline::builder(&fixture.mq, &*fixture.name).last("a", seen.last()).start().await.unwrap();
         let order = "o-1".to_owned();
         let no_steps: [&str; 0] = [];
         for (send, kind) in [
@@ -156,7 +150,7 @@ on_every_broker! {
             move |message: Message<String>| {
                 let route = message.envelope().route().unwrap();
                 seen.note(format!("{} {} {}", route.steps.join(","), route.position, route.run_id));
-                async { Ok(Some(message.into_payload())) }
+                async { anyhow::Ok(Some(message.into_payload())) }
             }
         };
         let last = {
@@ -164,11 +158,11 @@ on_every_broker! {
             move |message: Message<String>| {
                 let route = message.envelope().route().unwrap();
                 seen.note(format!("{} {}", route.position, message.id()));
-                async { Ok(()) }
+                async { anyhow::Ok(()) }
             }
         };
         let line =
-            fixture.mq.pipeline(&*fixture.name).step("a", look).last("b", last).start().await.unwrap();
+            Pipeline::builder(&fixture.mq, &*fixture.name).step("a", look).last("b", last).start().await.unwrap();
         let run = line.send(&"o-1".to_owned()).correlation_id("checkout-7").await.unwrap();
         let (first, second) = (format!("a,b 0 {}", run.run_id), format!("1 {}", run.message_id));
         seen.eventually(&[&first, &second]).await;

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use acemq::{
-    HandlerError, Message,
-    pipeline::{PipelineCounters, StepStats},
+    HandlerError, Message, RetryPolicy,
+    pipeline::{Pipeline, PipelineCounters, StepStats},
 };
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use testkit::eventually;
@@ -32,9 +32,7 @@ on_every_broker! {
     async fn each_step_has_own_queue_and_consumer(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
             .step("b", seen.step("b"))
             .last("c", seen.last())
@@ -74,10 +72,9 @@ on_every_broker! {
                 _ => Ok(Some(message.into_payload())),
             }
         };
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", decide)
+            .retry(RetryPolicy::none())
             .last("b", seen.last())
             .start()
             .await
@@ -101,11 +98,9 @@ on_every_broker! {
     async fn none_at_end_of_route_completes_run(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline::<String>(&*fixture.name)
-            .step("a", async |_| Ok(None::<String>))
-            .filter("b", async |_| Ok(false))
+        let line = Pipeline::<String>::builder(&fixture.mq, &*fixture.name)
+            .step("a", async |_: Message<String>| anyhow::Ok(None::<String>))
+            .filter("b", async |_: Message<String>| anyhow::Ok(false))
             .last("c", seen.last())
             .start()
             .await
@@ -128,21 +123,19 @@ on_every_broker! {
                 let here = Arc::clone(&here);
                 async move {
                     here.wait().await;
-                    Ok(Some(message.into_payload()))
+                    anyhow::Ok(Some(message.into_payload()))
                 }
             }
         };
         let alone = move |_: Message<String>| {
             let most = Arc::clone(&most);
             async move {
-                let _alone = most.try_acquire().map_err(|_| HandlerError::from(acemq::fatal("not alone")))?;
+                let _alone = most.try_acquire().map_err(|_| acemq::fatal("not alone"))?;
                 tokio::task::yield_now().await;
-                Ok(())
+                anyhow::Ok(())
             }
         };
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", together)
             .concurrency(8)
             .last("b", alone)
@@ -167,17 +160,14 @@ on_every_broker! {
                 let here = Arc::clone(&here);
                 async move {
                     here.wait().await;
-                    Ok(Some(message.into_payload()))
+                    anyhow::Ok(Some(message.into_payload()))
                 }
             }
         };
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", together)
-            .prefetch(1)
-            .consumers(2)
+            .consumer(|consumer| consumer.prefetch(1))
             .last("b", seen.last())
             .start()
             .await
@@ -186,8 +176,9 @@ on_every_broker! {
             let info = fixture.mq.inspect_queue(&fixture.queue(step)).await.unwrap();
             info.unwrap().consumers
         };
-        assert_eq!((consumers("a").await, consumers("b").await), (2, 1));
         let step = line.step("a").unwrap();
+        step.scale_to(2).await.unwrap();
+        assert_eq!((consumers("a").await, consumers("b").await), (2, 1));
         for _ in 0..4 {
             line.send(&"o-1".to_owned()).await.unwrap();
         }
@@ -209,11 +200,9 @@ on_every_broker! {
     async fn single_handler_keeps_order_with_hops_in_flight(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline::<String>(&*fixture.name)
-            .step("a", async |order: Message<String>| Ok(Some(order.into_payload())))
-            .filter("b", async |_| Ok(true))
+        let line = Pipeline::<String>::builder(&fixture.mq, &*fixture.name)
+            .step("a", async |order: Message<String>| anyhow::Ok(Some(order.into_payload())))
+            .filter("b", async |_: Message<String>| anyhow::Ok(true))
             .last("c", seen.last())
             .start()
             .await
@@ -239,13 +228,11 @@ on_every_broker! {
                 async move {
                     begun.add_permits(1);
                     finish.acquire().await?.forget();
-                    Ok(Some(message.into_payload()))
+                    anyhow::Ok(Some(message.into_payload()))
                 }
             }
         };
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", slow)
             .last("b", seen.last())
             .start()
@@ -272,7 +259,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker, &["a"]).await;
         let seen = Seen::default();
         let line =
-            fixture.mq.pipeline(&*fixture.name).last("a", seen.last()).start().await.unwrap();
+            Pipeline::builder(&fixture.mq, &*fixture.name).last("a", seen.last()).start().await.unwrap();
         let order = "o-1".to_owned();
         for polls in 0..20 {
             let mut send = pin!(line.send(&order).id(format!("m-{polls}")).into_future());
@@ -301,10 +288,8 @@ async fn run_metrics_have_pipeline_step_and_outcome() {
     let broker = Broker::memory();
     let fixture = Fixture::new(&broker, &[]).await;
     let seen = Seen::default();
-    let line = fixture
-        .mq
-        .pipeline::<String>(&*fixture.name)
-        .filter("a", async |order: Message<String>| Ok(order.payload() != "ends"))
+    let line = Pipeline::<String>::builder(&fixture.mq, &*fixture.name)
+        .filter("a", async |order: Message<String>| anyhow::Ok(order.payload() != "ends"))
         .last("b", seen.last())
         .start()
         .await
@@ -358,12 +343,10 @@ async fn run_duration_covers_all_steps() {
     let fixture = Fixture::new(&broker, &[]).await;
     let slow = |message: Message<String>| async move {
         tokio::time::sleep(Duration::from_secs(40)).await;
-        Ok(Some(message.into_payload()))
+        anyhow::Ok(Some(message.into_payload()))
     };
     let seen = Seen::default();
-    let line = fixture
-        .mq
-        .pipeline(&*fixture.name)
+    let line = Pipeline::builder(&fixture.mq, &*fixture.name)
         .step("a", slow)
         .step("b", slow)
         .last("c", seen.last())

@@ -1,6 +1,6 @@
 //! Building and declaring.
 
-use acemq::{ErrorKind, Exchange, HandlerError, Message, Queue, RetryPolicy};
+use acemq::{ErrorKind, Exchange, HandlerError, Message, Queue, RetryPolicy, pipeline::Pipeline};
 
 use crate::{
     on_every_broker,
@@ -23,15 +23,19 @@ async fn invalid_step_name_is_rejected_before_declare() {
     ];
     for name in names {
         let starts: [acemq::Result<()>; 4] = [
-            mq.pipeline("line").last(name, nothing).start().await.map(drop),
-            mq.pipeline("line")
+            Pipeline::builder(&mq, "line").last(name, nothing).start().await.map(drop),
+            Pipeline::builder(&mq, "line")
                 .step(name, Seen::default().step(""))
                 .last("b", nothing)
                 .start()
                 .await
                 .map(drop),
-            mq.pipeline("line").join(name, Seen::default().step("")).start().await.map(drop),
-            mq.pipeline("line").join_last(name, nothing).start().await.map(drop),
+            Pipeline::builder(&mq, "line")
+                .step(name, Seen::default().step(""))
+                .join()
+                .await
+                .map(drop),
+            Pipeline::builder(&mq, "line").last(name, nothing).join().await.map(drop),
         ];
         for refused in starts {
             let error = refused.unwrap_err();
@@ -45,7 +49,14 @@ async fn invalid_step_name_is_rejected_before_declare() {
     }
     assert!(!mq.exchange_exists("line").await.unwrap());
     for name in ["a", "9", "A-1.b", "a..b", "a-"] {
-        mq.pipeline("line").last(name, nothing).start().await.unwrap().close().await.unwrap();
+        Pipeline::builder(&mq, "line")
+            .last(name, nothing)
+            .start()
+            .await
+            .unwrap()
+            .close()
+            .await
+            .unwrap();
     }
     mq.close().await.unwrap();
 }
@@ -54,17 +65,20 @@ async fn invalid_step_name_is_rejected_before_declare() {
 async fn invalid_pipeline_fails_to_start() {
     let broker = Broker::memory();
     let mq = broker.client().await;
-    let twice = mq.pipeline("line").step("a", Seen::default().step("")).last("a", nothing).start();
+    let twice = Pipeline::builder(&mq, "line")
+        .step("a", Seen::default().step(""))
+        .last("a", nothing)
+        .start();
     let error = twice.await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Config);
     assert!(error.to_string().contains("two steps are named \"a\""), "{error}");
-    let error = mq.pipeline("").last("a", nothing).start().await.unwrap_err();
+    let error = Pipeline::builder(&mq, "").last("a", nothing).start().await.unwrap_err();
     assert!(error.to_string().contains("the name is empty"), "{error}");
 
     for builder in [
-        mq.pipeline("line").last("a", nothing).concurrency(0),
-        mq.pipeline("line").last("a", nothing).prefetch(0),
-        mq.pipeline("line")
+        Pipeline::builder(&mq, "line").last("a", nothing).concurrency(0),
+        Pipeline::builder(&mq, "line").last("a", nothing).consumer(|consumer| consumer.prefetch(0)),
+        Pipeline::builder(&mq, "line")
             .last("a", nothing)
             .retry(RetryPolicy::fixed(2, std::time::Duration::MAX)),
     ] {
@@ -80,8 +94,7 @@ async fn step_descriptions_are_logged() {
     let broker = Broker::memory();
     let mq = broker.client().await;
     let seen = Seen::default();
-    let line = mq
-        .pipeline("fulfilment")
+    let line = Pipeline::builder(&mq, "fulfilment")
         .step("validate", seen.step("v"))
         .step("reserve", seen.step("r"))
         .described_as("hold stock for 15 minutes so payment cannot oversell")
@@ -122,9 +135,7 @@ on_every_broker! {
             fixture.mq.declare_queue(&Queue::new(fixture.queue(step))).await.unwrap();
         }
         let seen = Seen::default();
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", seen.step("a"))
             .last("b", seen.last())
             .start()
@@ -138,7 +149,7 @@ on_every_broker! {
 
     async fn shared_step_queues_match_other_libraries(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a"]).await;
-        let line = || fixture.mq.pipeline::<String>(&*fixture.name).queues_shared_with_family();
+        let line = || Pipeline::<String>::builder(&fixture.mq, &*fixture.name).shared_with_family();
         let running = line().last("a", nothing).start().await.unwrap();
         // The same declaration as in Java.
         fixture.mq.declare_queue(&Queue::new(fixture.queue("a"))).await.unwrap();
@@ -150,9 +161,7 @@ on_every_broker! {
     async fn step_queue_conflict_leaves_no_consumer(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b"]).await;
         fixture.mq.declare_queue(&Queue::new(fixture.queue("b")).classic()).await.unwrap();
-        let start = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let start = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", Seen::default().step("a"))
             .last("b", nothing)
             .start();
@@ -164,14 +173,13 @@ on_every_broker! {
 
     async fn failed_step_start_stops_started_steps(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b"]).await;
-        let start = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let start = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", Seen::default().step("a"))
             .last("b", nothing)
-            .prefetch(0)
+            // Nobody declares its queue, which shows only when its consumer starts.
+            .consumer(|consumer| consumer.declare(false))
             .start();
-        assert_eq!(start.await.unwrap_err().kind(), ErrorKind::Config);
+        assert_eq!(start.await.unwrap_err().kind(), ErrorKind::NotFound);
         testkit::eventually("nobody consumes", crate::consumer::fixture::SOON, async || {
             fixture.mq.inspect_queue(&fixture.queue("a")).await.unwrap().unwrap().consumers == 0
         })
@@ -182,7 +190,7 @@ on_every_broker! {
     async fn cancelled_pipeline_start_leaves_no_consumer(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let start = || {
-            let line = fixture.mq.pipeline(&*fixture.name).step("a", Seen::default().step("a"));
+            let line = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", Seen::default().step("a"));
             line.last("b", nothing).start()
         };
         // Times a full start, in order to cancel others partway.
@@ -206,7 +214,10 @@ on_every_broker! {
 
     async fn pipeline_with_declare_false_declares_nothing(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a"]).await;
-        let line = || fixture.mq.pipeline::<String>(&*fixture.name).declare(false).last("a", nothing);
+        let line = || {
+            let line = Pipeline::builder(&fixture.mq, &*fixture.name).last("a", nothing);
+            line.consumer(|consumer| consumer.declare(false))
+        };
         let error = line().start().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
         fixture.mq.declare_queue(&Queue::new(fixture.queue("a"))).await.unwrap();

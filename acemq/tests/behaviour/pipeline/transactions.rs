@@ -12,7 +12,8 @@ use std::{
 use acemq::{
     Error, ErrorKind, Message, OutboxRecord, OutboxRelay, RetryPolicy,
     codec::Compression,
-    consume::{CommitError, TransactionClaim, TransactionalStore},
+    consume::{CommitError, TransactionClaim, Transactional, TransactionalStore},
+    idempotency::{TypedClaim, TypedKey},
     itinerary::Itinerary,
     outbox::{MemoryOutboxStore, TransactionalOutbox},
     pipeline::Pipeline,
@@ -43,23 +44,38 @@ pub(crate) struct Database {
 
 #[derive(Default)]
 pub(crate) struct Tx {
+    key: String,
     rows: Vec<String>,
     records: Vec<OutboxRecord>,
 }
 
-impl TransactionalStore for Database {
+impl Transactional for Database {
     type Transaction = Tx;
-    type Hold = String;
 
-    async fn begin(&self, key: &str, _: Duration) -> acemq::Result<TransactionClaim<Tx, String>> {
-        Ok(match self.keys.lock().unwrap().contains(key) {
-            true => TransactionClaim::AlreadyConfirmed,
-            false => TransactionClaim::Owned { transaction: Tx::default(), hold: key.to_owned() },
-        })
+    async fn roll_back(&self, _: Tx) -> bool {
+        false
     }
 
-    async fn commit(&self, key: String, tx: Tx) -> Result<(), CommitError> {
-        self.keys.lock().unwrap().insert(key);
+    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+
+    fn is_contention(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+}
+
+impl TransactionalStore for Database {
+    async fn begin(&self, key: &TypedKey, _: Duration) -> TypedClaim<TransactionClaim<Tx>> {
+        let key = key.key().to_owned();
+        Ok(Ok(match self.keys.lock().unwrap().contains(&key) {
+            true => TransactionClaim::AlreadyConfirmed,
+            false => TransactionClaim::Owned(Tx { key, ..Tx::default() }),
+        }))
+    }
+
+    async fn commit(&self, tx: Tx) -> Result<(), CommitError> {
+        self.keys.lock().unwrap().insert(tx.key);
         tx.rows.into_iter().for_each(|row| self.rows.note(row));
         tx.records.iter().for_each(|record| self.outbox.try_add(record).unwrap());
         match self.loses_next_answer.swap(false, Ordering::SeqCst) {
@@ -68,10 +84,10 @@ impl TransactionalStore for Database {
         }
     }
 
-    async fn roll_back(&self, _: String) {}
+    fn set_handler_timeout(&mut self, _: Duration) {}
 
-    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
-        false
+    fn retention(&self) -> Option<Duration> {
+        None
     }
 }
 

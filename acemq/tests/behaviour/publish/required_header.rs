@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use acemq::{
     Client, Envelope, ErrorKind, HandlerError, HeaderValue, Message, OutboxRelay, Queue, Recurring,
-    Saga, outbox::MemoryOutboxStore, saga::MemorySagaStore, testing::MemoryBroker,
+    Saga,
+    outbox::MemoryOutboxStore,
+    pipeline::Pipeline,
+    saga::{MemorySagaStore, StepContext},
+    testing::MemoryBroker,
 };
 use tokio::sync::mpsc::unbounded_channel;
 
@@ -45,14 +49,16 @@ async fn required_header_is_on_every_kind_of_message() {
     outbox.add(&Message::for_test(()).record(&orders, &"follow-up".into()).await.unwrap());
     let scheduler = mq.scheduler().await.unwrap();
     scheduler.after(MINUTE, "", "orders", "scheduled").await.unwrap();
-    let pipeline = mq.pipeline::<String>("intake").last("only", note).start().await.unwrap();
+    let pipeline =
+        Pipeline::<String>::builder(&mq, "intake").last("only", note).start().await.unwrap();
     pipeline.send(&"run".into()).await.unwrap();
     let publisher = orders.clone();
     let saga = Saga::durable("order", MemorySagaStore::new().outbox(outbox.clone()))
-        .step_by_message::<(), _, _, _>("ask", move |text: String, _| {
+        .message_action::<()>("ask", move |text: String, _: StepContext| {
             let orders = publisher.clone();
-            async move { Ok([orders.record(&text).await?]) }
+            async move { anyhow::Ok([orders.record(&text).await?]) }
         })
+        .pivot()
         .build()
         .unwrap();
     let _worker = saga.worker().start();

@@ -39,6 +39,10 @@ impl RecurringStore for StoreAt {
         self.ids.lock().unwrap().extend(record.map(|record| record.id().to_owned()));
         Ok(())
     }
+
+    async fn occurrence(&self, _: &str) -> Result<Option<OutboxRecord>> {
+        Ok(None)
+    }
 }
 
 /// The UTC day and time of the occurrences that are stored in the three hours from `start`.

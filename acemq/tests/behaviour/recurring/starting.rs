@@ -53,6 +53,10 @@ impl RecurringStore for Unreliable {
     async fn replace(&self, ids: &[String], record: Option<&OutboxRecord>) -> Result<()> {
         self.outbox.replace(ids, record).await
     }
+
+    async fn occurrence(&self, id: &str) -> Result<Option<OutboxRecord>> {
+        self.outbox.occurrence(id).await
+    }
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acemq::{
     ErrorKind, OutboxRecord,
-    outbox::{MemoryOutboxStore, OutboxStore, StoredRecord},
+    outbox::{MemoryOutboxStore, OutboxStore, store::StoredRecord},
     testing::MemoryBroker,
 };
 

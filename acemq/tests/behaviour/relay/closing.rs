@@ -9,7 +9,8 @@ use std::{
 };
 
 use acemq::{
-    ErrorKind, HandlerError, Message, OutboxRelay, Queue, outbox::MemoryOutboxStore,
+    ErrorKind, HandlerError, Message, OutboxRelay, Queue,
+    outbox::{MemoryOutboxStore, RelayState},
     testing::MemoryBroker,
 };
 use tokio::time::{Instant, sleep};
@@ -54,7 +55,7 @@ async fn drain_timeout_cuts_off_batch() {
     let started = Instant::now();
     assert_eq!(relay.close().await.unwrap_err().kind(), ErrorKind::Timeout);
     assert_eq!(started.elapsed(), Duration::from_secs(2));
-    assert!(!relay.is_running());
+    assert_eq!(relay.state(), RelayState::Stopped);
     relay.close().await.unwrap();
 }
 
@@ -67,7 +68,7 @@ async fn relay_close_never_hangs() {
     let built = relay().build();
     built.close().await.unwrap();
     built.start();
-    assert!(!built.is_running());
+    assert_eq!(built.state(), RelayState::Stopped);
     let running = relay().start();
     let (one, two) = tokio::join!(running.close(), running.close());
     one.unwrap();
@@ -100,7 +101,7 @@ async fn client_closes_relays_and_consumers_before_links() {
             let (relay, mq, count) = (Arc::clone(&seen), publisher.clone(), Arc::clone(&count));
             async move {
                 // The client closes its connections only after the relay has stopped.
-                while relay.is_running() {
+                while relay.state() != RelayState::Stopped {
                     sleep(Duration::from_millis(10)).await;
                 }
                 mq.send_to_queue("answers", "done").await?;
@@ -119,7 +120,7 @@ async fn client_closes_relays_and_consumers_before_links() {
     assert_eq!(handled.load(Ordering::SeqCst), 1);
     assert_eq!(consumer.counters().acknowledged, 1);
     assert_eq!(broker.queue("answers").unwrap().len(), 1);
-    assert!(!relay.is_running());
+    assert_eq!(relay.state(), RelayState::Stopped);
 }
 
 // promise: OB-31

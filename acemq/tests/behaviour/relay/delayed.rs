@@ -6,7 +6,7 @@ use acemq::{
     Message, OutboxRelay,
     outbox::{
         MemoryOutboxStore, OutboxStore,
-        RelayOrder::{PerKey, PerOrderingKey, Relaxed, Strict},
+        RelayOrder::{PerOrderingKey, Relaxed, Strict},
     },
     testing::MemoryBroker,
 };
@@ -22,7 +22,7 @@ const MOMENT: Duration = Duration::from_millis(10);
 // promise: OB-32
 #[tokio::test(start_paused = true)]
 async fn delayed_record_arrives_within_one_poll_of_its_time() {
-    for order in [Relaxed, PerKey, Strict, PerOrderingKey] {
+    for order in [Relaxed, Strict, PerOrderingKey] {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;
         let (outbox, orders) = (MemoryOutboxStore::new(), mq.publisher::<u8>("", "orders"));

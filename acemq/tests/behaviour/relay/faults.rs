@@ -11,8 +11,8 @@ use std::{
 use acemq::{
     Envelope, ErrorKind, OutboxRecord, OutboxRelay,
     outbox::{
-        ClaimedRecord, FailedRecord, MemoryOutboxStore, OutboxSignal, OutboxStore, RecordClaim,
-        RelayState, StoredRecord, StuckRecord,
+        MemoryOutboxStore, OutboxStore, RelayState, StuckRecord,
+        store::{ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, StoredRecord},
     },
     testing::MemoryBroker,
 };
@@ -76,7 +76,7 @@ async fn hour_of_unreachable_broker_costs_no_attempt() {
     }
     sleep(HOUR).await;
     assert_eq!((relay.failed(), relay.published()), (0, 0));
-    assert!(relay.is_running());
+    assert_ne!(relay.state(), RelayState::Stopped);
     relay.close().await.unwrap();
     nowhere.close().await.unwrap();
 
@@ -134,7 +134,7 @@ async fn relay_survives_failed_or_panicking_pass() {
     sleep(Duration::from_secs(60)).await;
 
     assert_eq!(told.load(Ordering::SeqCst), 4);
-    assert!(relay.is_running());
+    assert_ne!(relay.state(), RelayState::Stopped);
     assert_eq!((relay.published(), in_queue(&broker)), (1, 1));
     relay.close().await.unwrap();
 }
@@ -180,6 +180,10 @@ impl OutboxStore for Unreadable {
 
     async fn mark_failed(&self, failures: &[FailedRecord]) -> acemq::Result<()> {
         self.0.mark_failed(failures).await
+    }
+
+    async fn renew(&self, _: &[RecordClaim], _: Duration) -> acemq::Result<()> {
+        Ok(())
     }
 }
 
@@ -339,6 +343,10 @@ impl OutboxStore for Silent {
     async fn mark_failed(&self, failures: &[FailedRecord]) -> acemq::Result<()> {
         self.inner.mark_failed(failures).await
     }
+
+    async fn renew(&self, _: &[RecordClaim], _: Duration) -> acemq::Result<()> {
+        Ok(())
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -389,6 +397,10 @@ impl OutboxStore for Endless {
     async fn stuck(&self, _: usize) -> acemq::Result<Vec<StuckRecord>> {
         Ok(vec![StuckRecord::new("o-1".to_owned(), String::new(), "orders".to_owned(), 10)])
     }
+
+    async fn renew(&self, claims: &[RecordClaim], lease: Duration) -> acemq::Result<()> {
+        self.0.renew(claims, lease).await
+    }
 }
 
 // promise: HE-5
@@ -422,6 +434,10 @@ impl OutboxStore for FailingOver {
 
     async fn mark_failed(&self, failures: &[FailedRecord]) -> acemq::Result<()> {
         self.0.mark_failed(failures).await
+    }
+
+    async fn renew(&self, _: &[RecordClaim], _: Duration) -> acemq::Result<()> {
+        Ok(())
     }
 }
 

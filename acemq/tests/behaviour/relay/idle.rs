@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
-use acemq::{OutboxRelay, outbox::OutboxSignal, testing::MemoryBroker};
+use acemq::{OutboxRelay, outbox::store::OutboxSignal, testing::MemoryBroker};
 use tokio::time::sleep;
 
 use super::fixture::{connected, record};

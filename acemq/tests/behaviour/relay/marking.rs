@@ -4,7 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use acemq::{
     ErrorKind, OutboxRelay,
-    outbox::{MemoryOutboxStore, OutboxStore},
+    outbox::{MemoryOutboxStore, OutboxStore, RelayState},
     testing::MemoryBroker,
 };
 use tokio::time::{Instant, sleep};
@@ -151,7 +151,7 @@ async fn close_retries_marks_until_drain_timeout() {
             let expected = if marked || started { Ok(()) } else { Err(ErrorKind::Timeout) };
             assert_eq!(relay.close().await.map_err(|error| error.kind()), expected);
             assert!(closing.elapsed() < Duration::from_secs(may_take), "{:?}", closing.elapsed());
-            assert!(!relay.is_running());
+            assert_eq!(relay.state(), RelayState::Stopped);
             assert_eq!(pending(&store).await == 0, marked);
         }
         assert_eq!(in_queue(&broker), 1);
@@ -170,7 +170,7 @@ async fn client_close_stops_relay_during_store_outage() {
     sleep(Duration::from_secs(1)).await;
     assert_eq!(mq.close().await.unwrap_err().kind(), ErrorKind::Timeout);
     sleep(Duration::from_secs(60)).await;
-    assert!(!relay.is_running());
+    assert_eq!(relay.state(), RelayState::Stopped);
 }
 
 // promise: BX-4

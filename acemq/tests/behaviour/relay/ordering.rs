@@ -11,10 +11,10 @@ use std::{
 use acemq::{
     Client, ErrorKind, OutboxRecord, OutboxRelay, Queue,
     outbox::{
-        ClaimRequest, ClaimedRecord, FailedRecord, MemoryOutboxStore, OutboxStore, RecordClaim,
-        RelayLock,
-        RelayOrder::{PerKey, Relaxed, Strict},
+        ClaimRequest, MemoryOutboxStore, OutboxStore,
+        RelayOrder::{PerOrderingKey, Relaxed, Strict},
         RelayState,
+        store::{ClaimedRecord, FailedRecord, RecordClaim, RelayLock},
     },
     testing::MemoryBroker,
 };
@@ -32,9 +32,13 @@ use crate::{
 
 const SOON: Duration = Duration::from_secs(20);
 
-/// A record whose payload is its sequence number.
+/// A record whose payload is its sequence number, and whose ordering key is its queue.
 async fn numbered(mq: &Client, queue: &str, number: usize) -> OutboxRecord {
-    mq.publisher::<String>("", queue).record(&format!("{number:04}")).await.unwrap()
+    mq.publisher::<String>("", queue)
+        .record(&format!("{number:04}"))
+        .ordering_key(queue)
+        .await
+        .unwrap()
 }
 
 /// The payloads in a queue of the memory broker, in order.
@@ -47,7 +51,7 @@ on_every_broker! {
     // promise: BX-5
     // promise: OB-12
     async fn ordered_modes_keep_order_per_key(broker: Broker) {
-        for order in [PerKey, Strict] {
+        for order in [PerOrderingKey, Strict] {
             let mq = broker.client().await;
             let queues = [unique("one"), unique("two"), unique("three")];
             let outbox = MemoryOutboxStore::new();
@@ -79,7 +83,7 @@ on_every_broker! {
 async fn failed_record_is_overtaken_only_when_unordered() {
     for (order, late_queue, other_queue) in [
         (Relaxed, ["2", "0"], vec!["1", "3"]),
-        (PerKey, ["0", "2"], vec!["1", "3"]),
+        (PerOrderingKey, ["0", "2"], vec!["1", "3"]),
         (Strict, ["0", "2"], vec![]),
     ] {
         let broker = MemoryBroker::new();
@@ -117,7 +121,7 @@ async fn exhausted_record_blocks_key_until_retry_or_discard() {
         numbered(&mq, "late", 2).await,
     ];
     records.iter().for_each(|record| outbox.add(record));
-    let relay = OutboxRelay::builder(&mq, outbox.clone()).order(PerKey).start();
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).order(PerOrderingKey).start();
     sleep(Duration::from_secs(3_600)).await;
     assert_eq!((relay.failed(), pending(&outbox).await), (1, 3));
 
@@ -136,7 +140,7 @@ async fn exhausted_record_blocks_key_until_retry_or_discard() {
 // promise: BX-5
 #[tokio::test(start_paused = true)]
 async fn unconfirmed_record_is_resent_before_later_ones() {
-    for order in [PerKey, Strict] {
+    for order in [PerOrderingKey, Strict] {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;
         let outbox = MemoryOutboxStore::new();
@@ -166,7 +170,7 @@ async fn standby_relay_takes_over_when_leader_closes() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
-    let first = OutboxRelay::builder(&mq, outbox.clone()).order(PerKey).start();
+    let first = OutboxRelay::builder(&mq, outbox.clone()).order(PerOrderingKey).start();
     sleep(Duration::from_millis(10)).await;
     let second = OutboxRelay::builder(&mq, outbox.clone()).order(Strict).start();
     for number in 0..5 {
@@ -178,7 +182,12 @@ async fn standby_relay_takes_over_when_leader_closes() {
     assert_eq!(log.lines_with(&["INFO", "standing by"]).len(), 1);
     // A manual drain does nothing while another relay leads.
     assert_eq!(
-        OutboxRelay::builder(&mq, outbox.clone()).order(PerKey).build().drain().await.unwrap(),
+        OutboxRelay::builder(&mq, outbox.clone())
+            .order(PerOrderingKey)
+            .build()
+            .drain()
+            .await
+            .unwrap(),
         0
     );
 
@@ -193,7 +202,7 @@ async fn standby_relay_takes_over_when_leader_closes() {
     let closing = tokio::time::Instant::now();
     second.close().await.unwrap();
     assert!(closing.elapsed() < Duration::from_secs(1));
-    let drained = OutboxRelay::builder(&mq, outbox.clone()).order(PerKey).build();
+    let drained = OutboxRelay::builder(&mq, outbox.clone()).order(PerOrderingKey).build();
     assert_eq!(drained.drain_once().await.unwrap(), 0);
 }
 
@@ -204,7 +213,8 @@ async fn standby_relay_does_not_consume_wake_ups() {
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
     let never = Duration::from_secs(3_600);
-    let relay = || OutboxRelay::builder(&mq, outbox.clone()).order(PerKey).poll(never).start();
+    let relay =
+        || OutboxRelay::builder(&mq, outbox.clone()).order(PerOrderingKey).poll(never).start();
     let (first, second) = (relay(), relay());
     for number in 0..20 {
         sleep(Duration::from_secs(7)).await;
@@ -374,7 +384,7 @@ async fn failed_ordered_drain_allows_next_drain() {
     for number in 0..3 {
         outbox.add(&numbered(&mq, "orders", number).await);
     }
-    let relay = OutboxRelay::builder(&mq, outbox).order(PerKey).batch(1).build();
+    let relay = OutboxRelay::builder(&mq, outbox).order(PerOrderingKey).batch(1).build();
     broker.block("low on memory");
     assert_eq!(relay.drain_once().await.unwrap_err().kind(), ErrorKind::Blocked);
     broker.unblock();
@@ -387,7 +397,7 @@ async fn failed_ordered_drain_allows_next_drain() {
 async fn ordered_modes_require_leader_lock() {
     let mq = connected(&MemoryBroker::new()).await;
     let told = Arc::new(AtomicU32::new(0));
-    for order in [PerKey, Strict] {
+    for order in [PerOrderingKey, Strict] {
         let store = Minimal::default();
         let record = numbered(&mq, "orders", 0).await;
         store.lists().waiting.push_back(record);
@@ -446,12 +456,18 @@ impl OutboxStore for Unreadable {
     async fn give_back(&self, claims: &[RecordClaim]) -> acemq::Result<()> {
         self.0.give_back(claims).await
     }
+
+    async fn renew(&self, claims: &[RecordClaim], lease: Duration) -> acemq::Result<()> {
+        self.0.renew(claims, lease).await
+    }
 }
 
 // promise: OB-10
 #[tokio::test(start_paused = true)]
 async fn unreadable_row_blocks_its_key() {
-    for (order, went_out) in [(PerKey, vec!["\"0000\"", "\"0003\""]), (Strict, vec!["\"0000\""])] {
+    for (order, went_out) in
+        [(PerOrderingKey, vec!["\"0000\"", "\"0003\""]), (Strict, vec!["\"0000\""])]
+    {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;
         mq.declare_queue(&Queue::new("other")).await.unwrap();

@@ -4,7 +4,7 @@ use acemq::{
     OutboxRelay, Queue,
     outbox::{
         MemoryOutboxStore, OutboxStore,
-        RelayOrder::{PerKey, PerOrderingKey, Relaxed},
+        RelayOrder::{PerOrderingKey, Relaxed, Strict},
     },
     testing::MemoryBroker,
 };
@@ -49,7 +49,7 @@ async fn only_default_batch_of_started_relay_grows() {
         (Relaxed, None, 2_000),
         (Relaxed, Some(100), 200),
         (PerOrderingKey, None, 2_000),
-        (PerKey, None, 100),
+        (Strict, None, 100),
     ] {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;

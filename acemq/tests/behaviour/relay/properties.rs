@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use acemq::{
     Client, ErrorKind, Message, OutboxRecord, OutboxRelay, Publisher, Queue, Saga,
     codec::Compression,
-    outbox::{MemoryOutboxStore, OutboxStore as _, RelayOrder, StoredRecord},
+    outbox::{MemoryOutboxStore, OutboxStore as _, RelayOrder, store::StoredRecord},
     saga::{MemorySagaStore, StepContext},
     testing::MemoryBroker,
 };

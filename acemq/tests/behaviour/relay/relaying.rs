@@ -10,7 +10,7 @@ use std::{
 
 use acemq::{
     BoxError, Client, Envelope, Error, ErrorKind, OutboxRecord, OutboxRelay, Queue, Receipt,
-    outbox::{MemoryOutboxStore, OutboxStore},
+    outbox::{MemoryOutboxStore, OutboxStore, RelayState},
     publish::{PublishContext, PublishInterceptor},
     testing::MemoryBroker,
 };
@@ -291,19 +291,19 @@ on_every_broker! {
         }
         let relay = OutboxRelay::builder(&mq, outbox.clone()).batch(10).max_batches(3).build();
 
-        assert!(!relay.is_running());
+        assert_eq!(relay.state(), RelayState::Stopped);
         assert_eq!(relay.drain_once().await.unwrap(), 10);
         assert_eq!(relay.drain().await.unwrap(), 30);
         assert_eq!((relay.published(), relay.failed()), (40, 0));
 
         relay.start();
         relay.start();
-        assert!(relay.is_running());
+        assert_ne!(relay.state(), RelayState::Stopped);
         eventually("all is out", SOON, async || relay.published() == 100).await;
         relay.close().await.unwrap();
-        assert!(!relay.is_running());
+        assert_eq!(relay.state(), RelayState::Stopped);
         relay.start();
-        assert!(!relay.is_running());
+        assert_eq!(relay.state(), RelayState::Stopped);
         assert_eq!(relay.drain_once().await.unwrap(), 0);
         assert_eq!(messages(&mq, &queue).await, 100);
         tidy(&mq, &queue).await;

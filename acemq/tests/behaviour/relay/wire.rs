@@ -52,7 +52,7 @@ on_every_broker! {
             .await
             .unwrap();
         // As loaded from a table.
-        let stored = acemq::outbox::StoredRecord {
+        let stored = acemq::outbox::store::StoredRecord {
             id: record.id().to_owned(),
             exchange_name: record.exchange().to_owned(),
             routing_key: record.routing_key().to_owned(),

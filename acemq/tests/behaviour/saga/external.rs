@@ -65,14 +65,12 @@ async fn external_step_is_undone_unless_it_was_refused_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn external_step_and_undo_outlast_an_outage_without_warnings() {
-    let (log, _guard) = testkit::logs::of_this_thread();
+async fn external_step_and_undo_outlast_an_outage() {
     let (calls, started) = (Calls::default(), Instant::now());
     assert!(run(payment(&calls, IS_DOWN, IS_DOWN)).await.needs_attention());
     let calls = calls.all();
     assert_eq!((&*calls[9], &*calls[29], calls.len()), ("charge #10", "refund 7 #20", 30));
     assert!((90..135).contains(&(started.elapsed().as_secs() / 60)), "{:?}", started.elapsed());
-    assert!(log.lines_with(&["no retry policy"]).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -86,26 +84,16 @@ async fn external_step_that_hangs_is_undone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn options_replace_only_their_part_of_undo() {
-    for (charge, replaces_doubt, expected) in [
-        (ACCEPTS, false, "return receipt for 7 #1"),
-        (IS_DOWN, false, "refund 7 #1"),
-        (ACCEPTS, true, "refund 7 #1"),
-        (IS_DOWN, true, "void 7 #1"),
-    ] {
+async fn compensation_replaces_undo_only_after_success() {
+    for (charge, expected) in [(ACCEPTS, "return receipt for 7 #1"), (IS_DOWN, "refund 7 #1")] {
         let calls = Calls::default();
         let steps = payment(&calls, charge, ACCEPTS).retry(RetryPolicy::none());
         let noted = calls.clone();
-        let note = move |action: String, step| {
-            noted.note(&action, &step);
-            std::future::ready(Ok(()))
+        let give_back = async move |receipt: String, step| {
+            noted.note(&format!("return {receipt}"), &step);
+            anyhow::Ok(())
         };
-        let result = run(match replaces_doubt {
-            true => steps.when_in_doubt(move |cents, step| note(format!("void {cents}"), step)),
-            false => steps.compensate_with(move |it, step| note(format!("return {it}"), step)),
-        })
-        .await;
-        assert!(!result.needs_attention());
+        assert!(!run(steps.external_compensation(give_back)).await.needs_attention());
         assert_eq!(calls.all(), ["charge #1", expected]);
     }
 }

@@ -18,9 +18,13 @@ where
     B: Serialize + DeserializeOwned + Send + Sync + 'static,
 {
     let store = MemorySagaStore::new();
-    let before = Saga::durable("trip", store.clone()).step("pay", |_: A, _| ready(Ok(())));
+    let before = Saga::durable("trip", store.clone())
+        .external_action("pay", |_: A, _| ready(anyhow::Ok(())))
+        .pivot();
     assert!(before.build().unwrap().run("t-1", &first).await.unwrap().is_complete());
-    let after = Saga::durable("trip", store).step("pay", |_: B, _| ready(Ok(())));
+    let after = Saga::durable("trip", store)
+        .external_action("pay", |_: B, _| ready(anyhow::Ok(())))
+        .pivot();
     let result = after.build().unwrap().run("t-1", &second).await;
     result.inspect_err(|error| assert_eq!(error.kind(), ErrorKind::Conflict, "{error}")).is_ok()
 }
@@ -38,7 +42,8 @@ async fn run_with_another_input_conflicts_before_anything_runs() {
         noted.note(&card, &step);
         ready(Err::<(), _>(HandlerError::from(acemq::fatal("declined"))))
     };
-    let saga = Saga::durable("trip", store).step("charge", charge).build().unwrap();
+    let saga =
+        Saga::durable("trip", store).external_action("charge", charge).pivot().build().unwrap();
     let (blocked, good) = ("blocked card".to_owned(), "good card".to_owned());
     assert_eq!(saga.start("t-1", &blocked).await.unwrap(), SagaBegun::New);
     for expected in [&[][..], &["blocked card #1"]] {

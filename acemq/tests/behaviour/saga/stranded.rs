@@ -56,14 +56,22 @@ where
     let [charge, refund, void, book, cancel] = [(); 5].map(|()| call.clone());
     let retry = || RetryPolicy::fixed(2, 5 * SECOND);
     Saga::durable("trip", store.clone())
-        .step("charge", move |fare: Fare, step| ready(charge("charge", step).map(|()| fare)))
+        .external_step(
+            "charge",
+            move |fare: Fare, step| ready(charge("charge", step).map(|()| fare)),
+            move |_, step| ready(void("void", step)),
+        )
         .retry(retry())
-        .compensate_with(move |_, step| ready(refund("refund", step)))
-        .when_in_doubt(move |_, step| ready(void("void", step)))
-        .step("weigh", |_: Fare, _| ready(Ok(FARE)))
-        .step("book", move |fare: Old, step| ready(book("book", step).map(|()| fare)))
+        .external_compensation(move |_, step| ready(refund("refund", step)))
+        .external_step("weigh", async |_: Fare, _| anyhow::Ok(FARE), async |_, _| anyhow::Ok(()))
+        // It gets the output, which every release can read.
+        .external_compensation(async |_: Old, _| anyhow::Ok(()))
+        .external_step(
+            "book",
+            move |fare: Old, step| ready(book("book", step).map(|()| fare)),
+            move |_, step| ready(cancel("cancel", step)),
+        )
         .retry(retry())
-        .when_in_doubt(move |_, step| ready(cancel("cancel", step)))
         .build()
         .unwrap()
 }

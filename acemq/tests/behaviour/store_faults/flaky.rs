@@ -8,12 +8,18 @@ use std::{
 use acemq::{
     Error, ErrorKind, Result,
     claim_check::ClaimCheckStore,
-    consume::{CommitError, TransactionClaim, TransactionalStore},
-    idempotency::{Claim, IdempotencyStore, Lease},
-    outbox::{ClaimedRecord, FailedRecord, OutboxStore, RecordClaim},
-    saga::store::{
-        ClaimedSaga, NewSaga, SagaClaim, SagaQuery, SagaStore, SagaWrite, StoredSaga,
-        TransactionalSagaStore,
+    consume::{CommitError, TransactionClaim, Transactional, TransactionalStore},
+    idempotency::{Claim, Collision, IdempotencyStore, Lease, TypedClaim, TypedKey},
+    outbox::{
+        OutboxStore,
+        store::{ClaimedRecord, FailedRecord, RecordClaim},
+    },
+    saga::{
+        SagaStatus,
+        store::{
+            ClaimedSaga, NewSaga, SagaClaim, SagaQuery, SagaStore, SagaWrite, StoredSaga,
+            TransactionalSagaStore,
+        },
     },
     schema::{RegisteredSchema, SchemaFormat, SchemaId, SchemaRegistry},
 };
@@ -108,22 +114,36 @@ impl<S: SagaStore> SagaStore for Flaky<S> {
         change(read: &StoredSaga, write: &SagaWrite) -> bool;
         find(key: &str) -> Option<StoredSaga>;
         list(query: &SagaQuery) -> Vec<StoredSaga>;
-        with_other_steps(saga: &str, steps: &str, most: usize) -> Vec<StoredSaga>;
+        with_unknown_steps(saga: &str, known: &[&str], most: usize) -> Vec<StoredSaga>;
+        lag(saga: &str, steps: &str) -> Duration;
+        count(saga: &str, status: SagaStatus, limit: u64) -> u64;
+    }
+}
+
+impl<S: SagaStore> Transactional for Flaky<S> {
+    type Transaction = Tx;
+
+    async fn roll_back(&self, _: Tx) -> bool {
+        false
+    }
+
+    fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        error.downcast_ref().is_some_and(Error::is_transient)
+    }
+
+    fn is_contention(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
     }
 }
 
 impl<S: SagaStore> TransactionalSagaStore for Flaky<S> {
-    type Transaction = Tx;
-    type Hold = ();
-
-    async fn open(&self) -> Result<(Tx, ())> {
+    async fn begin(&self, _: Duration) -> Result<Tx> {
         self.server.admit()?;
-        Ok((Tx::default(), ()))
+        Ok(Tx::default())
     }
 
     async fn commit(
         &self,
-        (): (),
         tx: Tx,
         claim: &SagaClaim,
         write: &SagaWrite,
@@ -135,29 +155,14 @@ impl<S: SagaStore> TransactionalSagaStore for Flaky<S> {
         }
         Ok(is_written)
     }
-
-    async fn roll_back(&self, (): ()) {}
-
-    fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
-        error.downcast_ref().is_some_and(Error::is_transient)
-    }
 }
 
-/// It keeps no keys, so that every repeated commit shows as an effect.
-impl TransactionalStore for Server {
+impl Transactional for Server {
     type Transaction = Tx;
-    type Hold = ();
 
-    async fn begin(&self, _: &str, _: Duration) -> Result<TransactionClaim<Tx, ()>> {
-        self.admit()?;
-        Ok(TransactionClaim::Owned { transaction: Tx::default(), hold: () })
+    async fn roll_back(&self, _: Tx) -> bool {
+        false
     }
-
-    async fn commit(&self, (): (), tx: Tx) -> Result<(), CommitError> {
-        self.admit_commit().map(|()| tx.commit())
-    }
-
-    async fn roll_back(&self, (): ()) {}
 
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
         error.downcast_ref().is_some_and(Error::is_transient)
@@ -168,10 +173,27 @@ impl TransactionalStore for Server {
     }
 }
 
+/// It keeps no keys, so that every repeated commit shows as an effect.
+impl TransactionalStore for Server {
+    async fn begin(&self, _: &TypedKey, _: Duration) -> TypedClaim<TransactionClaim<Tx>> {
+        self.admit()?;
+        Ok(Ok(TransactionClaim::Owned(Tx::default())))
+    }
+
+    async fn commit(&self, tx: Tx) -> Result<(), CommitError> {
+        self.admit_commit().map(|()| tx.commit())
+    }
+
+    fn set_handler_timeout(&mut self, _: Duration) {}
+
+    fn retention(&self) -> Option<Duration> {
+        None
+    }
+}
+
 impl<S: IdempotencyStore> IdempotencyStore for Flaky<S> {
     flaky! {
-        claim(key: &str) -> bool;
-        try_claim(key: &str) -> Claim;
+        claim(key: &TypedKey) -> Result<Claim, Collision>;
         is_confirmed(key: &str) -> bool;
         confirm(lease: &Lease) -> ();
         release(lease: &Lease) -> ();
@@ -180,6 +202,10 @@ impl<S: IdempotencyStore> IdempotencyStore for Flaky<S> {
 
     fn lease(&self) -> Option<Duration> {
         self.store.lease()
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        self.store.retention()
     }
 }
 

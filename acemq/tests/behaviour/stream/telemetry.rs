@@ -1,6 +1,7 @@
 //! A stream consumer reports attempts and store outages as a queue consumer does.
 
 use std::{
+    num::NonZeroU64,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -12,9 +13,9 @@ use acemq::{
     Error, ErrorKind, HandlerError, Message, Result,
     consume::{
         CommitError, ConsumeContext, ConsumeInterceptor, ConsumerState, OnFailure, Settlement,
-        TransactionClaim,
+        TransactionClaim, Transactional,
     },
-    streams::{StreamCheckpointStore, StreamOffset, TransactionalCheckpointStore},
+    streams::{CheckpointLoss, StreamCheckpointStore, StreamOffset, TransactionalCheckpointStore},
 };
 use testkit::eventually;
 
@@ -87,31 +88,51 @@ impl StreamCheckpointStore for Database {
     }
 }
 
-impl TransactionalCheckpointStore for Database {
+impl Transactional for Database {
     type Transaction = ();
-    type Hold = ();
 
+    async fn roll_back(&self, (): ()) -> bool {
+        false
+    }
+
+    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+
+    fn is_contention(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+}
+
+impl TransactionalCheckpointStore for Database {
     async fn begin(
         &self,
         _: &str,
         _: &str,
+        _: Option<NonZeroU64>,
         _: u64,
         _: Duration,
-    ) -> Result<TransactionClaim<(), ()>> {
+    ) -> Result<Result<TransactionClaim<()>, CheckpointLoss>> {
         match self.0.load(Ordering::SeqCst) {
-            true => Ok(TransactionClaim::Owned { transaction: (), hold: () }),
+            true => Ok(Ok(TransactionClaim::Owned(()))),
             false => Err(Error::new(ErrorKind::Store, "connection refused")),
         }
     }
 
-    async fn commit(&self, (): (), (): ()) -> Result<(), CommitError> {
-        Ok(())
+    async fn save_fenced(
+        &self,
+        stream: &str,
+        reader: &str,
+        _: NonZeroU64,
+        next: u64,
+    ) -> Result<Result<(), CheckpointLoss>> {
+        self.save(stream, reader, next).await.map(Ok)
     }
 
-    async fn roll_back(&self, (): ()) {}
+    fn set_handler_timeout(&mut self, _: Duration) {}
 
-    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
-        false
+    async fn commit(&self, (): ()) -> Result<(), CommitError> {
+        Ok(())
     }
 }
 
@@ -125,7 +146,7 @@ async fn database_outage_raises_store_gauge() {
         let (log, is_up) = (Log::new(&broker).await, Arc::new(AtomicBool::new(false)));
         log.write(0..1).await;
         let reader = log.reader().from(StreamOffset::First).reader("billing");
-        let handler = async |_: Message<u64>, (): ()| Ok(());
+        let handler = async |_: Message<u64>, (): &mut ()| anyhow::Ok(());
         let consumer =
             reader.start_in_transaction(Database(Arc::clone(&is_up)), handler).await.unwrap();
         let is_waiting = async || matches!(consumer.state(), ConsumerState::Waiting { .. });

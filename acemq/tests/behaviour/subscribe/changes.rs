@@ -121,20 +121,6 @@ async fn malformed_body_is_parked_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn plain_consumer_parks_unknown_type_and_shape_at_once() {
-    let (_broker, mq) = client().await;
-    mq.declare_queue(&Queue::new("billing").ordered()).await.unwrap();
-    let forever = OnFailure::retry_forever(SOON);
-    let builder = mq.consumer("billing").ordered_by_key().on_failure(forever);
-    let consumer = builder.route(Router::new().on_event(accept)).await.unwrap();
-    for (message_type, body, _) in CHANGES {
-        send_raw(&mq, "billing", message_type, body).await;
-    }
-    sleep(SOON).await;
-    assert_eq!((consumer.counters().retried, consumer.counters().parked), (0, 2));
-}
-
-#[tokio::test(start_paused = true)]
 async fn ignore_releases_the_key_behind_a_removed_handler() {
     let ((broker, mq), handled) = (client().await, Log::default());
     let removed = old_release(&mq, "billing", &handled).ordered().await.unwrap();

@@ -1,56 +1,71 @@
-//! A custom store that leaves the methods for sharing at their defaults.
+//! A custom store that cannot share transactions, or cannot check them.
 
 use acemq::{
     Result,
     consume::{
-        BatchClaim, BatchTransactionalStore, CommitError, KeyClaim, TransactionClaim,
-        TransactionalStore,
+        BatchClaim, CommitError, KeyClaim, SharedTransactionalStore, TransactionClaim,
+        Transactional, TransactionalStore,
     },
+    idempotency::{TypedClaim, TypedKey},
 };
 
 use super::*;
 
-/// Logs how many handlers each commit had. `CLAIMS_TO_SHARE` only sets `can_share`.
+/// Logs how many handlers each commit had.
 #[derive(Clone, Default)]
-struct Store<const CLAIMS_TO_SHARE: bool>(Log<u32>);
+struct Store {
+    commits: Log<u32>,
+    can_share: bool,
+}
 
-impl<const CLAIMS_TO_SHARE: bool> TransactionalStore for Store<CLAIMS_TO_SHARE> {
+impl Transactional for Store {
     type Transaction = u32;
-    type Hold = ();
 
-    async fn begin(&self, _: &str, _: Duration) -> Result<TransactionClaim<u32, ()>> {
-        Ok(TransactionClaim::Owned { transaction: 0, hold: () })
+    async fn roll_back(&self, _: u32) -> bool {
+        false
     }
-
-    async fn commit(&self, (): (), handlers: u32) -> Result<(), CommitError> {
-        self.0.lock().unwrap().push(handlers);
-        Ok(())
-    }
-
-    async fn roll_back(&self, (): ()) {}
 
     fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
         false
     }
-}
 
-fn batch_of(keys: &[&str]) -> BatchClaim<u32, ()> {
-    BatchClaim { transaction: 0, hold: (), keys: vec![KeyClaim::Owned; keys.len()] }
-}
-
-impl BatchTransactionalStore for Store<false> {
-    async fn begin_batch(&self, keys: &[&str], _: Duration) -> Result<BatchClaim<u32, ()>> {
-        Ok(batch_of(keys))
+    fn is_contention(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
     }
 }
 
-impl BatchTransactionalStore for Store<true> {
-    async fn begin_batch(&self, keys: &[&str], _: Duration) -> Result<BatchClaim<u32, ()>> {
-        Ok(batch_of(keys))
+impl TransactionalStore for Store {
+    async fn begin(&self, _: &TypedKey, _: Duration) -> TypedClaim<TransactionClaim<u32>> {
+        Ok(Ok(TransactionClaim::Owned(0)))
     }
 
+    async fn commit(&self, handlers: u32) -> Result<(), CommitError> {
+        self.commits.lock().unwrap().push(handlers);
+        Ok(())
+    }
+
+    fn set_handler_timeout(&mut self, _: Duration) {}
+
+    fn retention(&self) -> Option<Duration> {
+        None
+    }
+}
+
+impl SharedTransactionalStore for Store {
     fn can_share(&self) -> bool {
-        true
+        self.can_share
+    }
+
+    fn shared_lock_wait(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn begin_shared(&self, keys: &[TypedKey], _: Duration) -> Result<BatchClaim<u32>> {
+        Ok(BatchClaim { transaction: 0, keys: vec![KeyClaim::Owned; keys.len()] })
+    }
+
+    async fn check_shared(&self, _: &mut u32) -> Result<bool> {
+        Err(acemq::Error::new(ErrorKind::Unsupported, "cannot check the transaction"))
     }
 }
 
@@ -59,7 +74,7 @@ async fn count(_: Message<Changed>, handlers: &mut u32) -> Handled {
     Ok(())
 }
 
-async fn drain_backlog(store: impl BatchTransactionalStore<Transaction = u32>) {
+async fn drain_backlog(store: Store) {
     let (broker, mq) = client().await;
     let subscribe = mq.subscribe("billing", Router::new().on_event(count));
     let consumer = subscribe.in_shared_transaction(store).await.unwrap();
@@ -73,17 +88,17 @@ async fn drain_backlog(store: impl BatchTransactionalStore<Transaction = u32>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn store_shares_nothing_by_default() {
+async fn store_that_cannot_share_commits_each_message() {
     let (log, _guard) = testkit::logs::of_this_thread();
-    let store = Store::<false>::default();
+    let store = Store::default();
     drain_backlog(store.clone()).await;
-    assert_eq!(*store.0.lock().unwrap(), [1; 8]);
+    assert_eq!(*store.commits.lock().unwrap(), [1; 8]);
     assert_eq!(log.lines_with(&["WARN", "cannot share transactions"]).len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn store_without_check_commits_no_shared_transaction() {
-    let store = Store::<true>::default();
+async fn store_whose_check_fails_commits_no_shared_transaction() {
+    let store = Store { can_share: true, ..Store::default() };
     drain_backlog(store.clone()).await;
-    assert_eq!(*store.0.lock().unwrap(), [1; 8]);
+    assert_eq!(*store.commits.lock().unwrap(), [1; 8]);
 }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use acemq::{HandlerError, Message, consume::OnFailure, streams::StreamOffset, topology::Stream};
+use acemq::{
+    HandlerError, Message, consume::OnFailure, pipeline::Pipeline, streams::StreamOffset,
+    topology::Stream,
+};
 use opentelemetry::trace::SpanKind;
 use testkit::traces::assert_chain;
 
@@ -61,7 +64,8 @@ async fn unanswered_request_span_is_timed_out() {
 async fn pipeline_step_spans_form_chain() {
     on(every_broker(), async |broker, Fixture { mq, .. }, traces| {
         let name = broker.pipeline(&["a", "b"]);
-        let line = mq.pipeline(&*name).filter("a", async |_: Message<u32>| Ok(true));
+        let line =
+            Pipeline::builder(&mq, &*name).filter("a", async |_: Message<u32>| anyhow::Ok(true));
         let line = line.last("b", recorder().0).start().await.unwrap();
         line.send(&4).await.unwrap();
 

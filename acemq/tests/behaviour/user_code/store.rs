@@ -4,7 +4,8 @@ use std::{error::Error, time::Duration};
 
 use acemq::{
     Result,
-    consume::{CommitError, TransactionClaim, TransactionalStore},
+    consume::{CommitError, TransactionClaim, Transactional, TransactionalStore},
+    idempotency::{TypedClaim, TypedKey},
     outbox::MemoryOutboxStore,
     saga::{
         MemorySagaStore, SagaStatus,
@@ -44,7 +45,8 @@ impl SagaStore for Store {
         change(read: &StoredSaga, write: &SagaWrite) -> bool;
         find(key: &str) -> Option<StoredSaga>;
         list(query: &SagaQuery) -> Vec<StoredSaga>;
-        with_other_steps(saga: &str, steps: &str, most: usize) -> Vec<StoredSaga>;
+        with_unknown_steps(saga: &str, known: &[&str], most: usize) -> Vec<StoredSaga>;
+        lag(saga: &str, steps: &str) -> Duration;
         count(saga: &str, status: SagaStatus, limit: u64) -> u64;
     }
 
@@ -54,45 +56,48 @@ impl SagaStore for Store {
 }
 
 impl TransactionalSagaStore for Store {
-    type Transaction = Tx;
-    type Hold = ();
-
-    async fn open(&self) -> Result<(Tx, ())> {
-        Ok((Tx, ()))
+    async fn begin(&self, _: Duration) -> Result<Tx> {
+        Ok(Tx)
     }
 
     async fn commit(
         &self,
-        (): (),
         _: Tx,
         claim: &SagaClaim,
         write: &SagaWrite,
     ) -> Result<bool, CommitError> {
         self.write(claim, write).await.map_err(CommitError::RolledBack)
     }
+}
 
-    async fn roll_back(&self, (): ()) {}
+impl Transactional for Store {
+    type Transaction = Tx;
+
+    async fn roll_back(&self, _: Tx) -> bool {
+        false
+    }
 
     fn is_conflict(&self, _: &(dyn Error + 'static)) -> bool {
+        false
+    }
+
+    fn is_contention(&self, _: &(dyn Error + 'static)) -> bool {
         false
     }
 }
 
 impl TransactionalStore for Store {
-    type Transaction = Tx;
-    type Hold = ();
-
-    async fn begin(&self, _: &str, _: Duration) -> Result<TransactionClaim<Tx, ()>> {
-        Ok(TransactionClaim::Owned { transaction: Tx, hold: () })
+    async fn begin(&self, _: &TypedKey, _: Duration) -> TypedClaim<TransactionClaim<Tx>> {
+        Ok(Ok(TransactionClaim::Owned(Tx)))
     }
 
-    async fn commit(&self, (): (), _: Tx) -> Result<(), CommitError> {
+    async fn commit(&self, _: Tx) -> Result<(), CommitError> {
         Ok(())
     }
 
-    async fn roll_back(&self, (): ()) {}
+    fn set_handler_timeout(&mut self, _: Duration) {}
 
-    fn is_conflict(&self, _: &(dyn Error + 'static)) -> bool {
-        false
+    fn retention(&self) -> Option<Duration> {
+        None
     }
 }

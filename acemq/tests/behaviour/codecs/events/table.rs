@@ -54,7 +54,6 @@ const TABLE: [Row; 9] = [
             Path::Writer(Writer::Along),
             Path::Writer(Writer::Step),
             Path::Writer(Writer::JoinedStep),
-            Path::Writer(Writer::LegacyJoinedStep),
         ],
         cells: "`Config` | warning | warning | ignored | ignored | ignored | run",
     },

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use acemq::{
     Client, ErrorKind, Exchange, HandlerError, HeaderValue, Headers, Message, Queue, Result,
     RetryPolicy, Topology, connection::ConnectionState, consume::ConsumerState,
-    health::HealthStatus,
+    health::HealthStatus, pipeline::Pipeline,
 };
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, Proxy, VirtualHost};
 use tokio::sync::Mutex;
@@ -118,7 +118,7 @@ on_every_broker! {
         let error = refused("partitions", mq.partitions(name_of(245), 16).await.map(drop));
         assert!(error.contains(".p15.parked"), "{error}");
         let line = testkit::unique(&"l".repeat(212));
-        let builder = mq.pipeline::<String>(&*line).last("price", accept);
+        let builder = Pipeline::<String>::builder(&mq, &*line).last("price", accept);
         let error = refused("a pipeline's step", builder.start().await.map(drop));
         assert!(error.contains(".price.parked"), "{error}");
         assert!(!mq.exchange_exists(&line).await.unwrap());

@@ -92,7 +92,7 @@ async fn assert_in_flight_publishes_accounted(version: BrokerVersion) {
     let (record, mut seen) = unbounded_channel();
     let handler = move |message: Message<Bytes>| {
         let recorded = record.send(message.id().to_owned());
-        async move { recorded.map_err(HandlerError::fatal) }
+        async move { recorded.map_err(|error| HandlerError::from(acemq::fatal(error))) }
     };
     let mut consumer = None;
     eventually("the queue is there again", SOON, async || {

@@ -358,7 +358,7 @@ async fn retry_after_replaces_the_delay() {
     let undeclared: Configure =
         |builder| builder.retry(RetryPolicy::fixed(2, SECOND)).declare(false);
     let in_place: Configure =
-        |builder| builder.ordered_by_routing_key().on_failure(OnFailure::retry_in_place(2, SECOND));
+        |builder| builder.ordered_by_key().on_failure(OnFailure::retry_in_place(2, SECOND));
     for (configure, asked, waited) in
         [(retry, 7, 7), (retry, 90, 120), (undeclared, 90, 90), (in_place, 90, 90)]
     {
@@ -367,7 +367,7 @@ async fn retry_after_replaces_the_delay() {
             calls.lock().unwrap().push(Instant::now());
             let delay = SECOND * message.payload().cast_unsigned();
             match message.attempt() {
-                1 => Err(HandlerError::from("429").retry_after(delay)),
+                1 => Err(HandlerError::from(acemq::retry_after(delay, "429"))),
                 _ => Ok(()),
             }
         };
@@ -388,11 +388,11 @@ async fn invalid_settings_fail_at_start_and_name_the_option() {
         (builder().circuit_breaker(0, SECOND), "`circuit_breaker`"),
         (builder().circuit_breaker(5, Duration::ZERO), "`circuit_breaker`"),
         (builder().circuit_breaker(21, SECOND), "`prefetch`"),
-        (builder().circuit_breaker(5, SECOND).ordered_by_routing_key(), "`retry_in_place`"),
+        (builder().circuit_breaker(5, SECOND).ordered_by_key(), "`retry_in_place`"),
         (builder().rate_limit(RateLimit::per_second(0)), "`rate_limit`"),
         (builder().rate_limit(RateLimit::new(1, Duration::ZERO)), "`rate_limit`"),
         (builder().crash_limit(2), "`crash_limit`"),
-        (builder().crash_limit(5).ordered_by_routing_key(), "`crash_limit`"),
+        (builder().crash_limit(5).ordered_by_key(), "`crash_limit`"),
     ] {
         let error = builder.start(async |_| Ok(())).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);

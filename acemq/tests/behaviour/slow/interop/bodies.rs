@@ -5,6 +5,7 @@ use std::time::Duration;
 use acemq::{
     Consumer, HandlerError, Message, RetryPolicy,
     codec::{AnyFormat, Compression, Decode, Decompress, LenientJson},
+    pipeline::Pipeline,
 };
 use serde_json::{Value, json};
 use testkit::eventually;
@@ -34,7 +35,7 @@ async fn consume(
     let handler = move |message: Message<Value>| {
         std::future::ready(match message.attempt() {
             1 => Err(HandlerError::from("again")),
-            _ => sender.send(message.into_payload()).map_err(HandlerError::fatal),
+            _ => sender.send(message.into_payload()).map_err(|error| acemq::fatal(error).into()),
         })
     };
     let consumer = fixture.mq.consumer(&*fixture.queue).codec(codec);
@@ -131,8 +132,9 @@ on_every_rabbitmq! {
         let fixture = Fixture::new(&broker).await;
         let mut kombu = Peer::all(&broker).into_iter().nth(1).unwrap();
         let name = broker.pipeline(&["a", "b"]);
-        let line = fixture.mq.pipeline::<Value>(&*name);
-        let line = line.step("a", async |order| Ok(Some(order.into_payload()))).last("b", async |_| Ok(()));
+        let line = Pipeline::<Value>::builder(&fixture.mq, &*name);
+        let line = line.step("a", async |order: Message<Value>| anyhow::Ok(Some(order.into_payload())));
+        let line = line.last("b", async |_: Message<Value>| anyhow::Ok(()));
         let line = line.start().await.unwrap();
         line.step("b").unwrap().close().await.unwrap();
         kombu.ask("publish", json!({ "exchange": name, "key": "a", "text": ORDER, "compress": "gzip" })).await;

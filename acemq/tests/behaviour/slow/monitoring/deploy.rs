@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 
 use acemq::{
-    Ack, HandlerError, Message, OutboxRelay, Queue, RetryPolicy, Saga,
+    HandlerError, Message, OutboxRelay, Queue, RetryPolicy, Saga,
     consume::OnFailure,
     idempotency::MemoryIdempotencyStore,
     outbox::MemoryOutboxStore,
@@ -110,11 +110,11 @@ async fn scrape_of_troubled_service() -> Vec<Series> {
         mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
     }
     let fail = async |_: Message<u32>| Err::<(), _>(HandlerError::from("no"));
-    let reject = async |_: Message<u32>| Ok(Ack::reject("no"));
+    let reject = async |_: Message<u32>| Err::<(), _>(acemq::fatal("no").into());
     let hang = async |_: Message<u32>| std::future::pending::<Result<(), HandlerError>>().await;
     let unavailable = Spy::on(MemoryIdempotencyStore::new());
     unavailable.fail(&[Call::Claim]);
-    let ordered = mq.consumer("halted").ordered_by_routing_key().prefetch(1);
+    let ordered = mq.consumer("halted").ordered_by_key().prefetch(1);
     let _consumers = [
         mq.consumer("failing").retry(RetryPolicy::fixed(2, SECOND)).start(fail).await.unwrap(),
         mq.consumer("no-dlq").declare(false).start(reject).await.unwrap(),
@@ -135,7 +135,11 @@ async fn scrape_of_troubled_service() -> Vec<Series> {
     outbox.add(&mq.publisher::<u32>("", "failing").record(&1).await.unwrap());
     let _relay = OutboxRelay::builder(&mq, outbox).start();
     let step = async |given: u32, _: StepContext| Ok::<_, HandlerError>(given);
-    let saga = Saga::durable("order", MemorySagaStore::new()).step("pay", step).build().unwrap();
+    let saga = Saga::durable("order", MemorySagaStore::new())
+        .external_action("pay", step)
+        .pivot()
+        .build()
+        .unwrap();
     let _worker = saga.worker().start();
 
     // A handler counts as stalled after a minute.

@@ -14,10 +14,13 @@ use acemq::{
     connection::ConnectionState,
     health::HealthStatus,
     outbox::{
-        ClaimedRecord, FailedRecord, MemoryOutboxStore, OutboxSample, OutboxStore, RecordClaim,
-        RelayOrder, RelayState,
+        MemoryOutboxStore, OutboxSample, OutboxStore, RelayOrder, RelayState,
+        store::{ClaimedRecord, FailedRecord, RecordClaim},
     },
-    saga::{MemorySagaStore, NewSaga, SagaNext, SagaStatus, SagaStore, SagaWrite, StepContext},
+    saga::{
+        MemorySagaStore, SagaStatus, StepContext,
+        store::{NewSaga, SagaNext, SagaStore, SagaWrite},
+    },
     testing::MemoryBroker,
 };
 use tokio::{sync::watch, time::sleep};
@@ -80,6 +83,10 @@ impl OutboxStore for Sampled {
             Some(Fault::Hangs) => std::future::pending().await,
             Some(Fault::Panics) => panic!("on purpose"),
         }
+    }
+
+    async fn renew(&self, _: &[RecordClaim], _: Duration) -> Result<()> {
+        Ok(())
     }
 }
 
@@ -228,7 +235,8 @@ async fn saga_worker_reports_instances_by_status() {
     let metrics = Scraper::of_this_thread();
     let store = MemorySagaStore::new();
     let step = async |given: u32, _: StepContext| Ok::<_, HandlerError>(given);
-    let saga = Saga::durable("order", store.clone()).step("pay", step).build().unwrap();
+    let saga =
+        Saga::durable("order", store.clone()).external_action("pay", step).pivot().build().unwrap();
     let worker = saga.worker().start();
     let gauges = || {
         let statuses = ["running", "waiting", "compensating", "unresolved"];
@@ -268,7 +276,8 @@ async fn workers_of_one_saga_on_two_stores_report_their_worst_values() {
         let claim = store.insert(&new, HOUR).await.unwrap().unwrap().claim;
         store.write(&claim, &SagaWrite::new(status, "{}", SagaNext::Never)).await.unwrap();
         let step = async |given: u32, _: StepContext| Ok::<_, HandlerError>(given);
-        let saga = Saga::durable("order", store).step("pay", step).build().unwrap();
+        let saga =
+            Saga::durable("order", store).external_action("pay", step).pivot().build().unwrap();
         workers.push(saga.worker().owned_by(&mq).start());
         sleep(3 * SECOND).await;
     }
@@ -325,7 +334,8 @@ async fn many_waiting_instances_are_counted_less_often() {
         add_waiting(id).await;
     }
     let step = async |given: u32, _: StepContext| Ok::<_, HandlerError>(given);
-    let saga = Saga::durable("order", store.clone()).step("pay", step).build().unwrap();
+    let saga =
+        Saga::durable("order", store.clone()).external_action("pay", step).pivot().build().unwrap();
     let _worker = saga.worker().start();
     sleep(MOMENT).await;
     add_waiting(3_000).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use acemq::{
-    Saga,
+    Envelope, Saga,
     outbox::MemoryOutboxStore,
     saga::{MemorySagaStore, StepContext},
 };
@@ -63,7 +63,9 @@ async fn trade(shop: Shop) {
         }
         sleep(Duration::from_secs(20)).await;
         for order in shop.declined..shop.declined + shop.packed {
-            saga.reply(&format!("{minute}-{order}"), "pack", &order).await.unwrap();
+            let key = format!("{}/{minute}-{order}", shop.name);
+            let reply = Envelope::new("packed").with_correlation_id(key);
+            saga.route_reply(&mut (), &reply, "pack", Ok(order)).await.unwrap();
         }
         sleep(Duration::from_secs(40)).await;
     }

@@ -2,7 +2,8 @@
 
 use acemq::{
     Error, ErrorKind,
-    consume::{CommitError, OnFailure, TransactionClaim, TransactionalStore},
+    consume::{CommitError, OnFailure, TransactionClaim, Transactional, TransactionalStore},
+    idempotency::{TypedClaim, TypedKey},
 };
 
 use super::*;
@@ -125,25 +126,38 @@ async fn parked_message_gets_no_call() {
 /// Refuses the commits of `billing`, as a deferred constraint would.
 struct Refusing;
 
-impl TransactionalStore for Refusing {
+impl Transactional for Refusing {
     type Transaction = String;
-    type Hold = ();
 
-    async fn begin(&self, key: &str, _: Duration) -> acemq::Result<TransactionClaim<String, ()>> {
-        Ok(TransactionClaim::Owned { transaction: key.to_owned(), hold: () })
+    async fn roll_back(&self, _: String) -> bool {
+        false
     }
 
-    async fn commit(&self, (): (), key: String) -> Result<(), CommitError> {
+    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+
+    fn is_contention(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+}
+
+impl TransactionalStore for Refusing {
+    async fn begin(&self, key: &TypedKey, _: Duration) -> TypedClaim<TransactionClaim<String>> {
+        Ok(Ok(TransactionClaim::Owned(key.key().to_owned())))
+    }
+
+    async fn commit(&self, key: String) -> Result<(), CommitError> {
         match &*key {
             "billing.failures/healthy" => Ok(()),
             _ => Err(CommitError::RolledBack(Error::new(ErrorKind::Config, "a constraint failed"))),
         }
     }
 
-    async fn roll_back(&self, (): ()) {}
+    fn set_handler_timeout(&mut self, _: Duration) {}
 
-    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
-        false
+    fn retention(&self) -> Option<Duration> {
+        None
     }
 }
 

@@ -6,9 +6,9 @@ use acemq::{
     Client, Consumer, ConsumerBuilder, HandlerError, Message, Result, RetryPolicy,
     consume::{
         BatchClaim, BatchTransactionalStore, CommitError, Deliveries, KeyClaim, OnFailure, Router,
-        TransactionClaim, TransactionalStore,
+        TransactionClaim, Transactional, TransactionalStore,
     },
-    idempotency::MemoryIdempotencyStore,
+    idempotency::{MemoryIdempotencyStore, TypedClaim, TypedKey},
 };
 use futures_util::StreamExt as _;
 use serde::{Deserialize, Serialize};
@@ -158,20 +158,27 @@ async fn start(mq: &Client, service: &Service) -> Result<Arc<Consumer>> {
     let starting = match service.0.kind {
         Kind::Plain => retrying.with_state(state).start(one),
         Kind::Concurrent => retrying.concurrency(8).with_state(state).start(one),
-        Kind::Ordered => builder().ordered_by_routing_key().with_state(state).start(one),
+        Kind::Ordered => builder().ordered_by_key().with_state(state).start(one),
         Kind::RetryForever => forever.with_state(state).start(one),
         Kind::RetryForeverInBatches => forever.batch(10, wait).with_state(state).start(handle),
         Kind::Idempotent => {
             retrying.idempotent(MemoryIdempotencyStore::new()).with_state(state).start(one)
         }
         Kind::Batch => retrying.batch(20, wait).with_state(state).start(handle),
-        Kind::Transaction => retrying
-            .with_state(state)
-            .start_in_transaction(Forgetful, move |service, message, ()| one(service, message)),
-        Kind::BatchInTransaction => retrying
-            .batch(20, wait)
-            .with_state(state)
-            .start_in_transaction(Forgetful, |service, batch, ()| handle(service, batch)),
+        Kind::Transaction => retrying.with_state(state).start_in_transaction(
+            Forgetful,
+            async |service: Service, message: Message<i32>, (): &mut ()| {
+                handle(service, vec![message]).await
+            },
+        ),
+        Kind::BatchInTransaction => {
+            retrying.batch(20, wait).with_state(state).start_in_transaction(
+                Forgetful,
+                async |service: Service, batch: Vec<Message<i32>>, (): &mut ()| {
+                    handle(service, batch).await
+                },
+            )
+        }
         Kind::Forwarding => retrying.with_state((state, mq.clone())).start(forward),
         Kind::OnDeadLetter => {
             // A message without a type has that of its routing key.
@@ -222,27 +229,40 @@ pub(super) async fn run(config: Config) {
 /// A store that grants every claim. Exactly-once effects are tested in `tools/crash`.
 struct Forgetful;
 
-impl TransactionalStore for Forgetful {
+impl Transactional for Forgetful {
     type Transaction = ();
-    type Hold = ();
 
-    async fn begin(&self, _: &str, _: Duration) -> Result<TransactionClaim<(), ()>> {
-        Ok(TransactionClaim::Owned { transaction: (), hold: () })
+    async fn roll_back(&self, (): ()) -> bool {
+        false
     }
-
-    async fn commit(&self, (): (), (): ()) -> Result<(), CommitError> {
-        Ok(())
-    }
-
-    async fn roll_back(&self, (): ()) {}
 
     fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
         false
     }
+
+    fn is_contention(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+}
+
+impl TransactionalStore for Forgetful {
+    async fn begin(&self, _: &TypedKey, _: Duration) -> TypedClaim<TransactionClaim<()>> {
+        Ok(Ok(TransactionClaim::Owned(())))
+    }
+
+    async fn commit(&self, (): ()) -> Result<(), CommitError> {
+        Ok(())
+    }
+
+    fn set_handler_timeout(&mut self, _: Duration) {}
+
+    fn retention(&self) -> Option<Duration> {
+        None
+    }
 }
 
 impl BatchTransactionalStore for Forgetful {
-    async fn begin_batch(&self, keys: &[&str], _: Duration) -> Result<BatchClaim<(), ()>> {
-        Ok(BatchClaim { transaction: (), hold: (), keys: vec![KeyClaim::Owned; keys.len()] })
+    async fn begin_batch(&self, keys: &[TypedKey], _: Duration) -> Result<BatchClaim<()>> {
+        Ok(BatchClaim { transaction: (), keys: vec![KeyClaim::Owned; keys.len()] })
     }
 }
