@@ -6,6 +6,7 @@ use acemq::{
     Client, Connect, ErrorKind,
     security::{Credentials, CredentialsProvider, Tls},
 };
+use bytesize::ByteSize;
 use clap::Args;
 
 use crate::{
@@ -212,12 +213,7 @@ impl BrokerArguments {
 }
 
 fn size(text: &str) -> std::result::Result<usize, &'static str> {
-    let (number, unit) =
-        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let unit = [("", 1), ("KiB", 1 << 10), ("MiB", 1 << 20)]
-        .into_iter()
-        .find(|known| known.0 == unit.trim());
-    let bytes = unit.and_then(|(_, bytes)| number.parse::<usize>().ok()?.checked_mul(bytes));
+    let bytes = text.parse::<ByteSize>().ok().and_then(|size| size.as_u64().try_into().ok());
     bytes
         .filter(|bytes| *bytes > 0)
         .ok_or("expected a size above 0, such as 524288, 512KiB or 64MiB")

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-pub(crate) use self::objects::Objects;
+pub(crate) use self::objects::objects;
 use crate::failure::{Failure, Result};
 
 pub(crate) const JSON: &str = "application/json";
@@ -27,9 +27,8 @@ const XML: &str = "application/xml";
 
 /// The largest body in bytes: the highest `max_message_size` that RabbitMQ allows.
 const BODY_LIMIT: usize = 512 << 20;
-/// The largest line or JSON object in bytes. It has room for RabbitMQ 3's default maximum of 128 MiB
-/// in base64.
-pub(crate) const RECORD_LIMIT: usize = 192 << 20;
+/// The largest line in bytes. It exceeds RabbitMQ 3's default maximum of 128 MiB for a body.
+pub(crate) const LINE_LIMIT: usize = 192 << 20;
 
 pub(crate) const SEND_UNCHECKED: &str = "fix it, or pass --content-type to send it unchanged";
 
@@ -121,11 +120,11 @@ pub(crate) fn parse_toml<T: DeserializeOwned>(text: &str) -> std::result::Result
     })
 }
 
-/// A JSON error without its line number, for JSON that starts `indent` bytes into a line of a file.
-pub(crate) fn json_fault(error: &serde_json::Error, indent: usize) -> String {
+/// A JSON error without its line number, for JSON that is one line of a file.
+pub(crate) fn json_fault(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let cause = text.rsplit_once(" at line ").map_or(&*text, |(cause, _)| cause);
-    format!("{cause} at column {}", indent + error.column())
+    format!("{cause} at column {}", error.column())
 }
 
 /// Reads on a blocking thread, so that Ctrl-C works while standard input is awaited.

@@ -1,89 +1,41 @@
 //! A stream of JSON objects, one per line or pretty-printed.
 
-use std::{
-    io::{self, Read},
-    path::{Path, PathBuf},
-};
+use std::path::Path;
 
-use acemq::text_file::Lines;
+use acemq::text_file::Utf8Reader;
 use serde::de::DeserializeOwned;
+use serde_json::{Deserializer, value::RawValue};
 
-use super::{RECORD_LIMIT, json_fault, open, place, too_large, unreadable};
+use super::{is_standard_input, name, open, unreadable};
 use crate::failure::{Failure, Result};
 
-/// Reads one object at a time, and never waits for input beyond it.
-pub(crate) struct Objects {
-    file: PathBuf,
-    lines: Lines<Box<dyn Read>>,
-    line: Vec<u8>,
-    /// How much of `line` has been parsed.
-    parsed: usize,
-    /// The size of the current object so far, in bytes.
-    size: usize,
-}
-
-impl Objects {
-    pub(crate) fn open(file: &Path) -> Result<Self> {
-        let lines = Lines::new(open(file)?, RECORD_LIMIT);
-        Ok(Self { file: file.to_owned(), lines, line: Vec::new(), parsed: 0, size: 0 })
-    }
-
-    /// The next object and the place where it starts. `help` is the advice for an invalid one.
-    pub(crate) fn next<T: DeserializeOwned>(&mut self, help: &str) -> Result<Option<(T, String)>> {
-        let Some(first) = self.skip_whitespace().map_err(|error| unreadable(&self.file, &error))?
-        else {
-            return Ok(None);
+/// Each object and its place, without waiting for input beyond it. `help` is the advice for an
+/// invalid one.
+pub(crate) fn objects<T: DeserializeOwned>(
+    file: &Path,
+    help: &str,
+) -> Result<impl Iterator<Item = Result<(T, String)>>> {
+    let reader = Utf8Reader::buffered(open(file)?).map_err(|error| unreadable(file, &error))?;
+    let values = Deserializer::from_reader(reader).into_iter::<Box<RawValue>>();
+    Ok((1_u64..).zip(values).map(move |(number, value)| {
+        let value = value.map_err(|error| match error.is_io() {
+            true => unreadable(file, &error.into()),
+            false => Failure::usage(format!("{}: {error}", name(file))).help(help),
+        })?;
+        let place = match is_standard_input(file) {
+            true => format!("object {number}"),
+            false => format!("{} object {number}", file.display()),
         };
-        let (line, column) = (self.lines.number(), self.parsed);
-        let start = place(&self.file, line);
         // serde would also fill a struct from an array.
-        if first != b'{' {
-            let help = if first == b'[' { "unwrap the array with `jq '.[]'`" } else { help };
-            return Err(Failure::usage(format!("{start}: expected a JSON object")).help(help));
+        if !value.get().starts_with('{') {
+            let is_array = value.get().starts_with('[');
+            let help = if is_array { "unwrap the array with `jq '.[]'`" } else { help };
+            return Err(Failure::usage(format!("{place}: expected a JSON object")).help(help));
         }
-        self.size = 0;
-        match T::deserialize(&mut serde_json::Deserializer::from_reader(&mut *self)) {
-            Ok(object) => Ok(Some((object, start))),
-            Err(error) if error.is_io() => Err(unreadable(&self.file, &error.into())),
-            Err(error) => {
-                let text = match error.line() as u64 {
-                    _ if error.is_eof() => format!("{start}: the input ends inside this object"),
-                    0 => format!("{start}: {error}"),
-                    1 => format!("{start}: {}", json_fault(&error, column)),
-                    n => format!("{}: {}", place(&self.file, line + n - 1), json_fault(&error, 0)),
-                };
-                Err(Failure::usage(text).help(help))
-            }
-        }
-    }
-
-    fn skip_whitespace(&mut self) -> io::Result<Option<u8>> {
-        while self.peek()?.is_some_and(|byte| byte.is_ascii_whitespace()) {
-            self.parsed += 1;
-        }
-        self.peek()
-    }
-
-    fn peek(&mut self) -> io::Result<Option<u8>> {
-        while self.parsed == self.line.len() {
-            let Some(line) = self.lines.next_text()? else { return Ok(None) };
-            (self.line, self.parsed) = (line.into_bytes(), 0);
-        }
-        Ok(Some(self.line[self.parsed]))
-    }
-}
-
-/// serde_json reads one byte at a time.
-impl Read for Objects {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let (Some(slot), Some(byte)) = (buffer.first_mut(), self.peek()?) else { return Ok(0) };
-        if self.size == RECORD_LIMIT {
-            let what = format!("the object at line {}", self.lines.number());
-            return Err(too_large(&what, RECORD_LIMIT));
-        }
-        *slot = byte;
-        self.parsed += 1;
-        self.size += 1;
-        Ok(1)
-    }
+        let object = serde_json::from_str(value.get()).map_err(|error| {
+            let origin = if error.line() == 0 { "" } else { " of the object" };
+            Failure::usage(format!("{place}: {error}{origin}")).help(help)
+        })?;
+        Ok((object, place))
+    }))
 }

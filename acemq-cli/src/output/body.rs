@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 
 use acemq::replay::BodyView;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytesize::ByteSize;
+use pretty_hex::{HexConfig, config_hex};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 use serde_json::value::RawValue;
 
@@ -42,7 +44,7 @@ impl<'a> Body<'a> {
         self.bytes
     }
 
-    /// The type and size: `application/json, 12 bytes`.
+    /// The type and size: `application/json, 12 B`.
     pub(crate) fn summary(&self) -> String {
         let content_type = self.content_type.unwrap_or("no content type");
         format!("{content_type}, {}", size(self.bytes.len()))
@@ -85,24 +87,15 @@ impl Serialize for Body<'_> {
 
 /// A hex dump with an ASCII column.
 fn dump(bytes: &[u8], columns: Option<usize>) -> String {
-    // A line has the digits of its offset, four columns a byte, and three between them.
-    let (digits, per_line) = match columns {
-        None | Some(75..) => (8, 16),
-        Some(39..75) => (4, 8),
-        Some(_) => (2, 4),
+    // A line has four columns for each byte, and ten for its offset and gaps.
+    let width = match columns {
+        None | Some(74..) => 16,
+        Some(42..74) => 8,
+        Some(_) => 4,
     };
-    let mut dump = String::new();
     let shown = &bytes[..bytes.len().min(SHOWN_BYTES)];
-    for (index, line) in shown.chunks(per_line).enumerate() {
-        let hex: Vec<String> = line.iter().map(|byte| format!("{byte:02x}")).collect();
-        let text: String = line
-            .iter()
-            .map(|&byte| if byte.is_ascii_graphic() || byte == b' ' { byte.into() } else { '.' })
-            .collect();
-        let at = index * per_line;
-        let hex = hex.join(" ");
-        _ = writeln!(dump, "{at:0digits$x}  {hex:<width$} {text}", width = 3 * per_line);
-    }
+    let layout = HexConfig { title: false, width, group: 0, ..HexConfig::default() };
+    let mut dump = config_hex(&shown, layout) + "\n";
     if bytes.len() > shown.len() {
         _ = writeln!(dump, "… {} in total; --json prints all of it", size(bytes.len()));
     }
@@ -111,10 +104,5 @@ fn dump(bytes: &[u8], columns: Option<usize>) -> String {
 
 /// Formats a size with a binary unit.
 pub(crate) fn size(bytes: usize) -> String {
-    match bytes {
-        1 => "1 byte".to_owned(),
-        _ if bytes < 10 * 1024 => format!("{bytes} bytes"),
-        _ if bytes < 10 * 1024 * 1024 => format!("{} KiB", bytes / 1024),
-        _ => format!("{} MiB", bytes / (1024 * 1024)),
-    }
+    ByteSize(bytes as u64).to_string()
 }

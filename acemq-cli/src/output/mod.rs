@@ -15,6 +15,7 @@ use std::{
     io::{self, IsTerminal as _, Write as _},
 };
 
+use anstream::{AutoStream, ColorChoice};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
@@ -71,15 +72,10 @@ impl Output {
     pub(crate) fn new(arguments: &OutputArguments) -> Self {
         let terminal = io::stdout().is_terminal();
         let error_terminal = io::stderr().is_terminal();
-        let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
-        let coloured = |terminal: bool| match arguments.color {
+        let coloured = |detected: ColorChoice| match arguments.color {
             Colours::Always => true,
             Colours::Never => false,
-            Colours::Auto => {
-                terminal
-                    && !is_set("NO_COLOR")
-                    && env::var_os("TERM").is_none_or(|term| term != "dumb")
-            }
+            Colours::Auto => detected != ColorChoice::Never,
         };
         // COLUMNS overrides the terminal's width, as in other programs.
         let columns = env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
@@ -91,9 +87,9 @@ impl Output {
             json: arguments.json,
             quiet: arguments.quiet,
             terminal,
-            colours: coloured(terminal),
+            colours: coloured(AutoStream::choice(&io::stdout())),
             error_terminal,
-            error_colours: coloured(error_terminal),
+            error_colours: coloured(AutoStream::choice(&io::stderr())),
             width: columns.or_else(measured).map(|width: usize| width.max(MIN_WIDTH)),
         }
     }

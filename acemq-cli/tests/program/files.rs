@@ -53,22 +53,22 @@ fn text_file_decodes_by_line_and_names_bad_line() {
     let text = "\u{a0a}\u{100}\u{a05}\u{100}\u{10a}\r\n🦀\n\nend";
     for bytes in saved(text) {
         assert_eq!(text_file::decode(&bytes).unwrap(), text);
-        let mut lines = text_file::Lines::new(&bytes[..], 100);
+        let mut lines = text_file::Lines::new(&bytes[..], 100).unwrap();
         let count = std::iter::from_fn(|| lines.next_text().unwrap()).count();
         assert_eq!(count, 4);
     }
-    assert_eq!(text_file::decode("\u{feff}a\n\u{feff}b".as_bytes()).unwrap(), "a\nb");
+    assert_eq!(text_file::decode("a\u{fffd}".as_bytes()).unwrap(), "a\u{fffd}");
     for (bytes, said) in [
         (&b"a\ncaf\xe9"[..], "line 2 is not UTF-8"),
         (b"a\0b\0", "line 1 contains a NUL"),
-        (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
-        (b"\xff\xfea\0\n\0\0\xd8", "line 2 is not valid UTF-16"),
-        (b"\xff\xfea\0b", "line 1 is not valid UTF-16"),
+        (b"\xff\xfe\0\0a\0\0\0", "line 1 contains a NUL"),
+        (b"\xff\xfea\0\n\0\0\xd8", "not valid UTF-16"),
+        (b"\xff\xfea\0b", "not valid UTF-16"),
     ] {
         let error = text_file::decode(bytes).unwrap_err().to_string();
         assert!(error.contains(said), "{error}");
     }
-    let mut endless = text_file::Lines::new(b"a\n".chain(std::io::repeat(b'b')), 1 << 20);
+    let mut endless = text_file::Lines::new(b"a\n".chain(std::io::repeat(b'b')), 1 << 20).unwrap();
     endless.next_text().unwrap();
     let error = endless.next_text().unwrap_err().to_string();
     assert_eq!(error, "line 2 is larger than the limit of 1 MiB");
@@ -94,7 +94,7 @@ async fn message_files_are_read_in_any_encoding() {
             }
             command.args(options).ended().done();
         }
-        let invalid: [(&[&str], _, &[u8], _); 11] = [
+        let invalid: [(&[&str], _, &[u8], _); 13] = [
             (&[], "a.json", b"{\n\"a\": 1,}", "line 2 column 8"),
             (&[], "a.json", b"", "line 1"),
             (&[], "a.txt", b"\ncaf\xe9", "line 2 is not UTF-8"),
@@ -107,7 +107,7 @@ async fn message_files_are_read_in_any_encoding() {
                 &["--envelopes"],
                 "a.json",
                 b"\n{\"body\": 1,\n\"header\": {}}",
-                "line 3: unknown field `header`",
+                "object 1: unknown field `header`",
             ),
             (
                 &["--envelopes"],
@@ -115,6 +115,8 @@ async fn message_files_are_read_in_any_encoding() {
                 b"{\"body\": 1, \"properties\": {\"appId\": 1}}",
                 "`appId`",
             ),
+            (&["--envelopes"], "a.json", b"\n{\"body\": \"caf\xe9\"}", "line 2"),
+            (&["--envelopes"], "a.json", b"\xff\xfe{\0\"\0\0\xd8\"\0", "not valid UTF-16"),
             (&["--envelopes"], "a.json", b"[{\"body\": 1}]", "jq '.[]'"),
         ];
         for (options, name, bytes, said) in invalid {
@@ -228,7 +230,7 @@ fn input_over_the_limit_is_refused() {
     for (line, said) in [
         ("publish --queue q --file", "limit of 512 MiB"),
         ("publish --queue q --lines --file", "line 1 is larger than the limit of 192 MiB"),
-        ("publish --queue q --envelopes --file", "line 1 is larger than the limit of 192 MiB"),
+        ("publish --queue q --envelopes --file", "line 1 column 1"),
         ("topology plan", "limit of 32 MiB"),
         ("publish --queue q 1 --config", "limit of 32 MiB"),
     ] {

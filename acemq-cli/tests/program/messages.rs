@@ -292,7 +292,7 @@ async fn large_body_is_shown_truncated_and_sent_whole() {
         let body = format!("\"{}\"", "x".repeat(14 << 20));
         broker.acemq(["publish", "--queue", queue]).fed(&body).done();
         let text = broker.acemq(["consume", queue, "--peek", "--force"]).ended().done().text();
-        assert!(text.len() < 10_000 && text.contains("14 MiB in total"), "{}", text.len());
+        assert!(text.len() < 10_000 && text.contains("14.0 MiB in total"), "{}", text.len());
         let bytes = broker.acemq(["consume", queue, "--body-only"]).ended().done().stdout;
         assert!(bytes == format!("{body}\n").as_bytes(), "{} bytes", bytes.len());
         let ended = broker.acemq(["publish", "--queue", queue]).fed(vec![0xff; 130 << 20]);

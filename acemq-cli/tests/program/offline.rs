@@ -110,7 +110,7 @@ fn inspect_works_without_server() {
         ] })
     );
     let text = acemq(["inspect"]).fed(b"a \x1b[31m red body").done().text();
-    assert_eq!(text, "text  16 bytes\na \\x1b[31m red body\n");
+    assert_eq!(text, "text  16 B\na \\x1b[31m red body\n");
     let text = acemq(["inspect"]).fed(b"\xff\x00noise\x1b[2J").done().text();
     assert!(text.contains("ff 00 6e 6f 69 73 65 1b"), "{text}");
     assert!(!text.contains('\x1b'), "{text}");

@@ -21,6 +21,8 @@ pub(crate) fn acemq<const N: usize>(arguments: [&str; N]) -> Command {
         "ACEMQ_CONFIG",
         "ACEMQ_LOG",
         "ACEMQ_ENV",
+        "CLICOLOR",
+        "CLICOLOR_FORCE",
         "NO_COLOR",
         "XDG_CONFIG_HOME",
     ] {

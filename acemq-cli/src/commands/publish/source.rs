@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     failure::{Failure, Result},
-    input::{self, Objects},
+    input,
 };
 
 /// The input and its format.
@@ -73,8 +73,8 @@ impl Source {
             }),
             Input::Lines(files) => files.iter().try_for_each(|file| self.lines(file, send)),
             Input::Envelopes(files) => files.iter().try_for_each(|file| {
-                let mut objects = Objects::open(file)?;
-                while let Some((given, place)) = objects.next(draft::FORMAT)? {
+                for object in input::objects(file, draft::FORMAT)? {
+                    let (given, place) = object?;
                     send(Draft::new(given, place, &self.arguments)?)?;
                 }
                 Ok(())
@@ -101,7 +101,8 @@ impl Source {
 
     /// Sends each line that is not blank.
     fn lines(&self, file: &Path, send: impl Fn(Draft) -> Result) -> Result {
-        let mut lines = Lines::new(input::open(file)?, input::RECORD_LIMIT);
+        let mut lines = Lines::new(input::open(file)?, input::LINE_LIMIT)
+            .map_err(|error| input::unreadable(file, &error))?;
         loop {
             let line = match self.content_type {
                 Some(_) => lines.next_bytes(),
@@ -119,7 +120,7 @@ impl Source {
             let place = input::place(file, lines.number());
             if self.content_type.is_none() {
                 serde_json::from_slice::<IgnoredAny>(&line).map_err(|error| {
-                    let fault = input::json_fault(&error, 0);
+                    let fault = input::json_fault(&error);
                     Failure::usage(format!("{place} is not JSON: {fault}")).help(
                         "put each value on one line (`jq -c .`), or set another format, such as \
                          --content-type text/plain",

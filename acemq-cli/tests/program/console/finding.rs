@@ -207,7 +207,7 @@ async fn search_decodes_bodies_and_names_the_field() {
     assert_eq!(listed(&page), ["b"]);
     let loose = console.get(&page.attributes("href", "loose=true")[0]).await;
     assert_eq!(listed(&loose), ["b", "c"]);
-    assert!(page.body.contains("Only the first 64 KiB"), "{}", page.body);
+    assert!(page.body.contains("Only the first 64.0 KiB"), "{}", page.body);
     for syntax in ["\"", "a* OR NEAR(b", "%_"] {
         let page = console.get(&format!("{}?{}", scene.page, encoded("search", syntax))).await;
         assert_eq!(page.status, 200, "{syntax}");

@@ -31,7 +31,7 @@ send(queue, '{"total":  1.50}\r\n', message_id='o-3')
 channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=False)"#;
 
 /// As the JSON output quotes it.
-const MALFORMED_HEADER: &str = r#"dead.jsonl line 4: header \"h6\": expected {\"TYPE\": VALUE}"#;
+const MALFORMED_HEADER: &str = r#"dead.jsonl object 4: header \"h6\": expected {\"TYPE\": VALUE}"#;
 
 fn every_header_type() -> Headers {
     let values = [
@@ -101,12 +101,12 @@ async fn export_import_keeps_body_properties_and_headers() {
         let file = folder.path().join("dead.jsonl");
         let import = || site.command("dlq import QUEUE.parked --json").arg(&file).ended();
         for (text, said) in [
-            (export[..export.len() - 9].to_owned(), "dead.jsonl line 4: the input ends"),
+            (export[..export.len() - 9].to_owned(), "dead.jsonl: EOF while parsing"),
             (export.replace("\"i32\":5", "\"i32\":5.5"), MALFORMED_HEADER),
             (export.replace("\"i32\":5", ""), MALFORMED_HEADER),
             (export.replace("\"i32\":5", "\"i32\":5,\"i64\":5"), MALFORMED_HEADER),
             (export.replace("{\"i32\":5}", "5"), MALFORMED_HEADER),
-            (export.replace("app_id", "appid"), "dead.jsonl line 1: unknown field `appid`"),
+            (export.replace("app_id", "appid"), "dead.jsonl object 1: unknown field `appid`"),
         ] {
             fs::write(&file, text).unwrap();
             let ended = import();

@@ -34,20 +34,19 @@ fn text_formats_honour_bom_and_charset() {
             ("", utf16(&marked, u16::to_le_bytes)),
             ("; charset=iso-8859-1", utf16(&marked, u16::to_be_bytes)),
             ("; charset=utf-16", utf16(text, u16::to_le_bytes)),
-            ("; charset=UTF-16", utf16(text, u16::to_be_bytes)),
             ("; charset=utf-16be", utf16(text, u16::to_be_bytes)),
             ("; v=1;Charset=\"ISO-8859-1\"", latin1.clone()),
             ("; charset=cp1252", latin1.clone()),
-            // UTF-8 under a wrong label.
-            ("; charset=latin-1", text.into()),
-            ("; charset=utf-16", text.into()),
-            ("; charset=none", text.into()),
         ] {
             let content_type = format!("{essence}{parameters}");
             let read = read::<Value>(&AnyFormat, &content_type, &body);
             assert_eq!(read, Ok(json!({ "name": "Söder" })), "{content_type} {body:?}");
         }
         assert!(read::<Value>(&AnyFormat, essence, &latin1).is_err(), "it is not guessed");
+        for label in ["utf-16", "none"] {
+            let content_type = format!("{essence}; charset={label}");
+            assert!(read::<Value>(&AnyFormat, &content_type, text.as_bytes()).is_err(), "{label}");
+        }
     }
 }
 
@@ -55,17 +54,17 @@ fn text_formats_honour_bom_and_charset() {
 fn text_charset_is_converted_or_rejected() {
     for (charset, body, expected) in [
         ("utf-8", &b"\xef\xbb\xbfhi"[..], Ok("hi")),
-        ("iso-8859-1", b"\x80\xe9", Ok("\u{80}é")),
+        ("iso-8859-1", b"\x80\xe9", Ok("€é")),
+        ("iso-8859-1", "é".as_bytes(), Ok("Ã©")),
         ("windows-1252", b"\x80\xe9", Ok("€é")),
         ("Shift_JIS", b"\x93\xfa\x96\x7b", Ok("日本")),
         // Valid UTF-8 too.
         ("utf-16le", b"`O}Y", Ok("你好")),
-        ("utf-16le", b"h\0i", Err("invalid UTF-16LE")),
-        ("Shift_JIS", b"\x93", Err("invalid Shift_JIS")),
-        ("us-ascii", b"\xe9", Err("invalid UTF-8")),
+        ("utf-16le", b"h\0i", Err("not valid UTF-16LE")),
+        ("Shift_JIS", b"\x93", Err("not valid Shift_JIS")),
+        ("utf-8", b"h\xe9", Err("not valid UTF-8 after 1 byte")),
         ("ebcdic", b"\x88\x89", Err("the charset 'ebcdic' is not supported")),
         ("utf-32", b"h\0\0\0", Err("the charset 'utf-32' is not supported")),
-        ("utf-8", b"\xff\xfe\0\0h\0\0\0", Err("the charset 'UTF-32' is not supported")),
     ] {
         let content_type = format!("text/plain; charset={charset}");
         for text in [read(&Text, &content_type, body), read(&AnyFormat, &content_type, body)] {

@@ -129,13 +129,12 @@ fn utf16_and_latin1_are_decoded() {
     let text = |body: &[u8]| from_slice::<Root<String>>(body, None).map(|root| root.f);
     let utf16 = document("utf-16", "ö🦀");
     assert_eq!(text(utf16.as_bytes()).unwrap(), "ö🦀");
-    for mark in ["", "\u{feff}"] {
-        for order in [u16::to_le_bytes, u16::to_be_bytes] {
-            let body: Vec<_> = format!("{mark}{utf16}").encode_utf16().flat_map(order).collect();
-            assert_eq!(text(&body).unwrap(), "ö🦀");
-            assert!(text(&[&body[..], &[0]].concat()).is_err());
-            assert!(text(&[&body[..], &order(0xd800)].concat()).is_err());
-        }
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let body: Vec<_> = format!("\u{feff}{utf16}").encode_utf16().flat_map(order).collect();
+        assert_eq!(text(&body).unwrap(), "ö🦀");
+        assert!(text(&body[2..]).is_err(), "UTF-16 is not guessed");
+        assert!(text(&[&body[..], &[0]].concat()).is_err());
+        assert!(text(&[&body[..], &order(0xd800)].concat()).is_err());
     }
     let latin1: Vec<_> = document("ISO-8859-1", "ö").chars().map(|c| c as u8).collect();
     assert_eq!(text(&latin1).unwrap(), "ö");

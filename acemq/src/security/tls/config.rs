@@ -163,7 +163,7 @@ fn read(pem: &Pem, what: &str) -> Result<Vec<u8>> {
 
 /// Pasted PEM is often indented. The comments between its sections may have any encoding.
 fn trim_lines(pem: &[u8]) -> io::Result<Vec<u8>> {
-    let mut lines = Lines::new(pem, pem.len());
+    let mut lines = Lines::new(pem, usize::MAX)?;
     let mut trimmed = Vec::new();
     while let Some(line) = lines.next_bytes()? {
         trimmed.extend(line.trim_ascii());

@@ -103,7 +103,7 @@ on_every_rabbitmq! {
                 (&*marked, "utf-8", json!({})),
                 (&*marked, "utf-16le", json!({})),
                 (ORDER, "latin1", json!({ "content_type": "application/json; charset=ISO-8859-1" })),
-                (ORDER, "latin1", json!({ "content_encoding": "latin-1" })),
+                (ORDER, "latin1", json!({ "content_encoding": "latin1" })),
                 (ORDER, "utf-16le", json!({ "content_encoding": "UTF-16LE" })),
             ] {
                 let message = json!({ "key": fixture.queue, "text": text, "charset": charset, "properties": properties });
