@@ -1,4 +1,8 @@
 //! Avro bodies as JSON, with the schemas in the registries of the given databases.
+//!
+//! A body names its schema by id. A [`Registry`] looks the id up in every database, and remembers
+//! the result for one operation. If the registries disagree about an id, the body is not decoded,
+//! because a wrong schema can decode without an error.
 
 mod json;
 

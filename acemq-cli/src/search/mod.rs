@@ -1,4 +1,8 @@
 //! Text search in dead letters, outbox records and saga instances, for the CLI and the console.
+//!
+//! A [`Term`] is matched against the [`Fields`] of one message, record or instance. Both sides are
+//! folded first, so case and JSON layout make no difference. The databases only list rows through
+//! their indexes, and all matching happens here.
 
 mod fields;
 mod stores;

@@ -1,4 +1,8 @@
 //! Shared by the commands on a store's table: its arguments, timeouts and advice.
+//!
+//! A command opens its table once, and makes every database call through the result. That bounds
+//! each call by `--timeout`, and remembers the flags that selected the table, so that a suggested
+//! command works on the same one.
 
 mod batches;
 mod migration;

@@ -1,4 +1,8 @@
 //! `acemq dlq`: dead letters and parked messages.
+//!
+//! AMQP cannot address a message in a queue, so every command reads the queue from its head.
+//! `queues` resolves the names and guards that read, and `filter` selects messages. Listings return
+//! what they read. A replay or discard is one `pass` that takes out the selected messages.
 
 pub(super) mod archive;
 pub(super) mod breakdown;

@@ -1,4 +1,8 @@
 //! `acemq doctor`: diagnosing the broker and the database.
+//!
+//! Each file has the checks for one subject. A check only reads, and returns findings with a status
+//! and advice. One that cannot run, for example without the management API, is reported as unknown
+//! and does not stop the others.
 
 mod broker;
 mod clock;

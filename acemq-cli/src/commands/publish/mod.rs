@@ -1,4 +1,8 @@
 //! `acemq publish`: messages from arguments, files and standard input.
+//!
+//! A blocking thread (`source`) reads the input into drafts, and a bounded channel carries them to
+//! the publisher. The unconfirmed messages are limited by number and size, so memory does not grow
+//! with the input. The first failure stops the reading.
 
 mod draft;
 mod source;

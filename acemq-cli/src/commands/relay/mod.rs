@@ -1,4 +1,8 @@
 //! `acemq relay`: a standalone relay for outboxes written in any language.
+//!
+//! It runs the library's relay once per outbox table, and has no relay logic of its own. `settings`
+//! merges the flags, the environment and the config file. `outbox` hides the kind of database, and
+//! `log` prints the events.
 
 mod log;
 mod outbox;

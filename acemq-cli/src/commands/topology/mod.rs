@@ -1,4 +1,8 @@
 //! `acemq topology`: comparing a topology file with a broker.
+//!
+//! Every file format is read into the library's `Topology`, which the library plans, applies or
+//! validates. This module only parses files and prints plans. It creates missing objects, and never
+//! changes or deletes existing ones.
 
 mod definitions;
 mod file;

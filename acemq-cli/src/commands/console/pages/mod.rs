@@ -1,4 +1,8 @@
 //! The routes. Every page is rendered on the server, and every change is a form.
+//!
+//! A request passes `guard`, and its handler returns a `View`, which `layout` frames. Pages about
+//! dead letters read a snapshot instead of the queue. A form that changes messages or rows only
+//! creates a preview, and `actions` carries it out after a confirmation.
 
 mod actions;
 mod dead_letters;
