@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use acemq::{
     Result,
-    saga::store::{ClaimedSaga, NewSaga, SagaClaim, SagaQuery, SagaStore, SagaWrite, StoredSaga},
+    saga::{
+        SagaStatus,
+        store::{ClaimedSaga, NewSaga, SagaClaim, SagaQuery, SagaStore, SagaWrite, StoredSaga},
+    },
 };
 use acemq_sql::PostgresSagaStore;
 use sqlx::PgPool;
@@ -60,12 +63,20 @@ impl SagaStore for FromStart {
         self.store.list(query).await
     }
 
-    async fn with_other_steps(
+    async fn with_unknown_steps(
         &self,
         saga: &str,
-        steps: &str,
+        known: &[&str],
         most: usize,
     ) -> Result<Vec<StoredSaga>> {
-        self.store.with_other_steps(saga, steps, most).await
+        self.store.with_unknown_steps(saga, known, most).await
+    }
+
+    async fn count(&self, saga: &str, status: SagaStatus, limit: u64) -> Result<u64> {
+        self.store.count(saga, status, limit).await
+    }
+
+    async fn lag(&self, saga: &str, steps: &str) -> Result<Duration> {
+        self.store.lag(saga, steps).await
     }
 }

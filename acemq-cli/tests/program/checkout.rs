@@ -128,8 +128,9 @@ impl<DB: SqlDatabase> Checkout<DB> {
     /// Starts an instance whose id contains `down`, and lets it fail for three minutes.
     pub(crate) async fn start_retrying(&self, id: &str) {
         self.start(id, has_failed(2)).await;
-        self.saga.fast_forward(Duration::from_mins(3)).await.expect("three minutes");
-        self.work_until(id, has_failed(3)).await;
+        let worker = self.saga.worker().start();
+        self.saga.pass_time(Duration::from_mins(3)).await.expect("three minutes");
+        worker.close().await.expect("a close");
     }
 
     pub(crate) async fn notify(&self, id: &str) {
@@ -174,6 +175,11 @@ pub(crate) fn is_halted(instance: &SagaInstance) -> bool {
 
 pub(crate) fn is_over(instance: &SagaInstance) -> bool {
     instance.status.is_over()
+}
+
+/// The undo of a step that is never in doubt.
+pub(crate) async fn no_undo<T>(_: T, _: StepContext) -> Outcome<()> {
+    Ok(())
 }
 
 pub(crate) fn has_failed(times: u32) -> impl Fn(&SagaInstance) -> bool {

@@ -4,12 +4,12 @@ use std::time::{Duration, SystemTime};
 
 use acemq::{
     HandlerError, Saga,
-    saga::{MemorySagaStore, SagaStore as _},
+    saga::{MemorySagaStore, store::SagaStore as _},
 };
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection, SqliteConnection};
 use testkit::{MariaDbDatabase, MySqlDatabase, PostgresDatabase};
 
-use crate::times::sql_time;
+use crate::{checkout::no_undo, times::sql_time};
 
 /// The table as a service in another language creates it.
 const POSTGRES: &str = "CREATE TABLE acemq_outbox (id VARCHAR(64) PRIMARY KEY, \
@@ -90,7 +90,7 @@ impl Database {
     pub(crate) async fn add_saga_history(&self) {
         let store = MemorySagaStore::new();
         let decline = async |(): (), _| Err::<(), _>(HandlerError::from(acemq::fatal("declined")));
-        let saga = Saga::durable("order", store.clone()).step("pay", decline);
+        let saga = Saga::durable("order", store.clone()).external_step("pay", decline, no_undo);
         _ = saga.build().expect("a saga").run("1", &()).await.expect("a result");
         let state = store.find("order/1").await.expect("a read").expect("an instance").state;
         let row = |id: &str, at: &str| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use acemq::{
     Result, conformance,
-    idempotency::{IdempotencyStore, Lease, MemoryIdempotencyStore},
+    idempotency::{Claim, IdempotencyStore, Lease, MemoryIdempotencyStore, TypedClaim, TypedKey},
     outbox::MemoryOutboxStore,
 };
 use acemq_sql::{SqlIdempotency, SqlOutbox};
@@ -78,11 +78,12 @@ async fn memory_stores_conform() -> Result<()> {
     conformance::outbox(&outbox, async |record| Ok(outbox.try_add(record)?)).await
 }
 
+/// Drops the message type of each key.
 struct Wrapper(MemoryIdempotencyStore);
 
 impl IdempotencyStore for Wrapper {
-    async fn claim(&self, key: &str) -> Result<bool> {
-        self.0.claim(key).await
+    async fn claim(&self, key: &TypedKey) -> TypedClaim<Claim> {
+        self.0.claim(&TypedKey::untyped(key.key())).await
     }
 
     async fn is_confirmed(&self, key: &str) -> Result<bool> {
@@ -97,13 +98,21 @@ impl IdempotencyStore for Wrapper {
         self.0.release(lease).await
     }
 
+    async fn renew(&self, lease: &Lease) -> Result<bool> {
+        self.0.renew(lease).await
+    }
+
     fn lease(&self) -> Option<Duration> {
         IdempotencyStore::lease(&self.0)
+    }
+
+    fn retention(&self) -> Option<Duration> {
+        IdempotencyStore::retention(&self.0)
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrapper_without_typed_claims_fails() {
+async fn wrapper_that_drops_types_fails() {
     let inbox = MemoryIdempotencyStore::new();
     let checked = conformance::idempotency(|time| Wrapper(inbox.clone().lease(time))).await;
     let error = checked.expect_err("it skips another event").to_string();

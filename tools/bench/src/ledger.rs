@@ -114,7 +114,7 @@ async fn post(
     let number = *number.payload();
     sqlx::query(ledger.statement.clone()).bind(number).execute(&mut **tx).await?;
     if let Some(applied) = &ledger.applied {
-        applied.send(()).map_err(HandlerError::fatal)?;
+        applied.send(()).map_err(acemq::fatal)?;
     }
     if ledger.fails(number) { Err(HandlerError::from(acemq::fatal("on purpose"))) } else { Ok(()) }
 }

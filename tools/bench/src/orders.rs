@@ -126,22 +126,22 @@ async fn place(
 async fn insert_one(
     (insert, left): (SqlStr, Arc<Countdown>),
     message: Message<Bytes>,
-    mut transaction: Transaction,
-) -> sqlx::Result<Transaction> {
-    sqlx::query(insert).bind(message.id()).execute(&mut *transaction).await?;
+    transaction: &mut Transaction,
+) -> sqlx::Result<()> {
+    sqlx::query(insert).bind(message.id()).execute(&mut **transaction).await?;
     left.count();
-    Ok(transaction)
+    Ok(())
 }
 
 async fn insert_many(
     (insert, left): (SqlStr, Arc<Countdown>),
     messages: Vec<Message<Bytes>>,
-    mut transaction: Transaction,
-) -> sqlx::Result<Transaction> {
+    transaction: &mut Transaction,
+) -> sqlx::Result<()> {
     let ids: Vec<&str> = messages.iter().map(Message::id).collect();
-    sqlx::query(insert).bind(ids).execute(&mut *transaction).await?;
+    sqlx::query(insert).bind(ids).execute(&mut **transaction).await?;
     messages.iter().for_each(|_| left.count());
-    Ok(transaction)
+    Ok(())
 }
 
 /// A statement that is not copied for each message.

@@ -12,16 +12,14 @@ const COUNT: u32 = 64;
 const PREFIX: &str = "entity-";
 /// The entity with the most events.
 pub(crate) const BUSIEST: &str = "entity-00";
-/// Ends the id of a delayed record.
-pub(crate) const TIMER_SUFFIX: &str = "-timer";
+/// Begins the id of an order whose record is a timer.
+const TIMER_PREFIX: &str = "t-";
 
 /// The relays' mode in an ordered run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OrderedRelay {
     /// Keeps each entity's records in order.
     PerOrderingKey,
-    /// Keeps each routing key's records in order.
-    PerKey,
     /// Keeps all records in order.
     Strict,
     /// Keeps the order only in the scenario `none`, which then has one relay.
@@ -36,7 +34,6 @@ impl OrderedRelay {
     pub(crate) fn order(self) -> RelayOrder {
         match self {
             Self::PerOrderingKey => RelayOrder::PerOrderingKey,
-            Self::PerKey => RelayOrder::PerKey,
             Self::Strict => RelayOrder::Strict,
             Self::Relaxed => RelayOrder::Relaxed,
         }
@@ -71,7 +68,22 @@ pub(crate) fn pick(count: usize, random: &mut fastrand::Rng) -> Vec<String> {
 /// The entity in whose sequence an order belongs. A delayed record is in none, because it takes its
 /// place when it is due.
 pub(crate) fn of<'a>(order: &str, key: Option<&'a str>) -> Option<&'a str> {
-    key.filter(|key| key.starts_with(PREFIX) && !order.ends_with(TIMER_SUFFIX))
+    key.filter(|key| key.starts_with(PREFIX) && !order.starts_with(TIMER_PREFIX))
+}
+
+/// The id of an order whose record is a timer. It is also the timer's name, and is short and plain
+/// enough to begin the timer's message id unchanged.
+pub(crate) fn timer_order(writer: &str, number: usize) -> String {
+    let writer = writer.trim_start_matches(|c: char| !c.is_ascii_digit()).replace('.', "-");
+    format!("{TIMER_PREFIX}{writer}-{number}")
+}
+
+/// The order that a message id stands for.
+pub(crate) fn order_of(message_id: &str) -> &str {
+    match message_id.split_once('.') {
+        Some((name, _)) if name.starts_with(TIMER_PREFIX) => name,
+        _ => message_id,
+    }
 }
 
 fn name(number: u32) -> String {

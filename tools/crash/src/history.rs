@@ -16,7 +16,7 @@ pub(crate) use self::{
     rules::{Violation, allowed, broken, check, lease_violations},
 };
 use crate::{
-    entities::Stage,
+    entities::{Stage, order_of},
     fleet::Process,
     ledger::{self, Event, Line},
     names::Names,
@@ -108,11 +108,11 @@ impl History {
                         attempts: next()?.parse().context("read attempts")?,
                         last_error: next()?,
                     };
-                    self.outbox.insert(id, row);
+                    self.outbox.insert(order_of(&id).to_owned(), row);
                 }
                 Table::Idempotency => {
                     // The key is `queue/id`.
-                    let id = id.rsplit('/').next().unwrap_or_default().to_owned();
+                    let id = order_of(id.rsplit('/').next().unwrap_or_default()).to_owned();
                     self.keys.insert(id, next()?);
                 }
                 Table::Effects => *self.effects.entry(id).or_default() += 1,

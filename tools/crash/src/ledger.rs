@@ -15,6 +15,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
+
+use crate::entities::order_of;
 use rustix::time::{ClockId, clock_gettime};
 
 /// An upper bound on the length of a line, in bytes.
@@ -188,7 +190,7 @@ impl Ledger {
         event: Event,
         ids: impl IntoIterator<Item = S>,
     ) {
-        let ids = ids.into_iter().map(|id| id.as_ref().to_owned()).collect();
+        let ids = ids.into_iter().map(|id| order_of(id.as_ref()).to_owned()).collect();
         let line = format!("{}\n", Line { from, to: Moment::now(), event, ids });
         if let Err(error) = (&self.0).write_all(line.as_bytes()) {
             eprintln!("write to the ledger: {error}");

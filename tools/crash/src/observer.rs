@@ -12,7 +12,7 @@ use lapin::{
 };
 use tokio::time::{Duration, timeout};
 
-use crate::{events::OrderPlaced, names::Names};
+use crate::{entities::order_of, events::OrderPlaced, names::Names};
 
 /// The timeout for the audit queue's next delivery.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -82,7 +82,11 @@ impl Observer {
                 break;
             }
             let order: OrderPlaced = serde_json::from_slice(&delivery.data)?;
-            ensure!(id.as_str() == order.order, "message {id} is about order {}", order.order);
+            ensure!(
+                order_of(id.as_str()) == order.order,
+                "message {id} is about order {}",
+                order.order
+            );
             ids.push(order.order);
             // A quorum queue caps an unlimited prefetch at 2,000.
             if ids.len() % ACK_EVERY == 0 {

@@ -144,7 +144,7 @@ impl Workload {
         let key = self.random.choice(keys).cloned();
         let mut order = self.order(key);
         if self.one_in(10) {
-            order.id.push_str(entities::TIMER_SUFFIX);
+            order.id = entities::timer_order(&self.writer, self.orders);
             order.delay = Some(Duration::from_millis(self.random.u64(1..=MAX_TIMER_MILLIS)));
         }
         order

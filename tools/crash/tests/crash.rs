@@ -203,7 +203,7 @@ mod soak {
             "none --ordered --default-relay --lease 60000 --batch",
             "none --ordered=relaxed --batch",
             "writers --ordered --every 2000 --partitions 2",
-            "none --ordered=per-key --partitions 4 --batch",
+            "none --ordered=strict --partitions 4 --batch",
         ];
         for seed in seeds {
             let setup = setups[seed % setups.len()];

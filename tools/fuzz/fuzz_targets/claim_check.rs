@@ -1,6 +1,9 @@
 #![no_main]
 
-use acemq::{Json, claim_check::{ClaimCheck, MemoryClaimCheckStore}};
+use acemq::{
+    Json,
+    claim_check::{ClaimCheck, MemoryClaimCheckStore},
+};
 use acemq_fuzz::{Tree, decode};
 use libfuzzer_sys::fuzz_target;
 

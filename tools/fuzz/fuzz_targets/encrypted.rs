@@ -1,6 +1,9 @@
 #![no_main]
 
-use acemq::{Json, encryption::{Encrypted, Keyring}};
+use acemq::{
+    Json,
+    encryption::{Encrypted, Keyring},
+};
 use acemq_fuzz::{Tree, decode};
 use libfuzzer_sys::fuzz_target;
 

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use acemq::{OutboxRecord, outbox::StoredRecord};
+use acemq::{OutboxRecord, outbox::store::StoredRecord};
 use libfuzzer_sys::fuzz_target;
 
 // Included by path, because these modules are private. They do not need sqlx.

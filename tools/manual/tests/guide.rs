@@ -91,8 +91,10 @@ example!(retries, "how_to_retries", 1, |mq| {
 });
 
 example!(dead_letters, "how_to_dead_letters", 1, |mq| {
-    use acemq::{Ack, Message};
-    let reject = async |reason: Message<String>| Ok(Ack::reject(reason.into_payload()));
+    use acemq::{HandlerError, Message, fatal};
+    let reject = async |reason: Message<String>| {
+        Err::<(), HandlerError>(fatal(reason.into_payload()).into())
+    };
     let consumer = mq.consumer("orders").start(reject).await?;
     mq.send_to_queue("orders", "timed out").await?;
     mq.send_to_queue("orders", "invalid").await?;

@@ -12,6 +12,7 @@ use acemq::{
     codec::{AnyFormat, Decode, Encode},
     idempotency::MemoryIdempotencyStore,
     outbox::MemoryOutboxStore,
+    pipeline::Pipeline,
     request::Requester,
     scheduler::Scheduler,
     streams::StreamOffset,
@@ -203,16 +204,18 @@ impl Case {
     ) -> Result<()> {
         let tally = self.tally(handle);
         let mut of = |step: &String| behaviour.remove(step).unwrap_or_default();
-        let entry = self.mq.pipeline::<Value>(name).derive_hop_ids();
+        // The kit expects a failed step to be dead-lettered at once.
+        let once = RetryPolicy::none;
+        let entry = Pipeline::<Value>::builder(&self.mq, name).shared_with_family();
         let start = match steps {
             [] => return Err(Failure::unsupported("a pipeline needs a step")),
-            [only] => entry.last(only, tally.handler(of(only), drop)).start(),
+            [only] => entry.last(only, tally.handler(of(only), drop)).retry(once()).start(),
             [first, middle @ .., last] => {
-                let mut builder = entry.step(first, tally.handler(of(first), Some));
+                let mut builder = entry.step(first, tally.handler(of(first), Some)).retry(once());
                 for step in middle {
-                    builder = builder.step(step, tally.handler(of(step), Some));
+                    builder = builder.step(step, tally.handler(of(step), Some)).retry(once());
                 }
-                builder.last(last, tally.handler(of(last), drop)).start()
+                builder.last(last, tally.handler(of(last), drop)).retry(once()).start()
             }
         };
         self.running.push(Box::new(start.await?));

@@ -36,8 +36,8 @@ impl Tally {
         &self,
         behaviour: Behaviour,
         output: fn(Value) -> R,
-    ) -> impl Fn(Message<Value>) -> Handling<R> + use<R> {
-        let (tally, failures) = (self.clone(), Mutex::new(behaviour.fail_first));
+    ) -> impl Fn(Message<Value>) -> Handling<R> + Clone + use<R> {
+        let (tally, failures) = (self.clone(), Arc::new(Mutex::new(behaviour.fail_first)));
         move |message| {
             let id = id_of(message.payload());
             tally.record(&id, message.redelivered());

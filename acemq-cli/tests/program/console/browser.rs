@@ -18,6 +18,7 @@ use super::{
     scene::{Scene, headers, letter},
     webdriver::{Browser, ENTER},
 };
+use crate::checkout::no_undo;
 
 /// Leaves an attribute or a text area, and adds an element, wherever it is not escaped.
 const MARKUP: &str = "\"></textarea></title><u id=x>";
@@ -239,8 +240,10 @@ mod soak {
         transaction.commit().await.unwrap();
         let exhaust = sqlx::query("UPDATE acemq_outbox SET attempts = 10, last_error = $1");
         exhaust.bind(MARKUP).execute(&pool).await.unwrap();
-        let saga = Saga::durable("booking", sagas).step("charge", charge).compensate_with(refuse);
-        let saga = saga.step("ship", refuse).build().unwrap();
+        let saga = Saga::durable("booking", sagas)
+            .external_step("charge", charge, no_undo)
+            .external_compensation(refuse);
+        let saga = saga.external_step("ship", refuse, no_undo).build().unwrap();
         for id in [MARKUP, "trip-2"] {
             _ = saga.run(id, &MARKUP.to_owned()).await.unwrap();
         }

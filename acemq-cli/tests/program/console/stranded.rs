@@ -4,7 +4,10 @@ use acemq::Saga;
 use serde_json::{Value, json};
 
 use super::{running::Console, scene::Scene};
-use crate::support::{Run as _, acemq};
+use crate::{
+    checkout::no_undo,
+    support::{Run as _, acemq},
+};
 
 // promise: SG-15
 #[tokio::test]
@@ -19,9 +22,17 @@ async fn stranded_saga_shows_its_field_in_doctor_show_and_console() {
     let url = format!("sqlite://{}?mode=rwc", folder.path().join("shop.db").display());
     let store = acemq_sql::SqliteSagaStore::new(sqlx::SqlitePool::connect(&url).await.unwrap());
     store.create_table_if_absent().await.unwrap();
-    let old = Saga::durable("trip", store.clone()).step("pay", async |_: Value, _| Ok(()));
+    let old = Saga::durable("trip", store.clone()).external_step(
+        "pay",
+        async |_: Value, _| Ok::<_, acemq::HandlerError>(()),
+        no_undo,
+    );
     _ = old.build().unwrap().start("t-1", &json!({})).await.unwrap();
-    let new = Saga::durable("trip", store).step("pay", async |_: Fare, _| Ok(()));
+    let new = Saga::durable("trip", store).external_step(
+        "pay",
+        async |_: Fare, _| Ok::<_, acemq::HandlerError>(()),
+        no_undo,
+    );
     new.build().unwrap().run("t-1", &Fare { currency: "EUR".into() }).await.unwrap_err();
 
     for (code, arguments) in [

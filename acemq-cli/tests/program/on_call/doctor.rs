@@ -9,6 +9,7 @@ use sqlx::{MySqlPool, PgPool, Pool, SqlitePool};
 
 use super::{Site, finding, on_every_site, on_site};
 use crate::{
+    checkout::no_undo,
     database::{Database, Kind},
     support::{Finish as _, Run as _, acemq, closed_port},
 };
@@ -105,9 +106,9 @@ async fn doctor_finds_failing_stuck_and_stale_records() {
 async fn deploy_another_step(pool: Pool<impl SqlDatabase>) {
     let step = async |given: u32, _: StepContext| Ok::<_, HandlerError>(given);
     let store = SqlSagaStore::new(pool.clone());
-    let steps = || Saga::durable("order", store.clone()).step("pay", step);
+    let steps = || Saga::durable("order", store.clone()).external_step("pay", step, no_undo);
     _ = steps().build().expect("a saga").start("old", &1).await.expect("a start");
-    let new = steps().step("ship", step).build().expect("a saga");
+    let new = steps().external_step("ship", step, no_undo).build().expect("a saga");
     _ = new.run("new", &1).await.expect("a run");
     pool.close().await;
 }

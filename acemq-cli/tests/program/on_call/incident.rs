@@ -16,7 +16,7 @@ use serde_json::Value;
 use sqlx::SqlitePool;
 
 use super::{PATIENCE, Site, finding};
-use crate::{database::Database, times::rfc3339};
+use crate::{checkout::no_undo, database::Database, times::rfc3339};
 
 const DOCUMENTS: [&str; 2] =
     [include_str!("../../../../README.md"), include_str!("../../../../docs/operations/on-call.md")];
@@ -94,9 +94,13 @@ async fn database_with_failures() -> Database {
         Err::<(), _>(HandlerError::from(acemq::fatal("refused")))
     };
     let booking = Saga::durable("booking", store)
-        .step("charge", |euros: u32, _: StepContext| async move { Ok::<_, HandlerError>(euros) })
-        .compensate_with(fails)
-        .step("fly", fails)
+        .external_step(
+            "charge",
+            |euros: u32, _: StepContext| async move { Ok::<_, HandlerError>(euros) },
+            no_undo,
+        )
+        .external_compensation(fails)
+        .external_step("fly", fails, no_undo)
         .build();
     _ = booking.expect("a saga").run("trip-7", &250).await.expect("a run");
     database

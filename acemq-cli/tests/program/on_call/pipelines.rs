@@ -16,14 +16,16 @@ async fn release(
     done: UnboundedSender<String>,
 ) -> Pipeline<String> {
     let append = |step: &'static str| {
-        move |text: Message<String>| async move { Ok(Some(text.into_payload() + step)) }
+        move |text: Message<String>| async move {
+            Ok::<_, HandlerError>(Some(text.into_payload() + step))
+        }
     };
-    let mut steps = site.mq.pipeline(name).step("a", append("a"));
+    let mut steps = Pipeline::builder(&site.mq, name).step("a", append("a"));
     if let Some(middle) = middle {
         steps = steps.step(middle, append(middle));
     }
     let report = move |text: Message<String>| {
-        std::future::ready(done.send(text.into_payload()).map_err(HandlerError::fatal))
+        std::future::ready(done.send(text.into_payload()).map_err(acemq::fatal))
     };
     steps.step("y", append("y")).last("z", report).start().await.expect("a pipeline")
 }

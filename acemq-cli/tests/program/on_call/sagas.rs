@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sqlx::{MySqlPool, PgPool, SqlitePool};
 
 use crate::{
-    checkout::{Checkout, halt_without_reply, has_failed, is_halted, is_over, is_waiting},
+    checkout::{Checkout, halt_without_reply, has_failed, is_halted, is_over, is_waiting, no_undo},
     database::{Database, Kind},
     support::{Ended, Run as _, acemq},
 };
@@ -236,7 +236,8 @@ async fn step_whose_error_begins_with_cancelled_is_traced_as_failed() {
     let fly = async |(): (), _: StepContext| {
         Err::<(), _>(HandlerError::from(acemq::fatal("cancelled: by the airline")))
     };
-    let saga = Saga::durable("flight", SqlSagaStore::new(checkout.pool.clone())).step("fly", fly);
+    let saga = Saga::durable("flight", SqlSagaStore::new(checkout.pool.clone()))
+        .external_step("fly", fly, no_undo);
     _ = saga.build().unwrap().run("f-1", &()).await.unwrap();
     let (entries, _) = Operator { broker: &broker, database: &database }.trace("flight/f-1");
     let row = &entries[0]["history"][0];

@@ -64,8 +64,8 @@ fn unreachable_database_error_hides_password() {
             let said = fails(away.command(group).args([action, "--json"]), 3, "\"unreachable\"");
             assert!(!said.contains("s3cret"), "{said}");
         }
-        let sql = away.command("outbox schema --indexed-by-key").ended().done().text();
-        assert!(sql.contains("exchange_name, routing_key"), "{sql}");
+        let sql = away.command("outbox schema").ended().done().text();
+        assert!(sql.contains("CREATE TABLE"), "{sql}");
     }
 }
 

@@ -81,10 +81,10 @@ impl System {
         inbox.create_table_if_absent().await.unwrap();
 
         let mq = acemq::connect(self.broker.url()).await.unwrap();
-        let book = async |order: Message<OrderPlaced>, mut tx: HandlerTransaction<Sqlite>| {
+        let book = async |order: Message<OrderPlaced>, tx: &mut HandlerTransaction<Sqlite>| {
             let insert = sqlx::query("INSERT INTO ledger VALUES ($1)").bind(order.payload().0);
-            insert.execute(&mut *tx).await?;
-            Ok::<_, HandlerError>(tx)
+            insert.execute(&mut **tx).await?;
+            Ok::<_, HandlerError>(())
         };
         let subscribe = mq.subscribe(name, Router::new().on_event(book));
         let subscribe = if name == "billing" { subscribe.ordered() } else { subscribe };

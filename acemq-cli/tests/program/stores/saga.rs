@@ -12,6 +12,7 @@ use sqlx::{MySqlPool, PgPool, Pool, SqlitePool};
 
 use super::hours_ago;
 use crate::{
+    checkout::no_undo,
     database::{Database, Kind},
     support::Run as _,
     times::parse_rfc3339,
@@ -68,17 +69,20 @@ async fn settle(database: &Database, pool: Pool<impl SqlDatabase>) {
     };
     let store = SqlSagaStore::new(pool.clone());
     let booking = Saga::durable("booking", store.clone())
-        .step("charge", charge)
-        .compensate_with(refund)
-        .step("reserve", reserve)
-        .compensate_with(release)
-        .step("fly", fly)
+        .external_step("charge", charge, no_undo)
+        .external_compensation(refund)
+        .external_step("reserve", reserve, no_undo)
+        .external_compensation(release)
+        .external_step("fly", fly, no_undo)
         .build()
         .expect("a saga");
     for id in ["trip-6", "trip-7", "trip 8"] {
         _ = booking.run(id, &250).await.expect("a run");
     }
-    let renewal = Saga::durable("renewal", store).step("charge", charge).build().expect("a saga");
+    let renewal = Saga::durable("renewal", store)
+        .external_step("charge", charge, no_undo)
+        .build()
+        .expect("a saga");
     let mut transaction = pool.begin().await.expect("a transaction");
     assert_eq!(renewal.begin(&mut transaction, "a/1", &9).await.expect("begun"), SagaBegun::New);
     transaction.commit().await.expect("a commit");
@@ -140,7 +144,7 @@ async fn suggested_command_quotes_hostile_id() {
     let database = Database::sqlite();
     database.migrate("saga").await;
     let store = SqlSagaStore::new(SqlitePool::connect(&database.url).await.unwrap());
-    let saga = Saga::durable("s", store).step("charge", charge).build().unwrap();
+    let saga = Saga::durable("s", store).external_step("charge", charge, no_undo).build().unwrap();
     for (id, word) in [
         ("'; echo $(echo owned) \"!", None),
         ("`;echo owned;`", Some("…")),

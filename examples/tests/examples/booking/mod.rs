@@ -29,7 +29,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(80);
 struct Books {
     service: SqlitePool,
     partners: SqlitePool,
-    /// It has the example's name, to read and fast-forward its instances. It has no worker.
+    /// It has the example's name, to read its instances and pass their time. The example has the worker.
     saga: DurableSaga<(), (), SqliteSagaStore>,
 }
 
@@ -53,9 +53,9 @@ impl Books {
         effects.fetch_all(&self.partners).await.expect(select)
     }
 
-    /// Ends the retry delays. A step that outlasts its lease makes it fail, and the caller repeats it.
+    /// Ends the retry delays.
     async fn skip_delays(&self) {
-        _ = self.saga.fast_forward(RETRY_DELAY).await;
+        self.saga.pass_time(RETRY_DELAY).await.expect("the delays end");
     }
 }
 

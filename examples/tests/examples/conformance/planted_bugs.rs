@@ -68,19 +68,11 @@ impl Inbox {
 
     fn holds(&self, lease: &Lease) -> bool {
         let token = self.live(lease.key()).and_then(|row| row.token);
-        token.is_some_and(|token| lease.token().is_empty() || token == lease.token())
+        token.is_some_and(|token| token == lease.token())
     }
 }
 
 impl IdempotencyStore for Inbox {
-    async fn claim(&self, key: &str) -> Result<bool> {
-        Ok(matches!(self.try_claim(key).await?, Claim::Owned(_)))
-    }
-
-    async fn try_claim(&self, key: &str) -> Result<Claim> {
-        Ok(self.claim(&TypedKey::untyped(key)).await?.expect("it has no type"))
-    }
-
     async fn claim(&self, key: &TypedKey) -> TypedClaim<Claim> {
         let _turn = self.own_mutex.lock().await;
         if let Some(row) = self.live(key.key()) {
@@ -129,6 +121,10 @@ impl IdempotencyStore for Inbox {
     }
 
     fn lease(&self) -> Option<Duration> {
+        Some(self.lifetime)
+    }
+
+    fn retention(&self) -> Option<Duration> {
         Some(self.lifetime)
     }
 

@@ -111,12 +111,12 @@ impl<F: Fields, const N: usize> Event for Typed<F, N> {
 async fn post<F: Fields, const N: usize>(
     servers: Servers,
     event: Message<Typed<F, N>>,
-    mut tx: Tx,
-) -> Result<Tx, HandlerError> {
+    tx: &mut Tx,
+) -> Result<(), HandlerError> {
     let Typed(entry) = event.payload();
     servers.pass(entry.account, HELD_EVENTS)?;
-    entry.apply(SUBSCRIPTION, &mut *tx).await?;
-    Ok(tx)
+    entry.apply(SUBSCRIPTION, &mut **tx).await?;
+    Ok(())
 }
 
 /// Outlasts every deploy of a test.
@@ -141,15 +141,17 @@ fn saga<F: Fields>(
     let admit = move |entry: Entry<F>, _| {
         std::future::ready(servers.pass(entry.account, HELD_RUNS).map(|()| entry))
     };
-    let book = async |entry: Entry<F>, _: StepContext, mut tx: Tx| {
-        entry.apply(SAGA, &mut *tx).await?;
-        Ok(((), tx))
+    let book = async |entry: Entry<F>, _: StepContext, tx: &mut Tx| {
+        entry.apply(SAGA, &mut **tx).await?;
+        Ok::<_, HandlerError>(())
     };
-    let mut saga = builder.step("admit", admit).retry(retry());
+    let pass = async |entry: Entry<F>, _: StepContext| Ok::<_, HandlerError>(entry);
+    let undo = async |_: Entry<F>, _: StepContext| Ok::<_, HandlerError>(());
+    let mut saga = builder.external_step("admit", admit, undo).retry(retry());
     for step in steps {
-        saga = saga.step(*step, async |entry: Entry<F>, _| Ok(entry)).retry(retry());
+        saga = saga.external_step(*step, pass, undo).retry(retry());
     }
-    saga.step_in_transaction("book", book).build().expect("a saga")
+    saga.transactional_step("book", book).build().expect("a saga")
 }
 
 async fn pipeline<F: Fields>(

@@ -123,9 +123,9 @@ async fn crash_during_claim_of_duplicate_is_reported_as_crash() -> Result<()> {
     let (database, set) = quirky(server.url());
     let inbox = PortableInbox::new(database);
     inbox.create_table_if_absent().await?;
-    inbox.claim("key").await?;
+    inbox.try_claim("key").await?;
     set(Quirk::CrashesBeforeQuery);
-    let error = inbox.claim("key").await.err().context("it fails")?;
+    let error = inbox.try_claim("key").await.err().context("it fails")?;
     ensure!(error.to_string().contains("has crashed"), "{error}");
     Ok(())
 }

@@ -77,7 +77,7 @@ async fn buggy_client_claims_nothing() -> Result<()> {
         let url = server.url().to_owned();
         let connect = async move || anyhow::Ok(Buggy(Postgres::connect(&url).await?, bug));
         let inbox = PortableInbox::new(Database::new(connect));
-        refused(inbox.claim("key").await, ErrorKind::Config, cause)?;
+        refused(inbox.try_claim("key").await, ErrorKind::Config, cause)?;
     }
     Ok(())
 }
@@ -117,7 +117,7 @@ async fn myisam_or_truncating_table_is_refused() -> Result<()> {
     let inbox = PortableInbox::new(database.clone());
     let myisam = format!("{} ENGINE MyISAM CHARSET ascii", inbox.schema_statements()[0]);
     execute(&database, &myisam).await?;
-    refused(inbox.claim("key").await, ErrorKind::Config, "a rollback keeps its rows")?;
+    refused(inbox.try_claim("key").await, ErrorKind::Config, "a rollback keeps its rows")?;
     ensure!(select(&database, "SELECT id FROM acemq_portable_inbox").await?.is_empty());
 
     let outbox = PortableOutbox::new(database.clone().text_types("VARCHAR", "TEXT"));

@@ -12,7 +12,7 @@ use std::{
 use acemq::{
     ErrorKind, Message, OutboxRelay, Queue, RetryPolicy,
     consume::{Router, TransactionClaim, TransactionalStore as _},
-    idempotency::IdempotencyStore as _,
+    idempotency::{Claim, IdempotencyStore as _, TypedKey},
     outbox::{OutboxStore as _, RelayOrder, store::ClaimRequest},
     portable::{PortableInbox, PortableOutbox},
     testing::MemoryBroker,
@@ -87,17 +87,18 @@ async fn old_key_counts_until_purge_unless_retention_is_set() -> Result<()> {
     let database = postgres::database(server.url());
     let inbox = PortableInbox::new(database.clone());
     inbox.create_table_if_absent().await?;
-    let TransactionClaim::Owned { transaction, hold } = inbox.begin("a", DEADLINE).await? else {
+    let key = TypedKey::untyped("a");
+    let Ok(TransactionClaim::Owned(transaction)) = inbox.begin(&key, DEADLINE).await? else {
         bail!("a new key")
     };
-    ensure!(inbox.commit(hold, transaction).await.is_ok());
+    ensure!(inbox.commit(transaction).await.is_ok());
     execute(&database, "UPDATE acemq_portable_inbox SET expires_at = 1").await?;
 
-    ensure!(matches!(inbox.begin("a", DEADLINE).await?, TransactionClaim::AlreadyConfirmed));
-    ensure!(!inbox.claim("a").await?);
+    ensure!(matches!(inbox.begin(&key, DEADLINE).await?, Ok(TransactionClaim::AlreadyConfirmed)));
+    ensure!(inbox.try_claim("a").await? == Claim::AlreadyConfirmed);
     ensure!(!inbox.clone().retention(DEADLINE).is_confirmed("a").await?);
     ensure!(inbox.purge_expired().await? == 1);
-    ensure!(inbox.claim("a").await?);
+    ensure!(matches!(inbox.try_claim("a").await?, Claim::Owned(_)));
     Ok(())
 }
 
@@ -136,23 +137,6 @@ async fn blocking_client_times_out_and_keeps_its_place() -> Result<()> {
 
     drop(unblock);
     ensure!(select(&database, "SELECT id FROM effects").await?.is_empty());
-    Ok(())
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
-async fn kept_tx_cannot_reach_next_transaction() -> Result<()> {
-    let server = PostgresDatabase::create().await;
-    let inbox = PortableInbox::new(postgres::database(server.url()).max_connections(1));
-    inbox.create_table_if_absent().await?;
-    let TransactionClaim::Owned { mut transaction, hold } = inbox.begin("a", DEADLINE).await?
-    else {
-        bail!("a new key is free");
-    };
-    inbox.roll_back(hold).await;
-    let _next = inbox.begin("b", DEADLINE).await?;
-    let late = transaction.execute("DELETE FROM acemq_portable_inbox", &[]).await;
-    ensure!(late.map_err(|error| error.kind()) == Err(ErrorKind::Closed));
     Ok(())
 }
 

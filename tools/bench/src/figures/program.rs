@@ -70,7 +70,9 @@ async fn dead_letters(bench: &Bench) -> Result<String> {
     let mq = &bench.mq;
     let queue = declare(mq, Classic).await?;
     send_all(mq.clone(), queue.clone(), bench.messages).await?;
-    let reject = |_: Message<Bytes>| async { Err::<(), _>(HandlerError::from(acemq::fatal("out of stock"))) };
+    let reject = |_: Message<Bytes>| async {
+        Err::<(), _>(HandlerError::from(acemq::fatal("out of stock")))
+    };
     let consumer = mq.consumer::<Bytes>(&*queue).codec(RawBytes::default());
     let consumer = consumer.prefetch(200).concurrency(200).start(reject).await?;
     let dlq = format!("{queue}.dlq");

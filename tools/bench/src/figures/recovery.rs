@@ -70,7 +70,7 @@ async fn consumers(
         let handled = handled.clone();
         let handler = move |_: Message<String>| {
             let sent = handled.send(());
-            async move { sent.map_err(HandlerError::fatal) }
+            async move { sent.map_err(|error| HandlerError::from(acemq::fatal(error))) }
         };
         consumers.push(mq.consumer::<String>(queue).start(handler).await?);
     }

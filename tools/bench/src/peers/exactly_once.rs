@@ -88,10 +88,10 @@ async fn apply(message: Message<OrderPlaced>, transaction: &mut Transaction) -> 
 
 async fn apply_all(
     messages: Vec<Message<OrderPlaced>>,
-    mut transaction: Transaction,
-) -> Result<Transaction, HandlerError> {
+    transaction: &mut Transaction,
+) -> Result<(), HandlerError> {
     let ids: Vec<i64> = messages.iter().map(|message| message.payload().order_id).collect();
     let insert = sqlx::query("INSERT INTO effects (order_id) SELECT unnest($1)").bind(ids);
-    insert.execute(&mut *transaction).await?;
-    Ok(transaction)
+    insert.execute(&mut **transaction).await?;
+    Ok(())
 }

@@ -54,9 +54,7 @@ async fn consume(consumer: ConsumerBuilder<Bytes, RawBytes>, job: &Job) -> Resul
     let counting = Arc::clone(&tally);
     let handler = move |_: Message<Bytes>| {
         let tally = Arc::clone(&counting);
-        async move {
-            if tally.handle().await { Ok(()) } else { Err(HandlerError::from("not yet")) }
-        }
+        async move { if tally.handle().await { Ok(()) } else { Err(HandlerError::from("not yet")) } }
     };
     let consumer = consumer.start(handler).await?;
     tally.measure().await?;

@@ -104,7 +104,7 @@ impl Replica {
         let relay = OutboxRelay::builder(&mq, store).order(RelayOrder::PerOrderingKey).start();
         let handler = move |message: Message<Bytes>| {
             let sent = handled.send((message.id().to_owned(), Instant::now()));
-            ready(sent.map_err(HandlerError::fatal))
+            ready(sent.map_err(|error| HandlerError::from(acemq::fatal(error))))
         };
         let consumer = default_consumer(&mq, queue).ordered_by_key().start(handler).await?;
         Ok(Self { mq, pool, writer, relay, consumer })

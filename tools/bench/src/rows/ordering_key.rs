@@ -141,14 +141,14 @@ async fn time_effects(
 async fn apply(
     (insert, left): (SqlStr, Arc<Countdown>),
     messages: Vec<Message<Bytes>>,
-    mut transaction: Transaction,
-) -> Result<Transaction, HandlerError> {
+    transaction: &mut Transaction,
+) -> Result<(), HandlerError> {
     let number = |message: &Message<Bytes>| Ok(i64::try_from(events::number(message.payload())?)?);
     let numbers: Result<Vec<i64>> = messages.iter().map(number).collect();
-    let numbers = numbers.map_err(HandlerError::fatal)?;
-    sqlx::query(insert).bind(numbers).execute(&mut *transaction).await?;
+    let numbers = numbers.map_err(acemq::fatal)?;
+    sqlx::query(insert).bind(numbers).execute(&mut **transaction).await?;
     messages.iter().for_each(|_| left.count());
-    Ok(transaction)
+    Ok(())
 }
 
 /// Returns the events in the order of their effects, and empties the table.

@@ -162,7 +162,7 @@ async fn handle(
     if message.id() == WARM_UP {
         return Ok(());
     }
-    let _permit = handlers.acquire().await.map_err(HandlerError::fatal)?;
+    let _permit = handlers.acquire().await.map_err(acemq::fatal)?;
     sleep(HANDLER_TIME).await;
     left.count();
     Ok(())

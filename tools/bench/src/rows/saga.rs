@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use acemq::{
     Saga,
     saga::{
-        DurableSaga, NotifyOutcome, SagaFailure, SagaStatus, SagaStore as _, SagaWorker,
-        StepContext,
+        DurableSaga, NotifyOutcome, SagaFailure, SagaStatus, SagaWorker, StepContext,
+        store::SagaStore as _,
     },
 };
 use acemq_sql::{PostgresSagaStore, PostgresTx};

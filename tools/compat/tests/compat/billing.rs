@@ -5,7 +5,8 @@
 use std::{process, time::Duration};
 
 use acemq::{
-    Avro, Client, Consumer, Event, IdempotencyStore as _, Message, Queue, consume::Router,
+    Client, Consumer, Event, Message, Queue, codec::Avro, consume::Router,
+    idempotency::IdempotencyStore as _,
 };
 use acemq_sql::{PostgresIdempotency, PostgresOutbox, PostgresSchemaRegistry, PostgresTx};
 use anyhow::{Result, ensure};

@@ -2,7 +2,7 @@
 
 use std::{fs, future::ready, sync::mpsc};
 
-use acemq::{Client, HandlerError, Json, Message, Partitions};
+use acemq::{Client, HandlerError, Json, Message, partition::Partitions};
 use anyhow::Result;
 use futures_util::future::try_join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};

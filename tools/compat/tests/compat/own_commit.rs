@@ -1,11 +1,9 @@
 //! The inbox row of a handler that has committed by itself and then failed. `scripts/check-rollback`
 //! also builds this file against the previous release, so it can use only that API.
 
-use acemq::{
-    Client, Consumer, Message, TransactionClaim, TransactionalStore as _, consume::Router,
-};
+use acemq::{Client, Consumer, Message, consume::Router};
 use acemq_sql::{HandlerTransaction, SqlDatabase, SqlIdempotency};
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use sqlx::{Executor, Pool};
 use testkit::eventually;
 
@@ -18,23 +16,35 @@ fn inbox<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<SqlIdempotency<DB>> {
     Ok(SqlIdempotency::new(pool.clone()).table("unfinished_inbox")?.retention(DECADES))
 }
 
-/// The key of the message that [`expect_parked`] sends.
-pub(crate) fn key(prefix: &str) -> String {
-    format!("payments/{prefix}unfinished")
-}
-
 pub(crate) async fn leave<DB: SqlDatabase>(pool: &Pool<DB>, prefix: &str) -> Result<()>
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
     let inbox = inbox(pool)?;
     inbox.create_table_if_absent().await?;
-    let claim = inbox.begin(&key(prefix), DEADLINE).await?;
-    let TransactionClaim::Owned { mut transaction, hold } = claim else { bail!("the key exists") };
-    sqlx::raw_sql("COMMIT").execute(&mut *transaction).await?;
-    drop(transaction);
-    inbox.roll_back(hold).await;
-    Ok(())
+    let handler = async |_: Message<u8>, tx: &mut HandlerTransaction<DB>| -> Result<()> {
+        (&mut **tx).execute("COMMIT").await?;
+        Err(failure())
+    };
+    let mq = acemq::connect(format!("memory://{}", testkit::unique("own-commit"))).await?;
+    let subscribe = mq.subscribe("payments", Router::new().on(TYPES[0], handler));
+    fail_once(&mq, subscribe.in_transaction(inbox).await?, prefix).await
+}
+
+pub(crate) fn failure() -> anyhow::Error {
+    anyhow::anyhow!("the handler fails after its commit")
+}
+
+/// Delivers the message that [`expect_parked`] repeats, and closes the client.
+pub(crate) async fn fail_once(mq: &Client, consumer: Consumer, prefix: &str) -> Result<()> {
+    let id = format!("{prefix}unfinished");
+    mq.send_to_queue("payments", &1).id(id).message_type(TYPES[0]).await?;
+    eventually("the handler has failed", DEADLINE, async || {
+        let counters = consumer.counters();
+        counters.retried + counters.dead_lettered + counters.parked > 0
+    })
+    .await;
+    Ok(mq.close().await?)
 }
 
 pub(crate) async fn finish<DB: SqlDatabase>(

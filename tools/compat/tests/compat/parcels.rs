@@ -87,7 +87,7 @@ pub(crate) async fn leave<DB: SqlDatabase>(pool: &Pool<DB>, prefix: &str) -> Res
         wait_for_failures(&saga, &id(name), failures).await;
     }
     // An instance counts as retrying only once an action has failed twice, some time apart.
-    saga.fast_forward(2 * BACKOFF).await?;
+    saga.pass_time(BACKOFF * 3 / 2).await?;
     for (name, failures) in [("doubtful", 2), ("refused", 3), ("retrying", 2)] {
         wait_for_failures(&saga, &id(name), failures).await;
     }
@@ -126,8 +126,8 @@ pub(crate) async fn finish<DB: SqlDatabase>(pool: &Pool<DB>, prefix: &str) -> Re
 
     ensure!(instances.resume(&id("halted")).await? == SagaResolution::Done);
     ensure!(instances.rule_out_pivot(&id("doubtful"), "not sent").await? == SagaResolution::Done);
-    saga.fast_forward(2 * BACKOFF).await?;
     let worker = saga.worker().poll(POLL).start();
+    saga.pass_time(2 * BACKOFF).await?;
     eventually("every parcel has finished", DEADLINE, async || {
         instances.list(&SagaFilter::new().going_on()).await.is_ok_and(|left| left.is_empty())
     })

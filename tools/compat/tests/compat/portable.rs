@@ -8,12 +8,13 @@ mod client;
 use std::time::Duration;
 
 use acemq::{
-    Client, Consumer, FailedRecord, IdempotencyStore as _, Json, Message, OutboxRecord,
-    OutboxRelay, OutboxStore as _, TransactionClaim, TransactionalStore as _,
+    Client, Consumer, Json, Message, OutboxRecord, OutboxRelay,
     consume::Router,
+    idempotency::{Claim, IdempotencyStore as _},
+    outbox::{OutboxStore as _, store::FailedRecord},
     portable::{Database, PortableInbox, PortableOutbox, Tx},
 };
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use testkit::eventually;
 
 use self::client::Postgres;
@@ -44,12 +45,13 @@ pub(crate) async fn finish(url: &str, prefix: &str) -> Result<()> {
 /// Leaves the row of a handler that has committed by itself. It follows [`leave`].
 pub(crate) async fn leave_own_commit(url: &str, prefix: &str) -> Result<()> {
     let inbox = PortableInbox::new(client::database(url)).retention(DECADES);
-    let claim = inbox.begin(&own_commit::key(prefix), DEADLINE).await?;
-    let TransactionClaim::Owned { mut transaction, hold } = claim else { bail!("the key exists") };
-    transaction.execute("COMMIT", &[]).await?;
-    drop(transaction);
-    inbox.roll_back(hold).await;
-    Ok(())
+    let handler = async |_: Message<u8>, tx: &mut Tx<Postgres>| -> Result<()> {
+        tx.execute("COMMIT", &[]).await?;
+        Err(own_commit::failure())
+    };
+    let mq = connect().await?;
+    let subscribe = mq.subscribe("payments", Router::new().on(TYPES[0], handler));
+    own_commit::fail_once(&mq, subscribe.in_transaction(inbox).await?, prefix).await
 }
 
 pub(crate) async fn finish_own_commit(url: &str, prefix: &str) -> Result<()> {
@@ -105,7 +107,7 @@ async fn fill_inbox(database: &Database<Postgres>, mq: &Client, prefix: &str) ->
     }
     eventually("both are handled", DEADLINE, async || consumer.counters().acknowledged == 2).await;
     consumer.close().await?;
-    ensure!(inbox.claim(&format!("{prefix}abandoned")).await?);
+    ensure!(matches!(inbox.try_claim(&format!("{prefix}abandoned")).await?, Claim::Owned(_)));
     Ok(())
 }
 
@@ -113,7 +115,7 @@ async fn fill_inbox(database: &Database<Postgres>, mq: &Client, prefix: &str) ->
 async fn check_inbox(database: &Database<Postgres>, mq: &Client, prefix: &str) -> Result<()> {
     let inbox = PortableInbox::new(database.clone());
     eventually("the abandoned claim is taken over", DEADLINE, async || {
-        matches!(inbox.claim(&format!("{prefix}abandoned")).await, Ok(true))
+        matches!(inbox.try_claim(&format!("{prefix}abandoned")).await, Ok(Claim::Owned(_)))
     })
     .await;
     let consumer = subscribe(database, mq).await?;

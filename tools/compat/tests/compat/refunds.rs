@@ -142,9 +142,8 @@ pub(crate) async fn handle_copies<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<us
     inbox.create_table_if_absent().await?;
     let mq = acemq::connect(format!("memory://{}", testkit::unique("refunds"))).await?;
     let (sender, mut calls) = mpsc::unbounded_channel();
-    let handler = move |copy: Message<u8>, transaction: HandlerTransaction<DB>| {
-        let sent = sender.send(copy.id().to_owned());
-        ready(sent.map(|()| transaction).map_err(HandlerError::from))
+    let handler = move |copy: Message<u8>, _: &mut HandlerTransaction<DB>| {
+        ready(sender.send(copy.id().to_owned()).map_err(HandlerError::from))
     };
     let router = || Router::new().on(TYPE, handler.clone());
     let _consumer =

@@ -4,8 +4,12 @@
 use std::{env, future::ready, time::Duration};
 
 use acemq::{
-    Client, HandlerError, Json, Message, OutboxRelay, RelayOrder, ReplyOutcome, SagaStatus,
-    SchemaFormat, SchemaRegistry as _, StreamCheckpointStore as _, pipeline::Pipeline,
+    Client, HandlerError, Json, Message, OutboxRelay,
+    outbox::RelayOrder,
+    pipeline::Pipeline,
+    saga::SagaStatus,
+    schema::{SchemaFormat, SchemaRegistry as _},
+    streams::StreamCheckpointStore as _,
 };
 use acemq_sql::{
     SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
@@ -207,13 +211,13 @@ async fn sagas<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Res
     let (trip, city) = (service::trip(pool, mq, |_| ready(Ok(())))?, "Lima".to_owned());
     let worker = trip.worker().poll(Duration::from_millis(50)).start();
     if let Some(before) = round.checked_sub(1).map(|it| it.to_string()) {
-        ensure!(trip.reply(&before, "room", &101).await? == ReplyOutcome::Continued);
+        service::book_room(pool, &trip, &before, 101).await?;
         ensure!(trip.run(&before, &city).await?.is_complete());
         let charge = service::charge(pool, |_| Ok(()))?;
         ensure!(charge.run("stranded", &100).await?.is_complete());
     }
     let id = round.to_string();
-    ensure!(trip.start(&id, &city).await? == acemq::SagaBegun::New);
+    ensure!(trip.start(&id, &city).await? == acemq::saga::SagaBegun::New);
     eventually("it waits", DEADLINE, async || {
         matches!(trip.instances().find(&id).await, Ok(Some(it)) if it.status == SagaStatus::Waiting)
     })

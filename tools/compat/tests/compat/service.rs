@@ -3,9 +3,14 @@
 use std::{future::ready, path::PathBuf, time::Duration};
 
 use acemq::{
-    ClaimCheck, Client, Consumer, Decode, DurableSaga, Encrypted, Event, FileClaimCheckStore,
-    HandlerError, Headers, Json, Keyring, Message, Partitions, Queue, Recurring, RetryPolicy, Saga,
-    SagaStatus, StepContext, consume::Router, partition::PartitionedConsumer,
+    Client, Consumer, Envelope, Event, HandlerError, Headers, Json, Message, Queue, Recurring,
+    RetryPolicy, Saga,
+    claim_check::{ClaimCheck, FileClaimCheckStore},
+    codec::Decode,
+    consume::Router,
+    encryption::{Encrypted, Keyring},
+    partition::{PartitionedConsumer, Partitions},
+    saga::{DurableSaga, SagaStatus, StepContext},
 };
 use acemq_sql::{HandlerTransaction, SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore};
 use anyhow::{Context as _, Result, ensure};
@@ -164,7 +169,7 @@ pub(crate) async fn subscribe_with_inbox<DB: SqlDatabase>(
     pool: &Pool<DB>,
     mq: &Client,
 ) -> Result<Consumer> {
-    let handler = async |_: Message<u8>, tx: HandlerTransaction<DB>| Ok::<_, HandlerError>(tx);
+    let handler = async |_: Message<u8>, _: &mut HandlerTransaction<DB>| anyhow::Ok(());
     let router = Router::new().on(TYPES[0], handler).on(TYPES[1], handler);
     Ok(mq.subscribe("payments", router).in_transaction(typed_inbox(pool)?).await?)
 }
@@ -243,23 +248,38 @@ where
         }
     };
     let hourly = || RetryPolicy::fixed(3, Duration::from_secs(3_600));
-    let (cancel, rooms) = (action("cancel"), mq.publisher::<String>("", "rooms"));
+    let undo = |name: &'static str| {
+        let action = action(name);
+        move |input: String, step: StepContext| {
+            let done = action(input, step);
+            async move { done.await.map(drop) }
+        }
+    };
+    let rooms = mq.publisher::<String>("", "rooms");
+    let send = async move |paid: String, _: StepContext| anyhow::Ok([rooms.record(&paid).await?]);
     let store = SqlSagaStore::new(pool.clone()).outbox(SqlOutbox::new(pool.clone()));
     let saga = Saga::durable("trip", store)
-        .step("flight", action("book"))
-        .compensate_with(move |flight, step| {
-            let cancelled = cancel(flight, step);
-            async move { cancelled.await.map(drop) }
-        })
+        .external_step("flight", action("book"), undo("void"))
+        .external_compensation(undo("cancel"))
         .compensation_retry(hourly())
-        .step("payment", action("pay"))
+        .external_step("payment", action("pay"), undo("void"))
         .retry(hourly())
-        .step_by_message::<u32, _, _, _>("room", move |paid: String, _| {
-            let rooms = rooms.clone();
-            async move { Ok::<_, HandlerError>([rooms.record(&paid).await?]) }
-        })
+        .message_step("room", send.clone(), send)
         .timeout(DECADES);
     Ok(saga.build()?)
+}
+
+/// Answers the step `room` of an instance.
+pub(crate) async fn book_room<DB: SqlDatabase>(
+    pool: &Pool<DB>,
+    saga: &DurableSaga<String, u32, SqlSagaStore<DB>>,
+    id: &str,
+    room: u32,
+) -> Result<()> {
+    let reply = Envelope::new("room.booked").with_correlation_id(format!("{}/{id}", saga.name()));
+    let mut transaction = pool.begin().await?;
+    saga.route_reply(&mut transaction, &reply, "room", Ok(room)).await?;
+    Ok(transaction.commit().await?)
 }
 
 /// A saga whose only step can be in doubt. `effect` gets `"ID ACTION #ATTEMPT"`.
@@ -275,19 +295,20 @@ pub(crate) fn charge<DB: SqlDatabase>(
     };
     let hourly = || RetryPolicy::fixed(3, Duration::from_secs(3_600));
     let saga = Saga::durable("charge", SqlSagaStore::new(pool.clone()))
-        .step("card", action("charge"))
-        .errors_in_doubt()
+        .external_step("card", action("charge"), action("void"))
         .retry(hourly())
-        .when_in_doubt(action("void"))
         .compensation_retry(hourly());
     Ok(saga.build()?)
 }
 
 /// Leaves the instance `stranded` of [`charge`], which a release with another input type has tried.
 pub(crate) async fn strand<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
-    ensure!(charge(pool, |_| Ok(()))?.start("stranded", &100).await? == acemq::SagaBegun::New);
+    ensure!(
+        charge(pool, |_| Ok(()))?.start("stranded", &100).await? == acemq::saga::SagaBegun::New
+    );
     let changed = Saga::durable("charge", SqlSagaStore::new(pool.clone()));
-    let changed = changed.step("card", |_: bool, _| ready(Ok(()))).build()?;
+    let card = async |_: bool, _: StepContext| anyhow::Ok(());
+    let changed = changed.external_step("card", card, card).build()?;
     let run = changed.run("stranded", &true).await;
     ensure!(run.is_err_and(|error| error.kind() == acemq::ErrorKind::Decode));
     Ok(())

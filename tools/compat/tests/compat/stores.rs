@@ -3,9 +3,13 @@
 use std::{fs, future::ready, sync::mpsc};
 
 use acemq::{
-    AvroReader, Client, HandlerError, IdempotencyStore as _, Json, Message, OutboxRelay,
-    OutboxStore as _, Recurring, RelayOrder, ReplyOutcome, SagaStatus, SchemaFormat,
-    SchemaRegistry as _, StreamCheckpointStore as _, saga::FailureCause,
+    Client, HandlerError, Json, Message, OutboxRelay, Recurring,
+    codec::AvroReader,
+    idempotency::{Claim, IdempotencyStore as _},
+    outbox::{Discard, OutboxStore as _, RelayOrder},
+    saga::{FailureCause, SagaStatus},
+    schema::{SchemaFormat, SchemaRegistry as _},
+    streams::StreamCheckpointStore as _,
 };
 use acemq_sql::{
     SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
@@ -219,9 +223,7 @@ async fn ordered_outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result
 async fn timers<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     let outbox = service::ordered_outbox(pool)?;
     assert_eq!(outbox.counts().await?.scheduled, 2);
-    let mut transaction = pool.begin().await?;
-    assert!(outbox.cancel(&mut transaction, "cancelled").await?);
-    transaction.commit().await?;
+    assert_eq!(outbox.discard("cancelled").await?, Discard::Removed);
 
     // With another id, old and new replicas would each publish the occurrence.
     let occurrence = "rarely@2069-12-07T00:00:00Z";
@@ -324,13 +326,13 @@ async fn sagas<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
         assert_eq!(status(id).await, Some(stored), "{id}");
     }
     let requests = mq.peek("rooms").messages().await?;
-    let ids: Vec<_> = requests.iter().map(|it| trip.id_in(it.envelope())).collect();
-    assert_eq!(ids, [Some("completed"), Some("waiting")]);
+    let ids: Vec<_> = requests.iter().map(|it| it.envelope().correlation_id()).collect();
+    assert_eq!(ids, ["trip/completed", "trip/waiting"]);
 
     let (worker, input) = (trip.worker().start(), "Lima".to_owned());
     for id in ["crashed", "new", "retrying", "waiting"] {
         eventually(id, DEADLINE, async || status(id).await == Some(SagaStatus::Waiting)).await;
-        assert_eq!(trip.reply(id, "room", &202).await?, ReplyOutcome::Continued);
+        service::book_room(pool, &trip, id, 202).await?;
         assert_eq!(trip.run(id, &input).await?.output(), Some(&202));
     }
     assert_eq!(trip.run("completed", &input).await?.output(), Some(&101));
@@ -358,7 +360,7 @@ async fn idempotency<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()
     let keys = SqlIdempotency::new(pool.clone());
     let counts = keys.counts().await?;
     assert_eq!((counts.confirmed, counts.abandoned), (1, 1));
-    assert!(keys.claim("abandoned").await?);
+    assert!(matches!(keys.try_claim("abandoned").await?, Claim::Owned(_)));
 
     let (sender, handled) = mpsc::channel();
     let handler =

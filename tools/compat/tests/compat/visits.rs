@@ -13,7 +13,10 @@ use anyhow::{Result, ensure};
 use sqlx::Pool;
 use testkit::eventually;
 
-use crate::{DEADLINE, service::DECADES};
+use crate::{
+    DEADLINE,
+    service::{DECADES, book_room},
+};
 
 const POLL: Duration = Duration::from_millis(50);
 
@@ -85,7 +88,7 @@ pub(crate) async fn leave<DB: SqlDatabase>(
         waits_at(&saga, &id(name), step).await;
     }
     cancel(pool, &saga, &id("undone")).await?;
-    saga.fast_forward(DECADES).await?;
+    saga.pass_time(DECADES).await?;
     for name in ["timed-out", "unanswered", "undone"] {
         ends_as(&saga, &id(name), SagaStatus::Compensated).await;
     }
@@ -121,7 +124,7 @@ pub(crate) async fn finish<DB: SqlDatabase>(
     ensure!(notify(pool, &saga, &id("waiting")).await? == NotifyOutcome::InTime);
     for name in ["notified", "waiting"] {
         waits_at(&saga, &id(name), "room").await;
-        saga.reply(&id(name), "room", &101).await?;
+        book_room(pool, &saga, &id(name), 101).await?;
         ends_as(&saga, &id(name), SagaStatus::Completed).await;
     }
     worker.close().await?;

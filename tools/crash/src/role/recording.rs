@@ -45,10 +45,6 @@ impl Recording {
 }
 
 impl IdempotencyStore for Recording {
-    async fn claim(&self, key: &str) -> acemq::Result<bool> {
-        self.inner.claim(key).await
-    }
-
     async fn is_confirmed(&self, key: &str) -> acemq::Result<bool> {
         self.inner.is_confirmed(key).await
     }

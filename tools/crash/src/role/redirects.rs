@@ -7,7 +7,7 @@ use std::{
 
 use acemq::{
     OutboxRecord,
-    outbox::{ClaimedRecord, StoredRecord},
+    outbox::store::{ClaimedRecord, StoredRecord},
 };
 
 use crate::{

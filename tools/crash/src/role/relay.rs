@@ -8,8 +8,8 @@ use std::{
 use acemq::{
     OutboxRelay,
     outbox::{
-        ClaimRequest, ClaimedRecord, FailedRecord, OutboxSignal, OutboxStore, RecordClaim,
-        RelayLock, RelayOrder, SharedOutboxStore, StuckRecord,
+        ClaimRequest, OutboxStore, RelayOrder, SharedOutboxStore, StuckRecord,
+        store::{ClaimedRecord, FailedRecord, OutboxSignal, RecordClaim, RelayLock},
     },
 };
 use anyhow::Result;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use acemq::{
     Client, ConsumerBuilder, HandlerError, Message, RetryPolicy, Subscribe,
     consume::{
-        BatchTransactionalStore, OnFailure, Router,
+        BatchTransactionalStore, OnFailure, Router, SharedTransactionalStore, TransactionalHandler,
         router::{InTransaction, Kind},
     },
 };
@@ -50,7 +50,7 @@ impl Source {
         }
     }
 
-    pub(crate) async fn in_transaction<S, I: BatchTransactionalStore>(
+    pub(crate) async fn in_transaction<S, I: SharedTransactionalStore>(
         self,
         inbox: I,
         router: Router<S, InTransaction<I::Transaction>>,
@@ -78,14 +78,17 @@ impl Source {
         }
     }
 
-    pub(crate) async fn batches_in_transaction<I: BatchTransactionalStore, F>(
+    pub(crate) async fn batches_in_transaction<I: BatchTransactionalStore>(
         self,
         inbox: I,
-        act: impl Fn(Vec<Message<OrderPlaced>>, I::Transaction) -> F + Send + Sync + 'static,
-    ) -> acemq::Result<Running>
-    where
-        F: Future<Output = Result<I::Transaction, HandlerError>> + Send + 'static,
-    {
+        act: impl for<'a> TransactionalHandler<
+            'a,
+            (),
+            Vec<Message<OrderPlaced>>,
+            I::Transaction,
+            HandlerError,
+        >,
+    ) -> acemq::Result<Running> {
         let Some(count) = self.names.partitions else {
             let batches = self.consumer().batch(BATCH, BATCH_WAIT);
             return Ok(Box::new(batches.start_in_transaction(inbox, act).await?));

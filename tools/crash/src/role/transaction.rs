@@ -4,7 +4,8 @@ use std::{iter, sync::Arc, time::Duration};
 
 use acemq::{
     consume::{
-        BatchClaim, BatchTransactionalStore, CommitError, TransactionClaim, TransactionalStore,
+        BatchClaim, BatchTransactionalStore, CommitError, SharedTransactionalStore,
+        TransactionClaim, Transactional, TransactionalStore,
     },
     idempotency::{TypedClaim, TypedKey},
 };
@@ -26,44 +27,11 @@ impl<S> Fused<S> {
     }
 }
 
-impl<S: TransactionalStore> TransactionalStore for Fused<S> {
+impl<S: Transactional> Transactional for Fused<S> {
     type Transaction = S::Transaction;
-    type Hold = S::Hold;
 
-    async fn begin(
-        &self,
-        key: &str,
-        wait: Duration,
-    ) -> acemq::Result<TransactionClaim<S::Transaction, S::Hold>> {
-        self.inner.begin(key, wait).await
-    }
-
-    async fn begin(
-        &self,
-        key: &TypedKey,
-        wait: Duration,
-    ) -> TypedClaim<TransactionClaim<S::Transaction, S::Hold>> {
-        let begun = self.inner.begin(key, wait).await?;
-        if matches!(begun, Ok(TransactionClaim::Owned { .. })) {
-            self.fuse.reached(CrashPoint::AfterClaim, iter::once(key.key()));
-        }
-        Ok(begun)
-    }
-
-    async fn commit(&self, hold: S::Hold, transaction: S::Transaction) -> Result<(), CommitError> {
-        self.fuse.reached(CrashPoint::BeforeConfirm, iter::empty());
-        let committing = self.inner.commit(hold, transaction);
-        let committed = self.fuse.during(CrashPoint::InConfirm, iter::empty(), committing).await;
-        self.fuse.reached(CrashPoint::AfterConfirm, iter::empty());
-        committed
-    }
-
-    async fn roll_back(&self, hold: S::Hold) {
-        self.inner.roll_back(hold).await;
-    }
-
-    async fn recover(&self, hold: S::Hold) -> bool {
-        self.inner.recover(hold).await
+    async fn roll_back(&self, transaction: S::Transaction) -> bool {
+        self.inner.roll_back(transaction).await
     }
 
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
@@ -72,6 +40,28 @@ impl<S: TransactionalStore> TransactionalStore for Fused<S> {
 
     fn is_contention(&self, error: &(dyn std::error::Error + 'static)) -> bool {
         self.inner.is_contention(error)
+    }
+}
+
+impl<S: TransactionalStore> TransactionalStore for Fused<S> {
+    async fn begin(
+        &self,
+        key: &TypedKey,
+        wait: Duration,
+    ) -> TypedClaim<TransactionClaim<S::Transaction>> {
+        let begun = self.inner.begin(key, wait).await?;
+        if matches!(begun, Ok(TransactionClaim::Owned(_))) {
+            self.fuse.reached(CrashPoint::AfterClaim, iter::once(key.key()));
+        }
+        Ok(begun)
+    }
+
+    async fn commit(&self, transaction: S::Transaction) -> Result<(), CommitError> {
+        self.fuse.reached(CrashPoint::BeforeConfirm, iter::empty());
+        let committing = self.inner.commit(transaction);
+        let committed = self.fuse.during(CrashPoint::InConfirm, iter::empty(), committing).await;
+        self.fuse.reached(CrashPoint::AfterConfirm, iter::empty());
+        committed
     }
 
     fn set_handler_timeout(&mut self, timeout: Duration) {
@@ -94,22 +84,16 @@ impl<S: TransactionalStore> TransactionalStore for Fused<S> {
 impl<S: BatchTransactionalStore> BatchTransactionalStore for Fused<S> {
     async fn begin_batch(
         &self,
-        keys: &[&str],
-        wait: Duration,
-    ) -> acemq::Result<BatchClaim<S::Transaction, S::Hold>> {
-        self.inner.begin_batch(keys, wait).await
-    }
-
-    async fn begin_batch(
-        &self,
         keys: &[TypedKey],
         wait: Duration,
-    ) -> acemq::Result<BatchClaim<S::Transaction, S::Hold>> {
+    ) -> acemq::Result<BatchClaim<S::Transaction>> {
         let begun = self.inner.begin_batch(keys, wait).await?;
         self.fuse.reached(CrashPoint::AfterClaim, keys.iter().map(TypedKey::key));
         Ok(begun)
     }
+}
 
+impl<S: SharedTransactionalStore> SharedTransactionalStore for Fused<S> {
     fn can_share(&self) -> bool {
         self.inner.can_share()
     }
@@ -122,7 +106,7 @@ impl<S: BatchTransactionalStore> BatchTransactionalStore for Fused<S> {
         &self,
         keys: &[TypedKey],
         wait: Duration,
-    ) -> acemq::Result<BatchClaim<S::Transaction, S::Hold>> {
+    ) -> acemq::Result<BatchClaim<S::Transaction>> {
         let begun = self.inner.begin_shared(keys, wait).await?;
         self.fuse.ledger.record(Event::Batched, keys.iter().map(TypedKey::key));
         self.fuse.reached(CrashPoint::AfterClaim, keys.iter().map(TypedKey::key));

@@ -30,7 +30,10 @@ impl<DB: Database> Sql<DB> {
         let effects = Table::Effects.of(&self.run);
         let state = Arc::new(State { handler, effects, numbering: self.numbering.clone() });
         if source.is_batched {
-            let act = move |orders, tx| act_on_batch::<DB>(Arc::clone(&state), orders, tx);
+            let act = async move |orders: Vec<Message<OrderPlaced>>,
+                                  tx: &mut HandlerTransaction<DB>| {
+                act_on_batch(state, orders, tx).await
+            };
             source.batches_in_transaction(inbox, act).await
         } else {
             source.in_transaction(inbox, Router::with_state(state).on_event(act::<DB>)).await
@@ -60,11 +63,11 @@ async fn act<DB: Database>(
 async fn act_on_batch<DB: Database>(
     state: Arc<State>,
     orders: Vec<Message<OrderPlaced>>,
-    mut tx: HandlerTransaction<DB>,
-) -> Result<HandlerTransaction<DB>, HandlerError> {
+    tx: &mut HandlerTransaction<DB>,
+) -> Result<(), HandlerError> {
     state.handler.record_batch(&orders);
     for placed in orders {
-        act(Arc::clone(&state), placed, &mut tx).await?;
+        act(Arc::clone(&state), placed, tx).await?;
     }
-    Ok(tx)
+    Ok(())
 }

@@ -63,7 +63,11 @@ impl<DB: Database> Sql<DB> {
         let (mut rows, mut records) = (Vec::new(), Vec::new());
         for order in orders {
             rows.push(format!("('{}')", order.id));
-            records.push(record(order, mq, names).await?);
+            let record = record(order, mq, names).await?;
+            match order.delay {
+                Some(_) => _ = self.outbox.set_timer(open, &order.id, &record).await?,
+                None => records.push(record),
+            }
             let Some(entity) = entities::of(&order.id, order.key.as_deref()) else { continue };
             for sql in self.numbering.append(Stage::Committed, entity, &order.id) {
                 DB::execute(open, sql).await?;
@@ -81,7 +85,7 @@ impl<DB: Database> Sql<DB> {
     }
 
     async fn cancel(&self, open: &mut sqlx::Transaction<'_, DB>, id: &str) -> Result<bool> {
-        let is_cancelled = self.outbox.cancel(open, id).await?;
+        let is_cancelled = self.outbox.cancel_timer(open, id).await?;
         if is_cancelled {
             let table = Table::Orders.of(&self.run);
             DB::execute(open, format!("DELETE FROM {table} WHERE id = '{id}'")).await?;

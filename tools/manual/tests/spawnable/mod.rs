@@ -101,8 +101,7 @@ fn sagas() {
         saga::SagaWorker { close() }
         saga::DurableSaga<u32, u32, PostgresSagaStore> {
             run("", &1), start("", &1), begin(tx(), "", &1), cancel(tx(), "", ""), notify(tx(), "", ""),
-            route_reply(tx(), any(), "", Ok(1)), reply("", "", &1), reply_failed("", "", ""),
-            pass_time(any()), fast_forward(any())
+            route_reply(tx(), any(), "", Ok(1)), pass_time(any())
         }
         saga::SagaInstances<'_, PostgresSagaStore> {
             find(""), list(any()), resolve("", "", ""), retry_compensation("", ""), resume(""),
@@ -121,7 +120,7 @@ fn stores<C: portable::Connection, D: driver::Driver>() {
         PostgresIdempotency { create_table_if_absent(), purge_expired_with(drop), counts() }
         PostgresOutbox {
             create_table_if_absent(), add(tx(), any()), add_all(tx(), any()), statement(any()),
-            add_on_connection(any(), any()), cancel(tx(), ""), entries(any()), inspect(None),
+            entries(any()), inspect(None),
             state_of(""), since_last_published(), published_count(any()), discard_stuck(""),
             published_count_up_to(any(), 1), purge_published_with(any(), drop), retry_all_with(drop),
             records(tx()), fast_forward(any()), set_timer(tx(), "", any()), cancel_timer(tx(), ""),

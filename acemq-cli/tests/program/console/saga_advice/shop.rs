@@ -153,7 +153,9 @@ impl Order<'_> {
                 }
                 Event::Starts => _ = self.saga.start(self.id, &()).await.expect("a start"),
                 Event::HourPasses => {
-                    self.saga.fast_forward(Duration::from_hours(1)).await.expect("an hour");
+                    let worker = self.saga.worker().start();
+                    self.saga.pass_time(Duration::from_hours(1)).await.expect("an hour");
+                    worker.close().await.expect("a close");
                 }
                 Event::Reply(step, reply) => self.reply(step, reply).await,
                 Event::Follow(advice, expected) => self.follow(advice, expected),

@@ -187,9 +187,9 @@ async fn start_saga(mq: &Client, shop: &Service) -> impl Any {
     let request = |_: String, _: StepContext| {
         let envelope = acemq::Envelope::new("stock.wanted");
         let record = OutboxRecord::new("", "warehouse", "application/json", "1", &envelope);
-        ready(record.map(|record| [record]).map_err(HandlerError::fatal))
+        ready(record.map(|record| [record]))
     };
-    let saga = Saga::durable("checkout", store).step_by_message::<u32, _, _, _>("reserve", request);
+    let saga = Saga::durable("checkout", store).message_step::<u32>("reserve", request, request);
     let saga = saga.timeout(HOUR).build().expect("a saga");
     _ = saga.start("first", &IN_SAGA.to_owned()).await.expect("started");
     saga.worker().start()

@@ -3,9 +3,16 @@
 use std::{env, fs, future::pending, path::PathBuf, process::Command, time::Duration};
 
 use acemq::{
-    Avro, FailedRecord, HandlerError, IdempotencyStore as _, Message, OutboxRecord,
-    OutboxStore as _, RecordClaim, SagaStatus, SchemaFormat, SchemaRegistry as _,
-    StreamCheckpointStore as _,
+    HandlerError, Message, OutboxRecord,
+    codec::Avro,
+    idempotency::{Claim, IdempotencyStore as _},
+    outbox::{
+        OutboxStore as _,
+        store::{FailedRecord, RecordClaim},
+    },
+    saga::SagaStatus,
+    schema::{SchemaFormat, SchemaRegistry as _},
+    streams::StreamCheckpointStore as _,
 };
 use acemq_sql::{
     SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
@@ -226,7 +233,7 @@ async fn fill_keys_and_checkpoints<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<(
     mq.send_to_queue("orders", &1).id("handled").await?;
     eventually("it is handled", DEADLINE, async || consumer.counters().acknowledged == 1).await;
     mq.close().await?;
-    ensure!(keys.claim("abandoned").await?);
+    ensure!(matches!(keys.try_claim("abandoned").await?, Claim::Owned(_)));
 
     let checkpoints = SqlStreamCheckpoints::new(pool.clone());
     checkpoints.create_table_if_absent().await?;
@@ -302,7 +309,7 @@ async fn fill_timers<DB: SqlDatabase>(pool: &Pool<DB>, mq: &acemq::Client) -> Re
 async fn fill_doubts<DB: SqlDatabase>(pool: &Pool<DB>) -> Result<()> {
     let charge = service::charge(pool, |_| Err(HandlerError::from("504")))?;
     let worker = charge.worker().start();
-    ensure!(charge.start("doubtful", &100).await? == acemq::SagaBegun::New);
+    ensure!(charge.start("doubtful", &100).await? == acemq::saga::SagaBegun::New);
     eventually("it is in doubt", DEADLINE, async || {
         matches!(charge.instances().find("doubtful").await, Ok(Some(it)) if it.steps[0].is_in_doubt)
     })
@@ -341,7 +348,7 @@ async fn fail_oldest<DB: SqlDatabase>(outbox: &SqlOutbox<DB>, failures: u32, del
 async fn fill_sagas<DB: SqlDatabase>(
     pool: &Pool<DB>,
     mq: &acemq::Client,
-) -> Result<acemq::SagaWorker> {
+) -> Result<acemq::saga::SagaWorker> {
     let trip = service::trip(pool, mq, |call: String| async move {
         match call.split('(').next() {
             Some("crashed pay") => pending().await,
@@ -355,17 +362,17 @@ async fn fill_sagas<DB: SqlDatabase>(
     // One slot, which "crashed" occupies in the end, so "new" is never claimed.
     let worker = trip.worker().concurrency(1).start();
     for id in ["completed", "compensating", "retrying", "waiting", "crashed"] {
-        ensure!(trip.start(id, &"Lima".to_owned()).await? == acemq::SagaBegun::New);
+        ensure!(trip.start(id, &"Lima".to_owned()).await? == acemq::saga::SagaBegun::New);
         eventually(id, DEADLINE, async || {
             let Ok(Some(it)) = trip.instances().find(id).await else { return false };
             if id == "completed" && it.status == SagaStatus::Waiting {
-                trip.reply(id, "room", &101).await.ok();
+                service::book_room(pool, &trip, id, 101).await.ok();
             }
             let is_booked = it.steps[0].made.is_some();
             is_booked && TRIPS.contains(&(id, it.status)) && it.is_held == (id == "crashed")
         })
         .await;
     }
-    ensure!(trip.start("new", &"Lima".to_owned()).await? == acemq::SagaBegun::New);
+    ensure!(trip.start("new", &"Lima".to_owned()).await? == acemq::saga::SagaBegun::New);
     Ok(worker)
 }
