@@ -5,7 +5,7 @@ use std::{fmt, sync::Weak};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use super::{outlet::Answer, shared::Shared};
+use super::{reader_buffer::Answer, shared::Shared};
 use crate::error::HandlerError;
 
 /// Settles one message of [`Deliveries`](super::Deliveries).

@@ -18,22 +18,22 @@ use tokio::{
 use super::{
     batch_size::MAX_SIZE,
     dispatch::{BatchStep, SpawnWorker, Task},
+    mode::Mode,
     order::OrderKey,
-    settings::{Batching, Fill},
     settle::AckToken,
     shared::Shared,
     worker::yield_to_queue,
 };
-use crate::handler::{DeliverySource, Job, Member, Received, Settle, Verdict};
+use crate::handler::{BatchProcessor, DeliverySource, Job, Member, Received, Settle, Verdict};
 
 /// How long a message waits for others if a test's faults ask for a batch.
 const INJECTED_WAIT: Duration = Duration::from_millis(20);
 
 impl Shared {
     /// Returns `true` when a task has to run alone, and `false` when the worker's slot is free.
-    pub(super) async fn run_batches(self: &Arc<Self>, batching: &Batching) -> bool {
+    pub(super) async fn run_batches(self: &Arc<Self>, processor: &dyn BatchProcessor) -> bool {
         loop {
-            let Some((size, wait)) = self.plan(batching.fill) else { return true };
+            let Some((size, wait)) = self.plan() else { return true };
             let size = match self.dispatcher.next_batch_step() {
                 BatchStep::Collect(changed) => self.collect(size, wait, &changed).await,
                 BatchStep::RunAlone => return true,
@@ -44,7 +44,7 @@ impl Shared {
                 self.spawn(spawn);
                 yield_to_queue().await;
             }
-            let unsettled = self.run_batch(batching, tasks).await;
+            let unsettled = self.run_batch(processor, tasks).await;
             self.dispatcher.run_alone(unsettled);
             self.spawn(self.dispatcher.reserve_worker());
             // The connection task may need this thread to write the acks.
@@ -53,8 +53,8 @@ impl Shared {
     }
 
     /// The size of the next batch and its time to fill, or `None` if the next task runs alone.
-    fn plan(&self, fill: Fill) -> Option<(usize, Duration)> {
-        if let Fill::Fixed { size, wait } = fill {
+    fn plan(&self) -> Option<(usize, Duration)> {
+        if let Mode::Batches { size, wait, .. } = self.settings.mode {
             return Some((size.into(), wait));
         }
         let ready = self.dispatcher.ready_len();
@@ -86,7 +86,7 @@ impl Shared {
     }
 
     /// Returns the tasks that have to run alone.
-    async fn run_batch(&self, batching: &Batching, tasks: Vec<Task>) -> Vec<Task> {
+    async fn run_batch(&self, processor: &dyn BatchProcessor, tasks: Vec<Task>) -> Vec<Task> {
         if tasks.len() < 2
             || self.settings.breaker.as_ref().is_some_and(|breaker| breaker.is_open())
         {
@@ -117,7 +117,7 @@ impl Shared {
         }
         if members.len() > 1 {
             let started = Instant::now();
-            match AssertUnwindSafe(batching.processor.process(&members)).catch_unwind().await {
+            match AssertUnwindSafe(processor.process(&members)).catch_unwind().await {
                 Ok(has_succeeded) => {
                     self.batch_size.lock().record(members.len(), has_succeeded, started.elapsed());
                 }

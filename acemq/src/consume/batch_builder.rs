@@ -6,16 +6,16 @@ use futures_util::TryFutureExt as _;
 
 use super::{
     builder::{ConsumerBuilder, Parts},
-    settings::{Batching, Fill},
+    mode::Mode,
     start::StartConsumer,
 };
 use crate::{
     codec::{AnyFormat, Decode},
     error::HandlerError,
     handler::{
-        Ack, BatchStages, BatchTransactionalStore, BorrowingHandler, InTurn, Message, Processor,
-        SharedTransactionalStore, TransactionalHandler, TypedBatchProcessor, TypedProcessor,
-        UserHandler,
+        Ack, BatchProcessor, BatchStages, BatchTransactionalStore, BorrowingHandler, InTurn,
+        Message, Processor, SharedTransactionalStore, TransactionalHandler, TypedBatchProcessor,
+        TypedProcessor, UserHandler,
     },
 };
 
@@ -70,7 +70,7 @@ impl<T, C> ConsumerBuilder<T, C> {
             );
             return StartConsumer::new(settings, processor);
         }
-        start((settings, processor), InTurn, Fill::Adaptive)
+        start((settings, processor), InTurn, Mode::SharedTransactions)
     }
 }
 
@@ -112,8 +112,9 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
         let shared = Arc::clone(&handler);
         let one = UserHandler::new(move |message: Message<T>| shared(vec![message]));
         let many = move |batch: Message<Vec<Message<T>>>| handler(batch.into_payload());
+        let mode = self.mode();
         let parts = self.builder.into_plain(one);
-        start(parts, UserHandler::new(many), Fill::Fixed { size: self.size, wait: self.wait })
+        start(parts, UserHandler::new(many), mode)
     }
 
     /// Starts the consumer with an `async fn(Vec<Message<T>>, &mut Tx) -> anyhow::Result<()>`. The
@@ -133,6 +134,11 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
         self.start_borrowing(store, handler, ())
     }
 
+    fn mode(&self) -> impl FnOnce(Arc<dyn BatchProcessor>) -> Mode + use<T, C> {
+        let Self { size, wait, .. } = *self;
+        move |processor| Mode::Batches { size, wait, processor }
+    }
+
     fn start_borrowing<S: BatchTransactionalStore, A: Clone + Send + Sync + 'static, E>(
         self,
         store: S,
@@ -144,16 +150,17 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
     {
         let one = BorrowingHandler::of(handler.clone(), state.clone(), |message| vec![message]);
         let many = BorrowingHandler::of(handler, state, Message::into_payload);
+        let mode = self.mode();
         let store = self.builder.configure_store(store);
         let parts = self.builder.into_transactional(store, one);
-        start(parts, many, Fill::Fixed { size: self.size, wait: self.wait })
+        start(parts, many, mode)
     }
 }
 
 fn start<T, C, S, H>(
     (mut settings, processor): Parts<T, C, S>,
     handler: H,
-    fill: Fill,
+    mode: impl FnOnce(Arc<dyn BatchProcessor>) -> Mode,
 ) -> StartConsumer
 where
     T: Send + 'static,
@@ -162,16 +169,10 @@ where
     H: Send + Sync + 'static,
     TypedProcessor<T, C, S>: Processor,
 {
-    match fill {
-        Fill::Fixed { size, .. } => settings.prefetch_for_batches(size),
-        // A rolling deploy may add sharing, and the replicas must agree on the prefetch.
-        Fill::Adaptive if settings.is_ordered() => {}
-        Fill::Adaptive => settings.prefetch_for_sharing(),
-    }
     let processor = Arc::new(processor);
     let batches =
         TypedBatchProcessor { processor: Arc::clone(&processor), handler: Arc::new(handler) };
-    settings.batching = Some(Batching { fill, processor: Arc::new(batches) });
+    settings.set_mode(mode(Arc::new(batches)));
     StartConsumer::with_shared(settings, processor)
 }
 

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    component::shutdown, consumer::Consumer, control::Control, settings::NO_PREFETCH,
+    component::shutdown, conflicts::NO_PREFETCH, consumer::Consumer, control::Control,
     start::StartConsumer,
 };
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{builder::ConsumerBuilder, settings::DROPS_HELD_MESSAGES};
+use super::{builder::ConsumerBuilder, conflicts::DROPS_HELD_MESSAGES};
 use crate::{connection::Client, handler::OnFailure, retry::RetryPolicy, topology::Queue};
 
 /// The default prefetch of 20 can time out in turn within RabbitMQ's consumer timeout of 30 minutes.

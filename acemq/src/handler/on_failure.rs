@@ -132,6 +132,11 @@ impl OnFailure {
         matches!(self.0, Policy::Limited { then: AfterFailure::Skip, .. })
     }
 
+    /// Whether the last attempt is followed by a halt.
+    pub(crate) const fn stops(self) -> bool {
+        matches!(self.0, Policy::Limited { then: AfterFailure::Stop, .. })
+    }
+
     pub(crate) const fn is_forever(self) -> bool {
         matches!(self.0, Policy::Forever { .. })
     }

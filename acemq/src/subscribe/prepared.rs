@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     connection::Client,
     consume::{
-        Consumer, ConsumerBuilder, FailuresQueue, Presets, Router, StartConsumer,
+        Consumer, ConsumerBuilder, FailuresQueue, Mode, Presets, Router, StartConsumer,
         router::{InTransaction, Kind, Plain},
     },
     error::{Conflict, Error, ErrorKind, Result},
@@ -158,7 +158,7 @@ impl Prepared {
         }
         let types = Arc::clone(&settings.identity.events);
         let queue = Arc::new(FailuresQueue { name, types, topology });
-        settings.reads_failures = Some(Arc::clone(&queue));
+        settings.mode = Mode::Failures(Arc::clone(&queue));
         self.start.settings.copies_failures = Some(queue);
         start.await.map(Some)
     }

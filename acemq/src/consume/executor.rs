@@ -20,9 +20,9 @@ struct Worker(BoxFuture<'static, ()>);
 type Backlog = (UnboundedReceiver<Worker>, Instant);
 
 /// The task ends once this is dropped and its workers have ended. The prefetch bounds their number.
-pub(super) struct JointTask(UnboundedSender<Worker>);
+pub(super) struct SingleTaskExecutor(UnboundedSender<Worker>);
 
-impl JointTask {
+impl SingleTaskExecutor {
     pub(super) fn spawn() -> Self {
         let (sender, added) = unbounded_channel();
         let workers = stream::unfold((added, Instant::now()), next_worker);

@@ -26,7 +26,7 @@ use crate::{
 const STALLED_AFTER: Duration = Duration::from_secs(60);
 
 /// The consumer's view of a [`Buffer`], without the payload's type.
-pub(super) trait Outlet: Send + Sync {
+pub(crate) trait ReaderBuffer: Send + Sync {
     /// Accepts messages, because the consumer is subscribed.
     fn open(&self);
 
@@ -183,7 +183,7 @@ impl<T> Buffer<T> {
     }
 }
 
-impl<T: Send> Outlet for Buffer<T> {
+impl<T: Send> ReaderBuffer for Buffer<T> {
     fn open(&self) {
         self.state.lock().set_intake(Intake::Open);
     }
@@ -290,7 +290,7 @@ impl Answer {
             }
             // A rejecting consumer relies on the delivery limit. Any other must not use it up.
             Self::Requeued if job.in_place.is_some() => Verdict::Requeued,
-            Self::Requeued if received.redelivered => Verdict::Deferred { may_crash: false },
+            Self::Requeued if received.redelivered => Verdict::GivenBack { may_crash: false },
             Self::Requeued => Verdict::Returned,
             // Not a failure, or one early return could dead-letter a whole batch.
             Self::Dropped { by_panic } => {
@@ -299,7 +299,7 @@ impl Answer {
                     "an `Acker` was dropped, so its message is delivered again; call `ack`, `fail` \
                      or `requeue`"
                 );
-                Verdict::Deferred { may_crash: by_panic }
+                Verdict::GivenBack { may_crash: by_panic }
             }
             Self::Withdrawn => Verdict::Withdrawn,
         }
