@@ -3,6 +3,7 @@
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     control::Watcher, crashes::Screening, dispatch::Task, order::OrderKey, shared::Shared,
@@ -55,17 +56,20 @@ pub(super) fn has_suspects(shared: &Shared) -> bool {
 
 /// Moves all prefetched suspects but one to the tail of the queue, then dispatches the rest. While the
 /// client has suspects, redelivered messages become suspects and move too. Returns whether it has
-/// moved any. `started` is when the consumer started.
+/// moved any.
+///
+/// `first` is the delivery that was flagged, or `None` if another consumer is about to run a suspect.
+/// That one waits for `token`. `started` is when this consumer started.
 pub(super) async fn isolate(
     shared: &Arc<Shared>,
     subscribed: &mut Subscribed,
-    first: (Screening, Delivery),
+    first: Option<(Screening, Delivery)>,
+    token: TaskTrackerToken,
     started: Instant,
 ) -> Result<bool, ConsumeEnd> {
     let Shared { cx, dispatcher, crashes, .. } = &**shared;
     let bound = cx.client.options().connect_timeout;
     let moving = cx.client.moving_suspects();
-    let token = moving.token();
     let arrived = collect(shared, subscribed, first, bound).await?;
     subscribed.is_screened = true;
 
@@ -129,7 +133,7 @@ pub(super) async fn isolate(
 async fn collect(
     shared: &Shared,
     subscribed: &mut Subscribed,
-    first: (Screening, Delivery),
+    first: Option<(Screening, Delivery)>,
     bound: Duration,
 ) -> Result<Vec<(Screening, Delivery)>, ConsumeEnd> {
     let Shared { cx, crashes, .. } = shared;
@@ -143,8 +147,7 @@ async fn collect(
         note(&delivery);
         (screening, delivery)
     };
-    note(&first.1);
-    let mut arrived = vec![first];
+    let mut arrived = Vec::from_iter(first.inspect(|(_, delivery)| note(delivery)));
     let deadline = Instant::now() + COLLECT;
     while arrived.last().is_some_and(|(screening, _)| screening.is_clear()) {
         match timeout_at(deadline, poll_fn(|cx| subscribed.channel.poll_next(cx))).await {

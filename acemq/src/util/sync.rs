@@ -53,6 +53,15 @@ impl TryLock {
         was_free.then(|| TryLockGuard(self.0.clone()))
     }
 
+    /// Resolves when the lock is next taken or released after this call.
+    pub(crate) fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.0.subscribe();
+        async move {
+            // It fails only once the lock and its guard are gone.
+            let _ = changes.changed().await;
+        }
+    }
+
     pub(crate) async fn unlocked(&self) {
         let _ = self.0.subscribe().wait_for(|held| !held).await;
     }
