@@ -22,6 +22,7 @@ use super::{
     order::OrderKey,
     settle::AckToken,
     shared::Shared,
+    waiting,
     worker::yield_to_queue,
 };
 use crate::handler::{BatchProcessor, DeliverySource, Job, Member, Received, Settle, Verdict};
@@ -104,8 +105,9 @@ impl Shared {
             .collect();
         let mut members = Vec::with_capacity(sources.len());
         for ((received, settler, key), source) in deliveries.iter().zip(&sources) {
-            // A message that has failed before, or whose handler is slow, would fail the batch.
+            // A message that has failed or snoozed before, or whose handler is slow, would fail the batch.
             let is_risky = received.envelope.attempt() > 1
+                || waiting::has_waited(received)
                 || self.timed_out.may_include(received)
                 || self.cx.slow_types.contains(received);
             let is_rejected =

@@ -150,8 +150,18 @@ impl<T: Send + 'static, C: Decode<T>> BatchBuilder<T, C> {
     {
         let one = BorrowingHandler::of(handler.clone(), state.clone(), |message| vec![message]);
         let many = BorrowingHandler::of(handler, state, Message::into_payload);
-        let mode = self.mode();
         let store = self.builder.configure_store(store);
+        self.start_with_handlers(store, one, many)
+    }
+
+    /// `one` handles a message that runs by itself.
+    pub(super) fn start_with_handlers<S: BatchTransactionalStore>(
+        self,
+        store: Arc<S>,
+        one: BorrowingHandler<T, S::Transaction>,
+        many: BorrowingHandler<Vec<Message<T>>, S::Transaction>,
+    ) -> StartConsumer {
+        let mode = self.mode();
         let parts = self.builder.into_transactional(store, one);
         start(parts, many, mode)
     }

@@ -1,4 +1,4 @@
-//! The failure that holds up an ordering key or a partition, and how it is reported.
+//! The failure or snooze that holds up an ordering key or a partition, and how it is reported.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,12 +11,31 @@ pub(super) struct Halt {
     pub(super) message_id: String,
     pub(super) attempts: u32,
     pub(super) reason: String,
-    /// The delay before the next attempt; `None` if the application has to resume it.
-    pub(super) backoff: Option<Duration>,
+    pub(super) hold: Hold,
     /// The requeues that a quorum queue has counted against its delivery limit.
     pub(super) requeues: i64,
-    /// Raises the halted gauge until dropped.
-    pub(super) _gauged: Gauged,
+    /// Raises the halted gauge until dropped. A snooze has none.
+    pub(super) _gauged: Option<Gauged>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hold {
+    UntilResumed,
+    Backoff(Duration),
+    Snooze(Duration),
+}
+
+impl Hold {
+    pub(super) fn delay(self) -> Option<Duration> {
+        match self {
+            Self::UntilResumed => None,
+            Self::Backoff(delay) | Self::Snooze(delay) => Some(delay),
+        }
+    }
+
+    pub(super) fn is_snooze(self) -> bool {
+        matches!(self, Self::Snooze(_))
+    }
 }
 
 impl Halt {
@@ -32,7 +51,7 @@ impl Halt {
     pub(super) fn condition(&self, subject: &str) -> Condition {
         let Self { message_id, reason, .. } = self;
         let times = counted(self.attempts, "time");
-        let next = if self.backoff.is_some() { " and is being retried" } else { "" };
+        let next = if self.hold.delay().is_some() { " and is being retried" } else { "" };
         let risk = self.delivery_limit_risk();
         Condition::Degraded(format!(
             "{subject}: message {message_id} failed {times}{next}: {reason}{risk}"
@@ -44,16 +63,19 @@ impl Halt {
         let key = is_ordered.then_some(&*self.key);
         let waiting = if is_ordered { "its key or partition" } else { "it" };
         let risk = self.delivery_limit_risk();
-        match self.backoff {
-            None => tracing::warn!(
+        match self.hold {
+            Hold::Snooze(delay) => {
+                tracing::debug!(%queue, key, message_id, reason, ?delay, "a message is snoozed");
+            }
+            Hold::UntilResumed => tracing::warn!(
                 %queue, key, message_id, attempts, reason,
                 "a message failed; its key or partition is halted until resumed{risk}"
             ),
-            Some(_) if *attempts == 1 => tracing::warn!(
+            Hold::Backoff(_) if *attempts == 1 => tracing::warn!(
                 %queue, key, message_id, reason,
                 "a message failed; {waiting} waits until a retry succeeds{risk}"
             ),
-            Some(delay) => tracing::info!(
+            Hold::Backoff(delay) => tracing::info!(
                 %queue, key, message_id, attempts, reason, ?delay,
                 "a message failed; retrying in place"
             ),

@@ -85,7 +85,11 @@ impl<'a> Attempt<'a> {
         self.received = Arc::new(received.with_envelope(context.envelope.clone()));
         allowed.map_err(|error| {
             let reason = format!("an interceptor refused it: {error}");
-            if error.is_fatal() { Verdict::Rejected(reason) } else { Verdict::failed(reason) }
+            if error.is_fatal() {
+                Verdict::Rejected(reason)
+            } else {
+                Verdict::retried(reason, &error)
+            }
         })
     }
 
@@ -157,6 +161,7 @@ fn outcome(settlement: Settlement, verdict: &Verdict) -> ConsumeOutcome {
         Settlement::Acknowledged if verdict.reason().is_some() => ConsumeOutcome::Failed,
         Settlement::Acknowledged => ConsumeOutcome::Acked,
         Settlement::Retried => ConsumeOutcome::Retried,
+        Settlement::Snoozed => ConsumeOutcome::Snoozed,
         Settlement::Rejected => ConsumeOutcome::Rejected,
         Settlement::DeadLettered => ConsumeOutcome::DeadLettered,
         Settlement::Parked => ConsumeOutcome::Parked,

@@ -18,6 +18,8 @@ pub struct ConsumerCounters {
     pub duplicates: u64,
     /// Retries, including in-place retries.
     pub retried: u64,
+    /// Times a handler returned [`snooze`](crate::snooze).
+    pub snoozed: u64,
     /// Messages dead-lettered because the handler rejected them or their ordering key was invalid.
     /// With `reject_failures`, also those that would have been parked.
     pub rejected: u64,
@@ -49,6 +51,7 @@ impl Sum for ConsumerCounters {
             acknowledged: sum.acknowledged + one.acknowledged,
             duplicates: sum.duplicates + one.duplicates,
             retried: sum.retried + one.retried,
+            snoozed: sum.snoozed + one.snoozed,
             rejected: sum.rejected + one.rejected,
             dead_lettered: sum.dead_lettered + one.dead_lettered,
             parked: sum.parked + one.parked,
@@ -69,6 +72,7 @@ pub(crate) struct Counters {
     acknowledged: AtomicU64,
     pub(crate) duplicates: AtomicU64,
     retried: AtomicU64,
+    snoozed: AtomicU64,
     rejected: AtomicU64,
     dead_lettered: AtomicU64,
     parked: AtomicU64,
@@ -90,6 +94,7 @@ impl Counters {
         let counter = match settlement {
             Settlement::Acknowledged => &self.acknowledged,
             Settlement::Retried => &self.retried,
+            Settlement::Snoozed => &self.snoozed,
             Settlement::Rejected => &self.rejected,
             Settlement::DeadLettered => &self.dead_lettered,
             Settlement::Parked => &self.parked,
@@ -106,6 +111,7 @@ impl Counters {
             acknowledged: read(&self.acknowledged),
             duplicates: read(&self.duplicates),
             retried: read(&self.retried),
+            snoozed: read(&self.snoozed),
             rejected: read(&self.rejected),
             dead_lettered: read(&self.dead_lettered),
             parked: read(&self.parked),

@@ -53,6 +53,8 @@ pub enum Settlement {
     Acknowledged,
     /// Scheduled for a retry, possibly in place.
     Retried,
+    /// Scheduled to run again by [`snooze`](crate::snooze), possibly in place.
+    Snoozed,
     /// Dead-lettered at the handler's request.
     Rejected,
     /// Dead-lettered after reaching the attempt or age limit.

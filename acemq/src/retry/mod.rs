@@ -1,4 +1,7 @@
 //! Retry policies and delay queues.
+//!
+//! A policy is only arithmetic: it maps an attempt to a delay, and a delay to the name of the queue whose
+//! TTL is that long. Consumers and sagas do the waiting.
 
 mod policy;
 

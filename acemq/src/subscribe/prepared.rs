@@ -1,6 +1,6 @@
 //! A subscription with its presets and overrides applied, before anything is declared.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use crate::{
     connection::Client,
@@ -9,7 +9,7 @@ use crate::{
         router::{InTransaction, Kind, Plain},
     },
     error::{Conflict, Error, ErrorKind, Result},
-    handler::{SharedTransactionalStore, TransactionalStore},
+    handler::{BatchTransactionalStore, SharedTransactionalStore, TransactionalStore},
     topology::{DEAD_LETTER_EXCHANGE, Queue, Topology, dead_letter_queue, names::failures_queue},
     util::BoxFuture,
 };
@@ -67,6 +67,10 @@ impl<C: Send + Sync + 'static> Unrouted<Plain, C> {
     pub(crate) fn plain(self) -> Prepared {
         self.route(ConsumerBuilder::route, ConsumerBuilder::route)
     }
+
+    pub(super) fn batches(self, fill: (u16, Duration)) -> Prepared {
+        self.route(|consumer, router| consumer.route_batches(fill, router), ConsumerBuilder::route)
+    }
 }
 
 impl<X: 'static, C: Send + Sync + 'static> Unrouted<InTransaction<X>, C> {
@@ -76,9 +80,23 @@ impl<X: 'static, C: Send + Sync + 'static> Unrouted<InTransaction<X>, C> {
     ) -> Prepared {
         let inbox = self.consumer.configure_store(inbox);
         let route = |consumer: ConsumerBuilder<()>, router| {
-            consumer.route_with_store(Arc::clone(&inbox), router)
+            consumer.route_in_transaction(Arc::clone(&inbox), router)
         };
         self.route(route, route)
+    }
+
+    pub(super) fn batches_in_transaction(
+        self,
+        fill: (u16, Duration),
+        inbox: impl BatchTransactionalStore<Transaction = X>,
+    ) -> Prepared {
+        let inbox = self.consumer.configure_store(inbox);
+        self.route(
+            |consumer, router| {
+                consumer.route_batches_in_transaction(fill, Arc::clone(&inbox), router)
+            },
+            |consumer, router| consumer.route_in_transaction(Arc::clone(&inbox), router),
+        )
     }
 
     pub(crate) fn in_shared_transaction(
@@ -88,7 +106,7 @@ impl<X: 'static, C: Send + Sync + 'static> Unrouted<InTransaction<X>, C> {
         let inbox = self.consumer.configure_store(inbox);
         self.route(
             |consumer, router| consumer.route_in_shared_transaction(Arc::clone(&inbox), router),
-            |consumer, router| consumer.route_with_store(Arc::clone(&inbox), router),
+            |consumer, router| consumer.route_in_transaction(Arc::clone(&inbox), router),
         )
     }
 }

@@ -69,7 +69,10 @@ impl ConsumeMeter {
             ConsumeOutcome::Retried => count(&self.retried),
             ConsumeOutcome::DeadLettered | ConsumeOutcome::Rejected => count(&self.dead_lettered),
             ConsumeOutcome::Parked => count(&self.parked),
-            ConsumeOutcome::Acked | ConsumeOutcome::InProgress | ConsumeOutcome::Failed => {}
+            ConsumeOutcome::Acked
+            | ConsumeOutcome::Snoozed
+            | ConsumeOutcome::InProgress
+            | ConsumeOutcome::Failed => {}
         }
     }
 

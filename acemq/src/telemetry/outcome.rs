@@ -62,7 +62,7 @@ outcomes! {
 
     /// The outcome of a delivery.
     ConsumeOutcome {
-        ok: [Acked = "acked", Retried = "retried", InProgress = "in_progress"],
+        ok: [Acked = "acked", Retried = "retried", Snoozed = "snoozed", InProgress = "in_progress"],
         errors: [
             Rejected = "rejected", DeadLettered = "dead_lettered", Parked = "parked",
             Failed = "failed"

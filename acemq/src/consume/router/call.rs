@@ -1,19 +1,21 @@
 //! A decoded payload with its handler, whatever their types.
 
-use std::{future::ready, marker::PhantomData, sync::Arc};
+use std::{any::Any, future::ready, marker::PhantomData, sync::Arc};
 
 use super::route::{Kind, Output, Route};
 use crate::handler::Message;
 
 pub(super) type Call<K> = Box<dyn Routed<K>>;
 
-pub(super) trait Routed<K: Kind>: Send {
+pub(super) trait Routed<K: Kind>: Any + Send {
     /// The [ordering key](crate::Event::ordering_key) in the payload.
     fn ordering_key(&self) -> Option<String>;
 
+    /// Calls the handler. A batch handler also takes its own messages out of `others`.
     fn call<'a>(
         self: Box<Self>,
         message: Message<()>,
+        others: &mut Vec<Message<Call<K>>>,
         transaction: K::Transaction<'a>,
     ) -> Output<'a, K>;
 }
@@ -31,7 +33,12 @@ struct Decoded<S, T, H, A> {
     route: Arc<Bound<S, T, H, A>>,
 }
 
-impl<K: Kind, S: Send + Sync, T: Send, H: Route<S, T, K, A>, A> Routed<K> for Decoded<S, T, H, A> {
+impl<K: Kind, S, T, H, A: 'static> Routed<K> for Decoded<S, T, H, A>
+where
+    S: Send + Sync + 'static,
+    T: Send + 'static,
+    H: Route<S, T, K, A>,
+{
     fn ordering_key(&self) -> Option<String> {
         (self.route.ordering_key)(&self.payload)
     }
@@ -39,10 +46,28 @@ impl<K: Kind, S: Send + Sync, T: Send, H: Route<S, T, K, A>, A> Routed<K> for De
     fn call<'a>(
         self: Box<Self>,
         message: Message<()>,
+        others: &mut Vec<Message<Call<K>>>,
         transaction: K::Transaction<'a>,
     ) -> Output<'a, K> {
+        let rest = if H::TAKES_BATCHES { self.take_batch(others) } else { Vec::new() };
         let Self { payload, route } = *self;
-        route.handler.call(&route.state, message.map(|()| payload), transaction)
+        route.handler.call(&route.state, message.map(|()| payload), rest, transaction)
+    }
+}
+
+impl<S: 'static, T: 'static, H: 'static, A: 'static> Decoded<S, T, H, A> {
+    /// Takes the messages that have this one's route, in order.
+    fn take_batch<K: Kind>(&self, others: &mut Vec<Message<Call<K>>>) -> Vec<Message<T>> {
+        let has_same_route = |other: &mut Message<Call<K>>| {
+            let other: &dyn Any = &**other.payload();
+            other.downcast_ref::<Self>().is_some_and(|other| Arc::ptr_eq(&other.route, &self.route))
+        };
+        let typed = |other: Message<Call<K>>| {
+            let received = other.received();
+            let other: Box<dyn Any> = other.into_payload();
+            Some(Message::new(other.downcast::<Self>().ok()?.payload, received))
+        };
+        others.extract_if(.., has_same_route).filter_map(typed).collect()
     }
 }
 
@@ -54,7 +79,12 @@ impl<K: Kind> Routed<K> for Ignored {
         None
     }
 
-    fn call<'a>(self: Box<Self>, _: Message<()>, _: K::Transaction<'a>) -> Output<'a, K> {
+    fn call<'a>(
+        self: Box<Self>,
+        _: Message<()>,
+        _: &mut Vec<Message<Call<K>>>,
+        _: K::Transaction<'a>,
+    ) -> Output<'a, K> {
         Box::pin(ready(Ok(().into())))
     }
 }

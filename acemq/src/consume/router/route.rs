@@ -45,15 +45,21 @@ impl<X: 'static> Kind for InTransaction<X> {
     note = "a handler is an `async fn` that takes the router's state (optional), a `Message<T>` and, \
             for `.in_transaction(inbox)`, `&mut` the transaction, in this order",
     note = "it returns `anyhow::Result<()>` or another `Result<(), E>`",
+    note = "for `.batch(size, wait)`, it takes a `Vec<Message<T>>` instead",
     note = "all handlers of a router take a transaction, or none does",
     note = "its future must be `Send`: do not hold an `Rc` or a `MutexGuard` across an `.await`"
 )]
 pub trait Route<S, T, K: Kind, A>: Send + Sync + 'static {
     #[doc(hidden)]
+    const TAKES_BATCHES: bool;
+
+    /// `rest` is empty unless the handler takes batches.
+    #[doc(hidden)]
     fn call<'a>(
         &self,
         state: &S,
-        message: Message<T>,
+        first: Message<T>,
+        rest: Vec<Message<T>>,
         transaction: K::Transaction<'a>,
     ) -> Output<'a, K>;
 }
@@ -62,42 +68,63 @@ pub trait Route<S, T, K: Kind, A>: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct Borrowed<A, E>(PhantomData<(A, E)>);
 
+/// Marks the handlers that take a batch.
+#[derive(Debug)]
+pub struct Batched<A>(PhantomData<A>);
+
+fn one<T>(first: Message<T>, _: Vec<Message<T>>) -> Message<T> {
+    first
+}
+
+fn all<T>(first: Message<T>, mut rest: Vec<Message<T>>) -> Vec<Message<T>> {
+    rest.insert(0, first);
+    rest
+}
+
 macro_rules! routes {
-    ($($State:ident)?) => {
-        impl<S: Clone, T, F, Fut, R, E> Route<S, T, Plain, ($($State,)?)> for F
+    ($Signature:ty, $Input:ty, $input:ident, takes_batches: $takes_batches:literal $(, $State:ident)?) => {
+        impl<S: Clone, T, F, Fut, R, E> Route<S, T, Plain, $Signature> for F
         where
-            F: Fn($($State,)? Message<T>) -> Fut + Send + Sync + 'static,
+            F: Fn($($State,)? $Input) -> Fut + Send + Sync + 'static,
             Fut: Future<Output = Result<R, E>> + Send + 'static,
             R: Into<Ack> + 'static,
             E: Into<HandlerError> + 'static,
         {
+            const TAKES_BATCHES: bool = $takes_batches;
+
             fn call<'a>(
                 &self,
                 _state: &S,
-                message: Message<T>,
+                first: Message<T>,
+                rest: Vec<Message<T>>,
                 (): <Plain as Kind>::Transaction<'a>,
             ) -> Output<'a, Plain> {
-                self($($State::clone(_state),)? message).ok_into().err_into().boxed()
+                self($($State::clone(_state),)? $input(first, rest)).ok_into().err_into().boxed()
             }
         }
 
-        impl<S: Clone, T, F, X: 'static, E> Route<S, T, InTransaction<X>, Borrowed<($($State,)?), E>> for F
+        impl<S: Clone, T, F, X: 'static, E> Route<S, T, InTransaction<X>, Borrowed<$Signature, E>> for F
         where
-            F: for<'a> TransactionalHandler<'a, ($($State,)?), Message<T>, X, E>,
+            F: for<'a> TransactionalHandler<'a, ($($State,)?), $Input, X, E>,
             E: Into<HandlerError>,
         {
+            const TAKES_BATCHES: bool = $takes_batches;
+
             fn call<'a>(
                 &self,
                 _state: &S,
-                message: Message<T>,
+                first: Message<T>,
+                rest: Vec<Message<T>>,
                 transaction: <InTransaction<X> as Kind>::Transaction<'a>,
             ) -> Output<'a, InTransaction<X>> {
                 let state = ($($State::clone(_state),)?);
-                TransactionalHandler::call(self, state, message, transaction).err_into().boxed()
+                TransactionalHandler::call(self, state, $input(first, rest), transaction).err_into().boxed()
             }
         }
     };
 }
 
-routes!();
-routes!(S);
+routes!((), Message<T>, one, takes_batches: false);
+routes!((S,), Message<T>, one, takes_batches: false, S);
+routes!(Batched<()>, Vec<Message<T>>, all, takes_batches: true);
+routes!(Batched<(S,)>, Vec<Message<T>>, all, takes_batches: true, S);

@@ -22,6 +22,8 @@ pub(crate) struct Failure {
     pub(crate) ruled_out: bool,
     /// The least delay before a retry.
     pub(crate) retry_after: Duration,
+    /// Whether it does not count as a failure, and waits for exactly that delay.
+    pub(crate) is_snooze: bool,
 }
 
 impl Failure {
@@ -35,12 +37,21 @@ impl Failure {
             fatal,
             ruled_out: error.ruled_out,
             retry_after: error.retry_after.unwrap_or_default(),
+            is_snooze: error.is_snooze && !fatal,
         }
     }
 
     /// A failure that is not retried.
     pub(crate) fn fatal(cause: FailureCause, reason: String, in_doubt: bool) -> Self {
-        Self { cause, reason, in_doubt, fatal: true, ruled_out: false, retry_after: Duration::ZERO }
+        Self {
+            cause,
+            reason,
+            in_doubt,
+            fatal: true,
+            ruled_out: false,
+            retry_after: Duration::ZERO,
+            is_snooze: false,
+        }
     }
 }
 
@@ -154,10 +165,10 @@ impl Journal {
         // Elsewhere, doubt costs only an undo that finds nothing to do.
         let ends_doubt = failure.ruled_out && self.pivot == Some(action.step());
         let log = self.attempts_mut(action);
-        log.failed = log.failed.saturating_add(1);
+        log.failed = log.failed.saturating_add(u32::from(!failure.is_snooze));
         log.in_doubt = failure.in_doubt || (log.in_doubt && !ends_doubt);
         log.fatal = failure.fatal;
-        log.long_delay = failure.retry_after >= LONG_DELAY;
+        log.long_delay = !failure.is_snooze && failure.retry_after >= LONG_DELAY;
         log.reason = Some(failure.reason.chars().take(MAX_REASON_CHARS).collect());
         log.end(now);
     }
