@@ -8,13 +8,12 @@ use crate::{
     sql::{columns::columns, statement::Statement, table::Table},
 };
 
-columns!(LocationColumns { table, database, user, search_path, server_started, is_pooled });
+columns!(LocationColumns { table, database, search_path, server_started, is_pooled });
 
 const LOCATION: LocationColumns<'_> = LocationColumns {
     table: "quote_ident(current_database()) || '.' || \
         (pg_identify_object('pg_class'::regclass, to_regclass($1), 0)).identity",
     database: "current_database()::text",
-    user: "session_user::text",
     // The setting has the schemas that do not exist yet. The function resolves `$user` and privileges.
     search_path: "current_setting('search_path') || current_schemas(false)::text",
     // It tells two servers apart. A standby has none, because a load balancer may send the query to one.
@@ -30,7 +29,6 @@ pub(crate) struct Location {
     /// With its database and schema.
     table: Option<String>,
     database: Option<String>,
-    user: Option<String>,
     search_path: Option<String>,
     server_started: Option<String>,
     /// Whether the connection may lead through a pooler.
@@ -58,7 +56,6 @@ impl Location {
         Ok(Self {
             table: row.text(LocationColumns::table),
             database: row.text(LocationColumns::database),
-            user: row.text(LocationColumns::user),
             search_path: row.text(LocationColumns::search_path),
             server_started: row.text(LocationColumns::server_started),
             is_pooled: row.flag(LocationColumns::is_pooled),
@@ -74,10 +71,6 @@ impl Location {
 
     pub(crate) fn has_table_of(&self, other: &Self) -> bool {
         self.is_on_server_of(other) && self.table == other.table
-    }
-
-    pub(crate) fn has_user_of(&self, other: &Self) -> bool {
-        self.user == other.user
     }
 
     fn is_on_server_of(&self, other: &Self) -> bool {

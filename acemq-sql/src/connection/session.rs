@@ -45,14 +45,6 @@ impl<DB: SqlDatabase> Session<DB> {
         }
     }
 
-    /// Like [`run`](Self::run), for a statement that changes no session setting. Its connection
-    /// therefore stays in the pool if it fails.
-    pub(crate) async fn run_without_settings(mut self, statement: Statement) -> sqlx::Result<u64> {
-        let result = self.run(statement).await;
-        self.clean = true;
-        result
-    }
-
     pub(crate) async fn fetch(&mut self, statement: Statement) -> sqlx::Result<Rows<DB>> {
         self.fold(statement, Vec::new, Vec::push).await.map(Rows::Sqlx)
     }

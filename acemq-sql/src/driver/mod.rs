@@ -50,14 +50,18 @@
 //! # Behind a pooler
 //!
 //! A call in your transaction normally takes no second connection, so a full pooler cannot block it.
-//! There are two exceptions:
 //!
-//! - A store's first use takes one if the two pools differ in their `search_path`, if the server has
-//!   restarted, or if the store's pool is not from `driver::connect`. It then waits up to 5 s for the
-//!   store's pool, and fails with a transient error that names the cause. The check finishes in the
-//!   background, so a later call succeeds.
-//! - A call that is refused for a missing table or grant waits up to 1 s for the store's pool, to find
-//!   out whether everybody is refused. Only one call per pool waits at a time. The others fail at once.
+//! The exception is a store's first use, when it checks that both pools reach the same table. It needs
+//! a connection of its own pool if the two pools differ in their `search_path`, if the server has
+//! restarted, or if its pool is not from [`connect`]. It waits up to 5 s for that connection, and then
+//! fails with a transient error that names the cause. The check finishes in the background, so a later
+//! call succeeds.
+//!
+//! # Missing tables and grants
+//!
+//! If a call such as `outbox.add` finds no table or lacks a grant, the handler or step waits without
+//! using an attempt, as it does with sqlx. If your transactions set a tenant's role, see
+//! [`transactions_set_role`](crate::SqlOutbox::transactions_set_role).
 
 mod adapters;
 #[cfg(feature = "conformance")]

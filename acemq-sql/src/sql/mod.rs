@@ -1,4 +1,9 @@
 //! The text of statements, their values and the descriptions of tables. Nothing here does I/O.
+//!
+//! Each store has a module with the [`shape`] that its table must have, and a struct that holds its
+//! statements. The struct is built from a [`layout`], which describes the table that was found, and
+//! from a dialect's [`syntax`], so a statement is written once for all databases where it can be. A
+//! [`statement`] pairs such a text with its values. To read the finished SQL, see `src/snapshots`.
 
 pub(crate) mod body;
 pub(crate) mod checkpoints;

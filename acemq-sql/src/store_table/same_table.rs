@@ -21,8 +21,8 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         let location = Location::find(driver, Some(&self.table)).await;
         let location = location.map_err(failed(|| self.context(OPERATION)))?;
         let own = Location::remembered(&self.pool);
-        if let Some(own) = own.filter(|own| location.resolves_like(own, &self.table)) {
-            self.accept_driver(&location, &own);
+        if own.is_some_and(|own| location.resolves_like(&own, &self.table)) {
+            self.accept_driver(&location);
             return Ok(());
         }
         // It outlives this call, so that it can use the connection that the failed call frees.
@@ -43,7 +43,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         let own = Location::of_pool(&self.pool, Some(&self.table)).await;
         let own = own.map_err(failed(|| self.context(OPERATION)))?;
         if driver.has_table_of(&own) {
-            self.accept_driver(&driver, &own);
+            self.accept_driver(&driver);
             return Ok(());
         }
         let text = format!(
@@ -54,8 +54,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         Err(Error::new(ErrorKind::Config, text))
     }
 
-    fn accept_driver(&self, driver: &Location, own: &Location) {
-        let has_pool_user = driver.has_user_of(own);
-        self.driver.get_or_init(|| CheckedDriver { is_pooled: driver.is_pooled, has_pool_user });
+    fn accept_driver(&self, driver: &Location) {
+        self.driver.get_or_init(|| CheckedDriver { is_pooled: driver.is_pooled });
     }
 }

@@ -5,7 +5,8 @@ use uuid::Uuid;
 /// Truncates the host name, so that a token fits its 64-character column.
 const MAX_HOST: usize = 20;
 
-/// Identifies a store instance. It is the prefix of the store's fencing tokens.
+/// Identifies a store instance. It is the prefix of the store's fencing tokens, so that an operator
+/// can see which process holds a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HolderName(String);
 

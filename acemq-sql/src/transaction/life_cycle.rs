@@ -6,8 +6,8 @@
 //! 3. [`Opening::finish`] returns the transaction that the handler borrows.
 //! 4. The store commits it if the handler succeeds, and calls [`roll_back`] after an error.
 //!
-//! If the transaction is dropped instead, closing the connection rolls back. The connection never returns to its pool
-//! while the transaction is open.
+//! If the transaction is dropped instead, closing the connection rolls back. The connection never
+//! returns to its pool while the transaction is open.
 
 use std::{error::Error as StdError, sync::Arc, time::Duration};
 
@@ -21,8 +21,8 @@ use crate::connection::location::Location;
 use crate::{
     connection::failure::failed,
     database::{
-        Dialect as _, DialectOf, SqlDatabase,
-        fault::{AllowedForPool, Inaccessible},
+        DialectOf, SqlDatabase,
+        fault::Inaccessible,
         transaction::{Fault, TransactionDialect as _},
     },
     store_table::{StoreSql, StoreTable},
@@ -227,7 +227,5 @@ pub(crate) fn is_contention<DB: SqlDatabase, D: TransactionSource<DB>>(
 ) -> bool {
     matches!(D::fault(error), Fault::Conflict | Fault::LockTimeout | Fault::Unavailable)
         || Inaccessible::is_behind(error)
-        // The privileges of another user do not tell whether every handler is refused.
-        || AllowedForPool::behind(error).is_some_and(|other| other.user != DialectOf::<DB>::user(pool))
         || source.is_exhausted(pool, error)
 }

@@ -89,14 +89,11 @@ async fn send_in_any_transactional_handler_or_step_is_refused() {
     let _split = subscribe("split").partitions(2).in_transaction(inbox.clone()).await.unwrap();
     mq.declare_queue(&Queue::new("batches").dead_letters()).await.unwrap();
     let state = shipping.clone();
-    let ship_batch = move |orders: Vec<Message<u32>>, tx: PostgresTx| {
-        let shipping = state.clone();
-        async move {
-            for _ in orders {
-                shipping.send().await;
-            }
-            Ok::<_, HandlerError>(tx)
+    let ship_batch = async move |orders: Vec<Message<u32>>, _: &mut PostgresTx| {
+        for _ in orders {
+            state.send().await;
         }
+        Ok::<_, HandlerError>(())
     };
     let batches = mq.consumer("batches").batch(3, SOON);
     let _batches = batches.start_in_transaction(inbox.clone(), ship_batch).await.unwrap();
@@ -127,12 +124,9 @@ async fn send_in_transactional_stream_handler_is_refused() {
     mq.declare_stream(&Stream::new(&stream)).await.unwrap();
     mq.send_to_queue(&stream, &1).await.unwrap();
     let state = shipping.clone();
-    let project = move |_: Message<u32>, tx: PostgresTx| {
-        let shipping = state.clone();
-        async move {
-            shipping.send().await;
-            Ok::<_, HandlerError>(tx)
-        }
+    let project = async move |_: Message<u32>, _: &mut PostgresTx| {
+        state.send().await;
+        Ok::<_, HandlerError>(())
     };
     let reader = mq.stream_consumer(&stream).from(StreamOffset::First).reader("shipping");
     let reader = reader.start_in_transaction(database.checkpoints().await, project).await.unwrap();

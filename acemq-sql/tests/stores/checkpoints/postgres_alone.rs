@@ -31,8 +31,9 @@ async fn included_column_is_not_part_of_primary_key() {
 async fn deferred_trigger_with_invalid_cast_fails_commit() {
     let database = Database::create().await;
     let store = database.checkpoints().await;
-    let claim = store.begin("log", "reader", 0, Duration::from_secs(1)).await.unwrap();
-    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("not claimed") };
+    let claim =
+        store.begin("log", "reader", None, 0, Duration::from_secs(1)).await.unwrap().unwrap();
+    let TransactionClaim::Owned(mut transaction) = claim else { panic!("not claimed") };
     let write = "CREATE TABLE orders (id INT); \
         CREATE FUNCTION misread() RETURNS trigger LANGUAGE plpgsql \
         AS 'BEGIN PERFORM ''maybe''::bool; RETURN NULL; END'; \
@@ -40,7 +41,7 @@ async fn deferred_trigger_with_invalid_cast_fails_commit() {
         FOR EACH ROW EXECUTE FUNCTION misread(); \
         INSERT INTO orders VALUES (0)";
     sqlx::raw_sql(write).execute(&mut *transaction).await.unwrap();
-    let outcome = store.commit(hold, transaction).await;
+    let outcome = store.commit(transaction).await;
     let Err(CommitError::RolledBack(error)) = outcome else { panic!("{outcome:?}") };
     assert!(format!("{error:?}").contains("22P02"), "{error:?}");
     assert_eq!(store.load("log", "reader").await.unwrap(), None);
@@ -53,10 +54,11 @@ async fn running_handler_does_not_delay_concurrent_index_build() {
     let database = Database::create().await;
     let store = database.checkpoints().await;
     database.execute("CREATE TABLE orders (id INT)").await;
-    let claim = store.begin("log", "reader", 0, Duration::from_secs(1)).await.unwrap();
-    let TransactionClaim::Owned { transaction, hold } = claim else { panic!("not claimed") };
+    let claim =
+        store.begin("log", "reader", None, 0, Duration::from_secs(1)).await.unwrap().unwrap();
+    let TransactionClaim::Owned(transaction) = claim else { panic!("not claimed") };
     database.execute("CREATE INDEX CONCURRENTLY ON orders (id)").await;
-    store.commit(hold, transaction).await.unwrap();
+    store.commit(transaction).await.unwrap();
     assert_eq!(store.load("log", "reader").await.unwrap(), Some(1));
 }
 
@@ -80,12 +82,14 @@ async fn handler_that_resets_or_restarts_commits_under_its_own_settings() {
             format!("ROLLBACK AND CHAIN; INSERT INTO orders VALUES (7); {setting}"),
             format!("COMMIT; BEGIN; INSERT INTO orders VALUES (7); {setting}"),
         ] {
-            let claim = store.begin("log", "reader", offset, Duration::from_secs(1)).await.unwrap();
-            let TransactionClaim::Owned { mut transaction, hold } = claim else {
-                panic!("not claimed")
-            };
+            let claim = store
+                .begin("log", "reader", None, offset, Duration::from_secs(1))
+                .await
+                .unwrap()
+                .unwrap();
+            let TransactionClaim::Owned(mut transaction) = claim else { panic!("not claimed") };
             sqlx::raw_sql(AssertSqlSafe(&*script)).execute(&mut *transaction).await.unwrap();
-            store.commit(hold, transaction).await.expect(&script);
+            store.commit(transaction).await.expect(&script);
             offset += 1;
             assert_eq!(store.load("log", "reader").await.unwrap(), Some(offset), "{script}");
             assert_eq!(database.count("orders").await, offset, "{script}");

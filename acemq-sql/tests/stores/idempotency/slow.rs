@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use acemq::{
-    consume::{TransactionClaim, TransactionalStore},
-    idempotency::{Claim, IdempotencyStore},
+    consume::{TransactionClaim, Transactional as _, TransactionalStore},
+    idempotency::{Claim, IdempotencyStore, TypedKey},
 };
 
 use super::{
@@ -27,7 +27,7 @@ async fn only_database_clock_counts_despite_skew() {
         let held = own(&store, "held").await;
         for _ in 0..2 {
             assert_eq!(store.try_claim("held").await.unwrap(), Claim::InProgress);
-            let begun = store.begin("held", hour).await.unwrap();
+            let begun = store.begin(&TypedKey::untyped("held"), hour).await.unwrap().unwrap();
             assert!(matches!(begun, TransactionClaim::InProgress));
             assert!(store.renew(&held).await.unwrap());
         }
@@ -35,13 +35,13 @@ async fn only_database_clock_counts_despite_skew() {
         store.confirm(&done).await.unwrap();
         let together = own(&store, "together").await;
         store.confirm_batch(std::slice::from_ref(&together)).await.unwrap();
-        let begun = store.begin("committed", hour).await.unwrap();
-        let TransactionClaim::Owned { transaction, hold } = begun else { panic!("a new key") };
-        store.commit(hold, transaction).await.unwrap();
+        let begun = store.begin(&TypedKey::untyped("committed"), hour).await.unwrap().unwrap();
+        let TransactionClaim::Owned(transaction) = begun else { panic!("a new key") };
+        store.commit(transaction).await.unwrap();
         for key in ["done", "together", "committed"] {
             assert!(store.is_confirmed(key).await.unwrap(), "{key}");
             assert_eq!(store.try_claim(key).await.unwrap(), Claim::AlreadyConfirmed);
-            let begun = store.begin(key, hour).await.unwrap();
+            let begun = store.begin(&TypedKey::untyped(key), hour).await.unwrap().unwrap();
             assert!(matches!(begun, TransactionClaim::AlreadyConfirmed), "{key}");
         }
         assert_eq!(store.purge_expired().await.unwrap(), 0);
@@ -51,10 +51,9 @@ async fn only_database_clock_counts_despite_skew() {
         let later = Idempotency::new(later.unwrap()).retention(hour);
         own(&later, "held").await;
         assert!(!later.is_confirmed("done").await.unwrap());
-        let begun = later.begin("committed", hour).await.unwrap();
-        let TransactionClaim::Owned { transaction, hold } = begun else { panic!("it is over") };
-        drop(transaction);
-        later.roll_back(hold).await;
+        let begun = later.begin(&TypedKey::untyped("committed"), hour).await.unwrap().unwrap();
+        let TransactionClaim::Owned(transaction) = begun else { panic!("it is over") };
+        later.roll_back(transaction).await;
         assert_eq!(later.purge_expired().await.unwrap(), 3);
         database.execute("DELETE FROM acemq_idempotency").await;
     }

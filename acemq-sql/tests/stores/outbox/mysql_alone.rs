@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acemq::{
     ErrorKind, OutboxRecord,
-    outbox::{OutboxStore, RecordClaim},
+    outbox::{OutboxStore, store::RecordClaim},
 };
 use sqlx::{
     ConnectOptions,

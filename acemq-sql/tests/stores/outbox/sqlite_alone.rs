@@ -2,7 +2,7 @@
 
 use std::{process::Command, time::Duration};
 
-use acemq::{ErrorKind, consume::TransactionalStore as _, outbox::OutboxStore};
+use acemq::{ErrorKind, consume::Transactional as _, outbox::OutboxStore};
 use sqlx::sqlite::SqlitePoolOptions;
 
 use super::database::{Database, Idempotency, Outbox};

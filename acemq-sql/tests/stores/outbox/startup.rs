@@ -32,7 +32,8 @@ async fn schedules_and_sagas_run_while_consumers_wait_for_broker() {
     let database = Database::create().await;
     let outbox = database.outbox().await;
     let saga = Saga::durable("checkout", database.sagas().await);
-    let saga = saga.step("charge", async |cents: u32, _| Ok(cents)).build().unwrap();
+    let saga = saga.external_action("charge", async |cents: u32, _| anyhow::Ok(cents)).pivot();
+    let saga = saga.build().unwrap();
     assert_eq!(saga.start("o-1", &100).await.unwrap(), acemq::saga::SagaBegun::New);
     // It never answers.
     let broker = TcpListener::bind("127.0.0.1:0").await.unwrap();

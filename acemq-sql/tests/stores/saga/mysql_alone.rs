@@ -8,7 +8,7 @@ use super::{
 
 // promise: SG-5
 #[database::test]
-async fn three_local_steps_cost_at_most_six_statements() {
+async fn three_external_steps_cost_at_most_six_statements() {
     let database = Database::create().await;
     database.sagas().await;
     let pool = database.pool_of_one().await;

@@ -55,12 +55,12 @@ struct Billing {
 async fn bill(
     billing: Billing,
     order: Message<u32>,
-    mut tx: Transaction,
-) -> Result<Transaction, HandlerError> {
+    tx: &mut Transaction,
+) -> Result<(), HandlerError> {
     let Billing { bug, mq, pool, outbox, provider, saga } = billing;
     match bug {
         Bug::WriteOnPool => sqlx::query(INVOICE).execute(&pool).await?,
-        _ => sqlx::query(INVOICE).execute(&mut *tx).await?,
+        _ => sqlx::query(INVOICE).execute(&mut **tx).await?,
     };
     provider.call((bug != Bug::CallWithoutKey).then(|| order.id().to_owned()));
     let id = if bug == Bug::RandomSagaId { unique("payment") } else { order.id().to_owned() };
@@ -69,9 +69,9 @@ async fn bill(
         acemq::outside_transaction(mq.send_to_queue("receipts", order.payload())).await?;
     } else {
         let receipt = mq.publisher("", "receipts").record(order.payload()).await?;
-        outbox.add(&mut tx, &receipt).await?;
+        outbox.add(tx, &receipt).await?;
     }
-    Ok(tx)
+    Ok(())
 }
 
 async fn bill_every_delivery(billing: Billing, _: Message<u32>) -> Result<(), HandlerError> {
@@ -79,13 +79,9 @@ async fn bill_every_delivery(billing: Billing, _: Message<u32>) -> Result<(), Ha
     Ok(())
 }
 
-async fn book(
-    (): (),
-    _: StepContext,
-    mut tx: Transaction,
-) -> Result<((), Transaction), HandlerError> {
-    sqlx::query("INSERT INTO effects VALUES ('booking')").execute(&mut *tx).await?;
-    Ok(((), tx))
+async fn book((): (), _: StepContext, tx: &mut Transaction) -> Result<(), HandlerError> {
+    sqlx::query("INSERT INTO effects VALUES ('booking')").execute(&mut **tx).await?;
+    Ok(())
 }
 
 /// Bills one order, and counts the invoices, provider calls, receipts and bookings.
@@ -97,12 +93,13 @@ async fn effects(
     let (mq, provider) = (acemq::connect(broker.url()).await?, Provider::default());
     let (inbox, outbox) = (database.idempotency().await, database.outbox().await);
     let bank = provider.clone();
+    let charge = async move |(): (), step: StepContext| {
+        bank.call((bug != Bug::StepWithoutKey).then(|| step.key()));
+        anyhow::Ok(())
+    };
     let saga = Saga::durable("payment", database.sagas().await)
-        .step("charge", move |(): (), step: StepContext| {
-            bank.call((bug != Bug::StepWithoutKey).then(|| step.key()));
-            std::future::ready(Ok(()))
-        })
-        .step_in_transaction("book", book)
+        .external_step("charge", charge, async |(), _| anyhow::Ok(()))
+        .transactional_step("book", book)
         .build()?;
     database.execute("TRUNCATE effects, acemq_saga").await;
     broker.watch_outbox(outbox.clone());

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use acemq::{
-    HandlerError, Saga,
-    saga::{NewSaga, SagaFilter, SagaNext, SagaStatus, SagaStore, SagaWrite, StepContext},
+    Saga,
+    saga::{
+        SagaFilter, SagaStatus, StepContext,
+        store::{NewSaga, SagaNext, SagaStore, SagaWrite},
+    },
 };
 use acemq_sql::HandlerTransaction;
 use sqlx::pool::PoolOptions;
@@ -57,16 +60,18 @@ async fn outage_longer_than_lease_repeats_no_step() {
     let pool = Pool::connect(&proxy.url_for(&database.url())).await.unwrap();
     let is_cut = watch::Sender::new(false);
     let gate = is_cut.clone();
+    let reserve = async move |(): (), _: StepContext| {
+        anyhow::Ok(gate.subscribe().wait_for(|is_cut| *is_cut).await.map(drop)?)
+    };
+    let pay = async |(): (), _: StepContext| {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        Err::<(), _>(acemq::fatal("the card was declined"))
+    };
+    let undo = async |(): (), _: StepContext| anyhow::Ok(());
     let saga = Saga::durable("order", Sagas::new(pool))
         .lease(Duration::from_secs(3))
-        .step("reserve", move |(): (), _| {
-            let mut gate = gate.subscribe();
-            async move { Ok(gate.wait_for(|is_cut| *is_cut).await.map(drop)?) }
-        })
-        .step("pay", |(), _| async {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            Err::<(), _>(HandlerError::from(acemq::fatal("the card was declined")))
-        })
+        .external_step("reserve", reserve, undo)
+        .external_step("pay", pay, undo)
         .build()
         .unwrap();
     for id in 0..SAGAS {

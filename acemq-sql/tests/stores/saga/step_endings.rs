@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use acemq::{
     consume::CommitError,
-    saga::{NewSaga, SagaNext, SagaStatus, SagaStore as _, SagaWrite, TransactionalSagaStore},
+    saga::{
+        SagaStatus,
+        store::{NewSaga, SagaNext, SagaStore as _, SagaWrite, TransactionalSagaStore},
+    },
 };
 use acemq_sql::{PostgresSagaStore, PostgresTx};
 use sqlx::PgPool;
@@ -67,7 +70,7 @@ pub(crate) async fn check<S: TransactionalSagaStore>(
         let key = format!("s/{number}");
         let new = NewSaga::new(key.clone(), "s", "x", "{}");
         let held = direct.insert(&new, LEASE).await.unwrap().unwrap();
-        let (mut transaction, hold) = store.open_with_timeout(LEASE).await.unwrap();
+        let mut transaction = store.begin(LEASE).await.unwrap();
         for statement in *statements {
             execute(&mut transaction, statement).await;
         }
@@ -76,7 +79,7 @@ pub(crate) async fn check<S: TransactionalSagaStore>(
         }
 
         let write = SagaWrite::new(SagaStatus::Running, "[1]", SagaNext::Keep(LEASE));
-        match (store.commit(hold, transaction, &held.claim, &write).await, ending) {
+        match (store.commit(transaction, &held.claim, &write).await, ending) {
             (Ok(true), Ending::Committed) | (Ok(false), Ending::LeaseLost) => {}
             (Err(CommitError::RolledBack(error)), Ending::RolledBack(words))
                 if error.to_string().contains(words) => {}

@@ -9,9 +9,12 @@ use testkit::{OwnPostgres, Proxy, eventually, unique};
 
 const SOON: Duration = Duration::from_secs(60);
 
-async fn project(number: Message<i64>, mut tx: PostgresTx) -> Result<PostgresTx, HandlerError> {
-    sqlx::query("INSERT INTO effects VALUES ($1)").bind(number.payload()).execute(&mut *tx).await?;
-    Ok(tx)
+async fn project(number: Message<i64>, tx: &mut PostgresTx) -> Result<(), HandlerError> {
+    sqlx::query("INSERT INTO effects VALUES ($1)")
+        .bind(number.payload())
+        .execute(&mut **tx)
+        .await?;
+    Ok(())
 }
 
 async fn effects(pool: &PgPool) -> Vec<i64> {

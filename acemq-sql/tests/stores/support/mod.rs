@@ -8,7 +8,11 @@
 
 use acemq::{
     Envelope, OutboxRecord,
-    outbox::{ClaimedRecord, OutboxStore, StoredRecord},
+    idempotency::TypedKey,
+    outbox::{
+        OutboxStore,
+        store::{ClaimedRecord, StoredRecord},
+    },
 };
 
 /// The type aliases and raw SQL helpers for one kind of database.
@@ -170,4 +174,9 @@ pub(crate) fn ids(records: &[ClaimedRecord]) -> Vec<&str> {
 
 pub(crate) async fn claim(store: &impl OutboxStore, size: usize) -> Vec<ClaimedRecord> {
     store.claim_batch(size, std::time::Duration::from_secs(60)).await.unwrap()
+}
+
+/// Inbox keys without a message type.
+pub(crate) fn untyped(keys: &[&str]) -> Vec<TypedKey> {
+    keys.iter().copied().map(TypedKey::untyped).collect()
 }

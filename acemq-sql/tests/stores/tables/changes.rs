@@ -5,7 +5,8 @@ use std::time::Duration;
 use acemq::{
     Envelope, OutboxRecord, OutboxRelay, Queue, Result,
     consume::{TransactionClaim, TransactionalStore as _},
-    saga::{NewSaga, SagaStore as _},
+    idempotency::TypedKey,
+    saga::store::{NewSaga, SagaStore as _},
     schema::{SchemaFormat, SchemaRegistry as _},
     streams::StreamCheckpointStore as _,
     testing::MemoryBroker,
@@ -112,10 +113,12 @@ async fn other_stores_follow_column_types_on_postgres() {
     let use_all = async || {
         let key = testkit::unique("k");
         let handle = async {
-            if let TransactionClaim::Owned { transaction, hold } = inbox.begin("k", SOON).await? {
-                inbox.commit(hold, transaction).await.unwrap();
+            if let TransactionClaim::Owned(transaction) =
+                inbox.begin(&TypedKey::untyped("k"), SOON).await?.unwrap()
+            {
+                inbox.commit(transaction).await.unwrap();
             }
-            inbox.begin("k", SOON).await.map(drop)
+            inbox.begin(&TypedKey::untyped("k"), SOON).await.map(drop)
         };
         let begin = async {
             sagas.insert(&NewSaga::new(&*key, &*key, "x", "{}"), Duration::ZERO).await?;
@@ -181,7 +184,7 @@ mod soak {
     #[tokio::test]
     #[ignore = "soak; needs PostgreSQL"]
     async fn adapter_prepares_again_after_widened_column_on_postgres() {
-        use acemq::saga::JoinsTransaction as _;
+        use acemq::saga::store::JoinsTransaction as _;
         use deadpool_postgres::{Manager, tokio_postgres::NoTls};
 
         let database = postgres::Database::create().await;

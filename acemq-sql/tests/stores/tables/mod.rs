@@ -25,6 +25,8 @@ mod postgres {
 
     #[path = "missing.rs"]
     mod missing;
+    #[path = "missing_index.rs"]
+    mod missing_index;
     #[path = "setup.rs"]
     mod setup;
 }
@@ -35,6 +37,8 @@ mod sqlite {
 
     #[path = "missing.rs"]
     mod missing;
+    #[path = "missing_index.rs"]
+    mod missing_index;
     #[path = "setup.rs"]
     mod setup;
 }

@@ -1,17 +1,16 @@
 //! `create_table_if_absent` beside other replicas.
 
-use std::{cell::Cell, time::Duration};
+use std::time::Duration;
 
-use acemq::{ErrorKind, Result, outbox::OutboxStore as _};
+use acemq::Result;
 use futures_util::future::join_all;
 use sqlx::Transaction;
-use testkit::{logs, unique};
+use testkit::logs;
 use tokio::time::timeout;
 
 use super::database::{self, Checkpoints, Database, Db, Idempotency, Outbox, Pool, Sagas, Schemas};
-use crate::support::record;
 
-const SOON: Duration = Duration::from_secs(60);
+pub(super) const SOON: Duration = Duration::from_secs(60);
 
 const TABLES: [&str; 6] = [
     "acemq_outbox",
@@ -23,7 +22,7 @@ const TABLES: [&str; 6] = [
 ];
 
 async fn set_up(pool: &Pool) -> Result<()> {
-    Outbox::new(pool.clone()).indexed_by_key().create_table_if_absent().await?;
+    Outbox::new(pool.clone()).create_table_if_absent().await?;
     Idempotency::new(pool.clone()).create_table_if_absent().await?;
     Sagas::new(pool.clone()).create_table_if_absent().await?;
     Checkpoints::new(pool.clone()).create_table_if_absent().await?;
@@ -31,7 +30,7 @@ async fn set_up(pool: &Pool) -> Result<()> {
 }
 
 /// A transaction that holds a writer's lock on each of the tables, like a slow handler.
-async fn writing(pool: &Pool, tables: &[&str]) -> Transaction<'static, Db> {
+pub(super) async fn writing(pool: &Pool, tables: &[&str]) -> Transaction<'static, Db> {
     let mut transaction = pool.begin().await.unwrap();
     for table in tables {
         let delete = sqlx::AssertSqlSafe(format!("DELETE FROM {table} WHERE 1 = 0"));
@@ -59,48 +58,6 @@ async fn complete_tables_are_not_locked() {
 
 // promise: SU-3
 #[database::test]
-async fn missing_index_of_busy_table_is_named_and_fails_no_writer() {
-    let database = Database::create().await;
-    let running = database.outbox().await;
-    let pool = match database.allows_concurrent_writers() {
-        true => database.pool_of_one().await,
-        false => database.impatient_pool().await,
-    };
-    let starting = Outbox::new(pool).indexed_by_key();
-    let handler = writing(&database.pool, &["acemq_outbox"]).await;
-
-    let has_ended = Cell::new(false);
-    let create = async {
-        let created = starting.create_table_if_absent().await;
-        has_ended.set(true);
-        created
-    };
-    let other_handlers = async {
-        let mut added = 0;
-        while database.allows_concurrent_writers() && !has_ended.get() {
-            let mut transaction = database.pool.begin().await.unwrap();
-            running.add(&mut transaction, &record(&unique("o"))).await.unwrap();
-            transaction.commit().await.unwrap();
-            added += 1;
-        }
-        added
-    };
-    let both = async { tokio::join!(create, other_handlers) };
-    let (created, added) = timeout(SOON, both).await.unwrap();
-    let error = created.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");
-    assert!(error.to_string().starts_with("cannot create index acemq_outbox_key "), "{error}");
-    assert!(error.to_string().contains("CREATE INDEX"), "{error}");
-    assert_eq!(running.pending_count().await.unwrap(), added);
-
-    handler.rollback().await.unwrap();
-    assert!(!database.describe("acemq_outbox").await.contains("TABLE_key"));
-    starting.create_table_if_absent().await.unwrap();
-    assert!(database.describe("acemq_outbox").await.contains("TABLE_key"));
-}
-
-// promise: SU-3
-#[database::test]
 async fn replicas_start_together_on_empty_database() {
     let database = Database::create().await;
     // The first to finish starts a handler, which runs until all have started.
@@ -116,7 +73,7 @@ async fn replicas_start_together_on_empty_database() {
     let migrated = Database::create().await;
     let pool = &migrated.pool;
     let statements = [
-        Outbox::new(pool.clone()).indexed_by_key().schema_statements(),
+        Outbox::new(pool.clone()).schema_statements(),
         Idempotency::new(pool.clone()).schema_statements(),
         Sagas::new(pool.clone()).schema_statements(),
         Checkpoints::new(pool.clone()).schema_statements(),

@@ -1,6 +1,6 @@
 //! The errors that only MariaDB's settings can cause.
 
-use acemq::consume::TransactionalStore as _;
+use acemq::consume::Transactional as _;
 
 use super::database::{self, Database};
 

@@ -11,7 +11,7 @@ use std::{
 use acemq::{
     Message, Queue, RetryPolicy, Saga,
     consume::{ConsumerState, Router, TransactionClaim, TransactionalStore},
-    idempotency::IdempotencyStore,
+    idempotency::{IdempotencyStore, TypedKey},
     saga::StepContext,
 };
 use sqlx::postgres::PgPoolOptions;
@@ -30,13 +30,13 @@ use super::{
 #[ignore = "needs PostgreSQL"]
 async fn swallowed_statement_error_is_not_committed() {
     let shop = Shop::open().await;
-    let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
-        take_effect(&mut transaction, &message).await?;
+    let handler = async |message: Message<String>, transaction: &mut Transaction| -> Handled {
+        take_effect(transaction, &message).await?;
         if message.attempt() == 1 {
             // From here on the server answers a COMMIT by rolling back, without an error.
-            let _ = execute(&mut transaction, "SELECT 1 / 0").await;
+            let _ = execute(transaction, "SELECT 1 / 0").await;
         }
-        Ok(transaction)
+        Ok(())
     };
     let builder = shop.consumer().retry(RetryPolicy::fixed(2, Duration::from_millis(1)));
     let consumer = builder.start_in_transaction(shop.store.clone(), handler).await.unwrap();
@@ -50,13 +50,14 @@ async fn swallowed_statement_error_is_not_committed() {
 #[ignore = "needs PostgreSQL"]
 async fn conflict_inside_anyhow_error_reruns_handler() {
     let shop = Shop::open().await;
-    let handler = async |runs: Arc<AtomicU32>, _: Message<String>, mut transaction: Transaction| {
-        if runs.fetch_add(1, Ordering::SeqCst) == 0 {
-            let conflict = "DO $$ BEGIN RAISE 'conflict' USING ERRCODE = '40001'; END $$";
-            sqlx::query(conflict).execute(&mut *transaction).await?;
-        }
-        anyhow::Ok(transaction)
-    };
+    let handler =
+        async |runs: Arc<AtomicU32>, _: Message<String>, transaction: &mut Transaction| {
+            if runs.fetch_add(1, Ordering::SeqCst) == 0 {
+                let conflict = "DO $$ BEGIN RAISE 'conflict' USING ERRCODE = '40001'; END $$";
+                sqlx::query(conflict).execute(&mut **transaction).await?;
+            }
+            anyhow::Ok(())
+        };
     let runs = Arc::new(AtomicU32::new(0));
     let builder = shop.consumer().with_state(Arc::clone(&runs));
     let consumer = builder.start_in_transaction(shop.store.clone(), handler).await.unwrap();
@@ -87,9 +88,9 @@ async fn commit_errors_are_classified() {
         )
         .await;
     let counted = Arc::clone(&runs);
-    let handler = move |message, transaction| {
+    let handler = async move |message: Message<String>, transaction: &mut Transaction| {
         counted.fetch_add(1, Ordering::SeqCst);
-        handle(message, transaction)
+        handle(message, transaction).await
     };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
 
@@ -119,11 +120,9 @@ async fn timestamp_without_zone_works_in_any_session_zone() {
     for statement in store.schema_statements() {
         database.execute(&statement.replace("TIMESTAMPTZ", "timestamp(6)")).await;
     }
-    let begin = async |key| store.begin(key, MOMENT).await.unwrap();
-    let TransactionClaim::Owned { transaction, hold } = begin("done").await else {
-        panic!("a new key")
-    };
-    store.commit(hold, transaction).await.unwrap();
+    let begin = async |key| store.begin(&TypedKey::untyped(key), MOMENT).await.unwrap().unwrap();
+    let TransactionClaim::Owned(transaction) = begin("done").await else { panic!("a new key") };
+    store.commit(transaction).await.unwrap();
     assert!(matches!(begin("done").await, TransactionClaim::AlreadyConfirmed));
     assert!(store.is_confirmed("done").await.unwrap());
     store.try_claim("claimed").await.unwrap();
@@ -135,10 +134,8 @@ async fn timestamp_without_zone_works_in_any_session_zone() {
         )
         .await;
     for key in ["done", "claimed"] {
-        let TransactionClaim::Owned { transaction, hold } = begin(key).await else {
-            panic!("it is over")
-        };
-        store.commit(hold, transaction).await.unwrap();
+        let TransactionClaim::Owned(transaction) = begin(key).await else { panic!("it is over") };
+        store.commit(transaction).await.unwrap();
         assert!(store.is_confirmed(key).await.unwrap());
     }
 }
@@ -169,8 +166,8 @@ async fn cancelled_call_waiting_for_a_lock_keeps_its_pool_slot() {
 #[ignore = "needs PostgreSQL"]
 async fn transaction_without_a_timeout_uses_tcp_keepalive() {
     let shop = Shop::open().await;
-    let begun = shop.store.begin("o-1", MOMENT).await.unwrap();
-    let TransactionClaim::Owned { mut transaction, .. } = begun else { panic!("a new key") };
+    let begun = shop.store.begin(&TypedKey::untyped("o-1"), MOMENT).await.unwrap().unwrap();
+    let TransactionClaim::Owned(mut transaction) = begun else { panic!("a new key") };
     let read = "SELECT current_setting('tcp_keepalives_idle')::int + \
         current_setting('tcp_keepalives_interval')::int * current_setting('tcp_keepalives_count')::int";
     let seconds: i32 = sqlx::query_scalar(read).fetch_one(&mut *transaction).await.unwrap();
@@ -287,10 +284,10 @@ mod slow {
         sqlx::query("CREATE TABLE effects (id TEXT NOT NULL)").execute(&pool).await.unwrap();
         let mq = acemq::connect(format!("memory://{}", unique("restart"))).await.unwrap();
         mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
-        let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
-            take_effect(&mut transaction, &message).await?;
-            execute(&mut transaction, "SELECT pg_sleep(0.005)").await?;
-            Ok(transaction)
+        let handler = async |message: Message<String>, transaction: &mut Transaction| -> Handled {
+            take_effect(transaction, &message).await?;
+            execute(transaction, "SELECT pg_sleep(0.005)").await?;
+            Ok(())
         };
         let consumer = mq.consumer::<String>("orders").concurrency(4);
         let consumer = consumer.start_in_transaction(store, handler).await.unwrap();
@@ -362,7 +359,8 @@ mod slow {
              'CONFIRMED', NULL, now(), now() + INTERVAL '1 hour'")
         .await;
 
-        let mut claim = std::pin::pin!(store.begin("k", MOMENT));
+        let key = TypedKey::untyped("k");
+        let mut claim = std::pin::pin!(store.begin(&key, MOMENT));
         tokio::select! {
             _ = &mut claim => panic!("the claim trusted a key that the standby lacks"),
             () = wait_for_standby(2) => {}
@@ -372,8 +370,8 @@ mod slow {
         let shared = subscribe.in_shared_transaction(store.clone()).await.unwrap();
         mq.declare_queue(&Queue::new("batch")).await.unwrap();
         let batches = mq.consumer::<String>("batch").batch(2, SOON);
-        let batch =
-            batches.start_in_transaction(store.clone(), async |_, tx| Ok(tx)).await.unwrap();
+        let accept = async |_: Vec<Message<String>>, _: &mut Transaction| -> Handled { Ok(()) };
+        let batch = batches.start_in_transaction(store.clone(), accept).await.unwrap();
         for consumer in [&shared, &batch] {
             consumer.pause().await.unwrap();
             for id in ["a", "b"] {
@@ -386,7 +384,7 @@ mod slow {
 
         run("ALTER SYSTEM RESET synchronous_standby_names").await;
         run("SELECT pg_reload_conf()").await;
-        assert!(matches!(claim.await.unwrap(), TransactionClaim::AlreadyConfirmed));
+        assert!(matches!(claim.await.unwrap(), Ok(TransactionClaim::AlreadyConfirmed)));
         for consumer in [&shared, &batch] {
             settled(consumer, 2).await;
             assert_eq!(consumer.counters().duplicates, 2);

@@ -7,7 +7,11 @@ use std::sync::{
 
 use acemq::{
     consume::{BatchTransactionalStore as _, TransactionClaim, TransactionalStore as _},
-    saga::{NewSaga, SagaNext, SagaStatus, SagaStore as _, SagaWrite, TransactionalSagaStore as _},
+    idempotency::TypedKey,
+    saga::{
+        SagaStatus,
+        store::{NewSaga, SagaNext, SagaStore as _, SagaWrite, TransactionalSagaStore as _},
+    },
 };
 use sqlx::pool::PoolOptions;
 use testkit::{Proxy, eventually, unique};
@@ -16,7 +20,7 @@ use super::super::{
     database::{Db, Idempotency, Outbox, Pool, Sagas},
     suite::{MOMENT, SOON, Shop, execute},
 };
-use crate::support::record;
+use crate::support::{record, untyped};
 
 const EFFECT: &str = "INSERT INTO effects (id) VALUES ('x')";
 
@@ -53,10 +57,10 @@ impl Counted {
 }
 
 async fn handle(store: &Idempotency, key: &str) {
-    let claim = store.begin(key, MOMENT).await.unwrap();
-    if let TransactionClaim::Owned { mut transaction, hold } = claim {
+    let claim = store.begin(&TypedKey::untyped(key), MOMENT).await.unwrap().unwrap();
+    if let TransactionClaim::Owned(mut transaction) = claim {
         execute(&mut transaction, EFFECT).await.unwrap();
-        store.commit(hold, transaction).await.unwrap();
+        store.commit(transaction).await.unwrap();
     }
 }
 
@@ -75,9 +79,9 @@ async fn message_duplicate_batch_add_and_step_keep_their_round_trips() {
 
         let batch = async || {
             let (a, b, c) = (unique("a"), unique("b"), unique("c"));
-            let mut claim = store.begin_batch(&[&a, &b, &c], MOMENT).await.unwrap();
+            let mut claim = store.begin_batch(&untyped(&[&a, &b, &c]), MOMENT).await.unwrap();
             execute(&mut claim.transaction, EFFECT).await.unwrap();
-            store.commit(claim.hold, claim.transaction).await.unwrap();
+            store.commit(claim.transaction).await.unwrap();
         };
         assert_eq!(net.count(batch).await, message);
 
@@ -96,10 +100,10 @@ async fn message_duplicate_batch_add_and_step_keep_their_round_trips() {
         let check = usize::from(<Db as sqlx::Database>::NAME != "PostgreSQL");
         for statement in [EFFECT, "SELECT 1"] {
             let step = async || {
-                let (mut transaction, hold) = steps.open().await.unwrap();
+                let mut transaction = steps.begin(SOON).await.unwrap();
                 execute(&mut transaction, statement).await.unwrap();
                 let write = SagaWrite::new(SagaStatus::Running, "{}", SagaNext::Keep(SOON));
-                assert!(steps.commit(hold, transaction, &held.claim, &write).await.unwrap());
+                assert!(steps.commit(transaction, &held.claim, &write).await.unwrap());
             };
             assert_eq!(net.count(step).await.0, ping + check + 4, "{statement}");
         }

@@ -4,39 +4,40 @@
 mod round_trips;
 
 use std::{
-    sync::atomic::{AtomicU32, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     time::Duration,
 };
 
 use acemq::{
-    consume::{TransactionClaim, TransactionalStore as _},
-    idempotency::IdempotencyStore as _,
+    consume::{TransactionClaim, Transactional as _, TransactionalStore as _},
+    idempotency::{IdempotencyStore as _, TypedKey},
 };
 use sqlx::pool::PoolOptions;
 use testkit::{Proxy, eventually};
 
 use super::{
     database::{self, Db, Idempotency, KILL, Pool},
-    suite::{MOMENT, SOON, Shop, Transaction, execute, handle, settled},
+    suite::{Handled, MOMENT, SOON, Shop, Transaction, execute, handle, settled},
 };
 
 // promise: BX-8
 #[database::test]
 async fn connection_lost_at_every_commit_fails_attempt_unless_committed() {
     let (shop, kill) = (Shop::open().await, KILL.unwrap());
-    let runs = AtomicU32::new(1);
-    let handler = move |message: acemq::Message<String>, transaction: Transaction| {
+    let runs = Arc::new(AtomicU32::new(1));
+    let handler = async move |message: acemq::Message<String>, transaction: &mut Transaction| {
         let run = runs.fetch_add(1, Ordering::Relaxed);
-        async move {
-            let mut transaction = handle(message, transaction).await?;
-            // To the consumer, this is a commit whose response is lost on the last run of `o-2`.
-            if run == 10 {
-                execute(&mut transaction, "UPDATE acemq_idempotency SET claimed_by = NULL").await?;
-                execute(&mut transaction, "COMMIT").await?;
-            }
-            let _ = execute(&mut transaction, kill).await;
-            Ok::<_, acemq::HandlerError>(transaction)
+        handle(message, transaction).await?;
+        // To the consumer, this is a commit whose response is lost on the last run of `o-2`.
+        if run == 10 {
+            execute(transaction, "UPDATE acemq_idempotency SET claimed_by = NULL").await?;
+            execute(transaction, "COMMIT").await?;
         }
+        let _ = execute(transaction, kill).await;
+        Ok::<_, acemq::HandlerError>(())
     };
     let builder = shop.consumer().in_progress_wait(SOON);
     let consumer = builder.start_in_transaction(shop.store.clone(), handler).await.unwrap();
@@ -57,17 +58,17 @@ async fn idle_transaction_ends_only_after_its_handler_timeout() {
         if let Some(seconds) = seconds {
             store.set_handler_timeout(Duration::from_secs(seconds));
         }
-        let begun = store.begin(&shop.key(key), MOMENT).await.unwrap();
-        let TransactionClaim::Owned { transaction, hold } = begun else { panic!("a new key") };
-        open.push((hold, transaction));
+        let begun = store.begin(&TypedKey::untyped(shop.key(key)), MOMENT).await.unwrap().unwrap();
+        let TransactionClaim::Owned(transaction) = begun else { panic!("a new key") };
+        open.push(transaction);
     }
     let store = Idempotency::new(shop.database.another_pool().await);
     let consumer = shop.consumer().start_in_transaction(store, handle).await.unwrap();
     shop.send("frozen").await;
     settled(&consumer, 1).await;
     let mut committed = Vec::new();
-    for (hold, transaction) in open {
-        committed.push(shop.store.commit(hold, transaction).await.is_ok());
+    for transaction in open {
+        committed.push(shop.store.commit(transaction).await.is_ok());
     }
     assert_eq!(committed, [true, true, false]);
 }
@@ -90,20 +91,18 @@ async fn handler_timeout_limits_transaction_not_session() {
     let pool = shop.database.pool_of_one().await;
     let before: String = sqlx::query_scalar(session).fetch_one(&pool).await.unwrap();
     let (sender, mut inside) = tokio::sync::mpsc::unbounded_channel();
-    let handler = move |message: acemq::Message<String>, mut transaction: Transaction| {
-        let sender = sender.clone();
-        async move {
+    let handler =
+        async move |message: acemq::Message<String>, transaction: &mut Transaction| -> Handled {
             match message.payload().as_str() {
                 "fails" => return Err(acemq::HandlerError::from(acemq::fatal("on purpose"))),
                 "reads" => {
                     let read = sqlx::query_scalar::<_, String>(session);
-                    sender.send(read.fetch_one(&mut *transaction).await?).unwrap();
+                    sender.send(read.fetch_one(&mut **transaction).await?).unwrap();
                 }
                 _ => {}
             }
-            Ok(transaction)
-        }
-    };
+            Ok(())
+        };
     let builder = shop.consumer().handler_timeout(Duration::from_secs(40));
     let store = Idempotency::new(pool.clone());
     let consumer = builder.start_in_transaction(store, handler).await.unwrap();
@@ -168,16 +167,14 @@ async fn server_errors_are_classified_by_cause() {
 async fn lost_quorum_or_full_disk_uses_no_attempt() {
     let shop = Shop::open().await;
     let code = error_codes()[0].split(' ').next().unwrap();
-    let runs = AtomicU32::new(0);
-    let handler = move |message: acemq::Message<String>, mut transaction: Transaction| {
+    let runs = Arc::new(AtomicU32::new(0));
+    let handler = async move |message: acemq::Message<String>, transaction: &mut Transaction| {
         // More runs than one delivery gets.
         let is_failing = runs.fetch_add(1, Ordering::Relaxed) < 7;
-        async move {
-            if is_failing {
-                return Err(raise(&mut transaction, code).await.into());
-            }
-            handle(message, transaction).await
+        if is_failing {
+            return Err(raise(transaction, code).await.into());
         }
+        handle(message, transaction).await
     };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
     shop.send("o-1").await;
@@ -220,9 +217,10 @@ async fn silent_idle_connections_are_replaced_together() {
     network.silence(&shop);
     let store = Idempotency::new(network.pool.clone());
     // sqlx alone would spend its acquire timeout of 30 seconds on each.
-    let claim = tokio::time::timeout(SOON / 2, store.begin("o-1", MOMENT)).await.unwrap();
-    let Ok(TransactionClaim::Owned { transaction, hold }) = claim else { panic!("a new key") };
-    store.commit(hold, transaction).await.unwrap();
+    let key = TypedKey::untyped("o-1");
+    let claim = tokio::time::timeout(SOON / 2, store.begin(&key, MOMENT)).await.unwrap();
+    let Ok(Ok(TransactionClaim::Owned(transaction))) = claim else { panic!("a new key") };
+    store.commit(transaction).await.unwrap();
     eventually("the silent ones are closed", SOON, async || network.pool.size() == 1).await;
 }
 

@@ -6,7 +6,7 @@ use testkit::{eventually, unique};
 
 use super::{
     database::Idempotency,
-    suite::{SOON, Shop, execute, settled},
+    suite::{SOON, Shop, settled},
 };
 
 async fn book(order: Message<String>, tx: &mut PostgresTx) -> Result<(), HandlerError> {
@@ -20,27 +20,21 @@ async fn book(order: Message<String>, tx: &mut PostgresTx) -> Result<(), Handler
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn borrowing_handlers_commit_or_roll_back_beside_owning_ones() {
+async fn handlers_with_and_without_state_commit_or_roll_back() {
     let shop = Shop::open().await;
     let with_state =
         async |_: u8, order: Message<String>, tx: &mut PostgresTx| book(order, tx).await;
-    let owning = async |_: Message<String>, mut tx: PostgresTx| {
-        execute(&mut tx, "INSERT INTO effects VALUES ('owned')").await?;
-        Ok::<_, HandlerError>(tx)
-    };
-    let router = Router::with_state(0_u8).on("borrows", book).on("state", with_state);
-    let router = router.on("owns", owning).ignore("retired");
-    // Released programs may leave the transaction's type to inference.
-    let router = router.on("infers", async |_: Message<String>, tx| Ok::<_, HandlerError>(tx));
+    let router = Router::with_state(0_u8).on("plain", book).on("state", with_state);
+    let router = router.ignore("retired");
     let subscribe = shop.mq.subscribe(&shop.queue, router);
     let consumer = subscribe.in_transaction(shop.store.clone()).await.unwrap();
-    for message_type in ["borrows", "state", "owns", "retired", "infers"] {
+    for message_type in ["plain", "state", "retired"] {
         for order in ["refused", "o-1"] {
             shop.mq.send_to_queue(&shop.queue, order).message_type(message_type).await.unwrap();
         }
     }
-    settled(&consumer, 8).await;
-    assert_eq!((shop.effects().await, shop.confirmed().await), (4, 8));
+    settled(&consumer, 4).await;
+    assert_eq!((shop.effects().await, shop.confirmed().await), (2, 4));
     assert_eq!(consumer.counters().rejected, 2);
 }
 

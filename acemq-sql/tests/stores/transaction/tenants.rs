@@ -17,11 +17,11 @@ async fn book(order: Message<String>, tx: &mut MySqlTx) -> anyhow::Result<()> {
     Ok(run(tx, format!("USE {}; INSERT INTO effects VALUES (1)", order.payload())).await?)
 }
 
-async fn book_all(orders: Vec<Message<String>>, mut tx: MySqlTx) -> anyhow::Result<MySqlTx> {
+async fn book_all(orders: Vec<Message<String>>, tx: &mut MySqlTx) -> anyhow::Result<()> {
     for order in orders {
-        book(order, &mut tx).await?;
+        book(order, tx).await?;
     }
-    Ok(tx)
+    Ok(())
 }
 
 /// A pool whose hooks select `database`, whatever its URL says.
@@ -56,7 +56,6 @@ async fn handle_each_order_once(tenant_url: &str) {
     let single = single.in_transaction(inbox.clone()).await.unwrap();
     mq.declare_queue(&acemq::Queue::new("batch").dead_letters()).await.unwrap();
     let batch = mq.consumer::<String>("batch").batch(2, SOON);
-    let book_all = async |orders, tx| Ok::<_, acemq::HandlerError>(book_all(orders, tx).await?);
     let batch = batch.start_in_transaction(inbox, book_all).await.unwrap();
     let send_twice = async |ids: [&str; 2], total: u64| {
         for (queue, consumer) in [("single", &single), ("batch", &batch)] {

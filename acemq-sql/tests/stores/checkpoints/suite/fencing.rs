@@ -21,12 +21,9 @@ async fn handle(
     floor: Option<NonZeroU64>,
     offset: u64,
 ) -> Result<bool, CheckpointLoss> {
-    let claim = match floor {
-        Some(floor) => store.begin_fenced("s", READER, floor, offset, MOMENT).await.unwrap()?,
-        None => store.begin("s", READER, offset, MOMENT).await.unwrap(),
-    };
-    let TransactionClaim::Owned { transaction, hold } = claim else { return Ok(false) };
-    store.commit(hold, transaction).await.unwrap();
+    let claim = store.begin("s", READER, floor, offset, MOMENT).await.unwrap()?;
+    let TransactionClaim::Owned(transaction) = claim else { return Ok(false) };
+    store.commit(transaction).await.unwrap();
     Ok(true)
 }
 

@@ -18,7 +18,7 @@ pub(super) const MOMENT: Duration = Duration::from_millis(20);
 pub(super) const READER: &str = "turnover";
 
 pub(super) type Transaction = HandlerTransaction<Db>;
-pub(super) type Handled = Result<Transaction, HandlerError>;
+pub(super) type Handled = Result<(), HandlerError>;
 
 /// A database with a table that handlers write to, and a stream of numbers.
 pub(super) struct Ledger {
@@ -82,9 +82,9 @@ pub(super) async fn take_effect(transaction: &mut Transaction, number: u64) -> s
     sqlx::query(insert).execute(&mut **transaction).await.map(drop)
 }
 
-pub(super) async fn project(message: Message<u64>, mut transaction: Transaction) -> Handled {
-    take_effect(&mut transaction, *message.payload()).await?;
-    Ok(transaction)
+pub(super) async fn project(message: Message<u64>, transaction: &mut Transaction) -> Handled {
+    take_effect(transaction, *message.payload()).await?;
+    Ok(())
 }
 
 pub(super) async fn handled_up_to(consumer: &StreamConsumer, offset: u64) {

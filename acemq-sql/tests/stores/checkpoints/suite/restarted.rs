@@ -13,14 +13,14 @@ use super::{
 };
 
 /// Discards a first write of each even number.
-async fn restart_if_even(message: Message<u64>, mut transaction: Transaction) -> Handled {
+async fn restart_if_even(message: Message<u64>, transaction: &mut Transaction) -> Handled {
     let number = *message.payload();
     if number.is_multiple_of(2) {
-        take_effect(&mut transaction, number).await?;
-        sqlx::raw_sql("ROLLBACK; BEGIN").execute(&mut *transaction).await?;
+        take_effect(transaction, number).await?;
+        sqlx::raw_sql("ROLLBACK; BEGIN").execute(&mut **transaction).await?;
     }
-    take_effect(&mut transaction, number).await?;
-    Ok(transaction)
+    take_effect(transaction, number).await?;
+    Ok(())
 }
 
 // promise: BX-8
@@ -43,10 +43,10 @@ async fn restarted_transaction_commits_with_its_checkpoint() {
 async fn rollback_without_begin_moves_no_checkpoint() {
     let database = Database::create().await;
     let store = database.checkpoints().await;
-    let claim = store.begin("s", READER, 0, MOMENT).await.unwrap();
-    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("not claimed") };
+    let claim = store.begin("s", READER, None, 0, MOMENT).await.unwrap().unwrap();
+    let TransactionClaim::Owned(mut transaction) = claim else { panic!("not claimed") };
     sqlx::raw_sql("ROLLBACK").execute(&mut *transaction).await.unwrap();
-    let outcome = store.commit(hold, transaction).await;
+    let outcome = store.commit(transaction).await;
     let Err(CommitError::RolledBack(error)) = outcome else { panic!("{outcome:?}") };
     assert!(error.to_string().contains("has ended the transaction"), "{error}");
     assert_eq!(store.load("s", READER).await.unwrap(), None);

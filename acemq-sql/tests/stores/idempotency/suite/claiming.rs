@@ -6,10 +6,7 @@ use std::{
     time::Duration,
 };
 
-use acemq::{
-    ErrorKind,
-    idempotency::{Claim, IdempotencyStore, Lease},
-};
+use acemq::idempotency::{Claim, IdempotencyStore};
 
 use super::{
     database::{self, Database, FUTURE, Idempotency},
@@ -32,7 +29,7 @@ async fn claim_goes_owned_in_progress_confirmed() {
     store.confirm(&lease).await.unwrap();
     assert_eq!(other.try_claim("k").await.unwrap(), Claim::AlreadyConfirmed);
     assert!(other.is_confirmed("k").await.unwrap());
-    assert!(!store.claim("k").await.unwrap());
+    assert!(!matches!(store.try_claim("k").await.unwrap(), Claim::Owned(_)));
 }
 
 // promise: ID-11
@@ -76,7 +73,9 @@ async fn racing_replicas_have_one_takeover_of_expired_claim() {
         let mut racers = tokio::task::JoinSet::new();
         for racer in 0..8 {
             let store = if racer % 2 == 0 { store.clone() } else { other.clone() };
-            racers.spawn(async move { store.claim("k").await.unwrap() });
+            racers.spawn(
+                async move { matches!(store.try_claim("k").await.unwrap(), Claim::Owned(_)) },
+            );
         }
         assert_eq!(racers.join_all().await.into_iter().filter(|won| *won).count(), 1);
         database.execute("DELETE FROM acemq_idempotency").await;
@@ -208,21 +207,4 @@ async fn confirm_batch_includes_purged_and_taken_over_keys() {
     store.confirm_batch(&[]).await.unwrap();
     let held = "acemq_idempotency WHERE claimed_by IS NOT NULL";
     assert_eq!(database.count(held).await, 1);
-}
-
-#[database::test]
-async fn release_without_token_frees_own_claim_and_refuses_another() {
-    let database = Database::create().await;
-    let store = database.idempotency().await;
-    let other = Idempotency::new(database.another_pool().await);
-    let lease = Lease::new("k", "");
-    assert!(store.claim("k").await.unwrap());
-    store.release(&lease).await.unwrap();
-    assert!(other.claim("k").await.unwrap());
-
-    assert_eq!(store.release(&lease).await.unwrap_err().kind(), ErrorKind::Conflict);
-    assert!(!store.claim("k").await.unwrap());
-    other.confirm(&lease).await.unwrap();
-    other.release(&lease).await.unwrap();
-    assert!(store.is_confirmed("k").await.unwrap());
 }

@@ -11,7 +11,7 @@ use acemq::{
     codec::Text,
     outbox::{
         OutboxStore,
-        RelayOrder::{PerKey, Relaxed},
+        RelayOrder::{PerOrderingKey, Relaxed},
     },
     testing::MemoryBroker,
 };
@@ -27,11 +27,11 @@ async fn pool(url: &str) -> PgPool {
 }
 
 async fn outbox_with(pool: &PgPool, queues: &[&str]) -> PostgresOutbox {
-    let outbox = PostgresOutbox::new(pool.clone()).indexed_by_key();
+    let outbox = PostgresOutbox::new(pool.clone());
     outbox.create_table_if_absent().await.unwrap();
     let record = |n: usize| {
         let queue = queues[n % queues.len()];
-        let envelope = Envelope::new("placed");
+        let envelope = Envelope::new("placed").with_ordering_key(queue).unwrap();
         OutboxRecord::new("", queue, "text/plain", format!("{n:05}"), &envelope).unwrap()
     };
     let records: Vec<_> = (0..RECORDS).map(record).collect();
@@ -109,7 +109,7 @@ async fn broker_kill_mid_batch_keeps_attempts_and_order() {
     let database = PostgresDatabase::create().await;
     let mut broker = OwnBroker::start().await;
     let pool = pool(database.url()).await;
-    for order in [Relaxed, PerKey] {
+    for order in [Relaxed, PerOrderingKey] {
         let queues = ["one", "two", "three", "four", "five"];
         let mq = acemq::connect(broker.url()).await.unwrap();
         for queue in queues {
@@ -138,7 +138,7 @@ async fn broker_kill_mid_batch_keeps_attempts_and_order() {
         }
         let firsts = std::mem::take(&mut *firsts.lock().unwrap());
         assert_eq!(firsts.values().map(Vec::len).sum::<usize>(), RECORDS);
-        if order == PerKey {
+        if order == PerOrderingKey {
             for (queue, firsts) in firsts {
                 assert!(firsts.is_sorted(), "{queue}: {firsts:?}");
             }

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use acemq::{ErrorKind, outbox::OutboxStore};
+use acemq::outbox::OutboxStore;
 
 use super::{
     add,
@@ -41,26 +41,6 @@ async fn add_leaves_transaction_open_and_uncommitted() {
     outbox.add(&mut transaction, &record("b")).await.unwrap();
     transaction.commit().await.unwrap();
     assert_eq!(outbox.pending_count().await.unwrap(), 2);
-}
-
-// promises: OB-2, OB-30
-#[database::test]
-async fn add_on_connection_requires_open_transaction() {
-    let database = Database::create().await;
-    let outbox = database.outbox().await;
-    let mut connection = database.pool.acquire().await.unwrap();
-    let refused = outbox.add_on_connection(&mut connection, &record("a")).await.unwrap_err();
-    assert_eq!(refused.kind(), ErrorKind::Unsupported);
-    assert_eq!(outbox.pending_count().await.unwrap(), 0);
-
-    // A transaction that sqlx does not know about, and that survives the check.
-    for end in ["ROLLBACK", "COMMIT"] {
-        sqlx::raw_sql("BEGIN").execute(&mut *connection).await.unwrap();
-        outbox.add_on_connection(&mut connection, &record("a")).await.unwrap();
-        assert_eq!(outbox.pending_count().await.unwrap(), 0, "still open");
-        sqlx::raw_sql(end).execute(&mut *connection).await.unwrap();
-    }
-    assert_eq!(outbox.pending_count().await.unwrap(), 1);
 }
 
 // promise: OB-18

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use acemq::{
     OutboxRecord,
-    outbox::{OutboxStore, StoredRecord},
+    outbox::{OutboxStore, store::StoredRecord},
 };
 
 use super::{

@@ -6,7 +6,7 @@ use acemq::{
     OutboxRelay, Queue,
     outbox::{
         ClaimRequest, OutboxStore,
-        RelayOrder::{PerKey, PerOrderingKey, Relaxed, Strict},
+        RelayOrder::{PerOrderingKey, Relaxed, Strict},
     },
     testing::MemoryBroker,
 };
@@ -22,9 +22,9 @@ use crate::support::{claim, ids};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-async fn cancel(database: &Database, outbox: &Outbox, id: &str) -> bool {
+async fn cancel(database: &Database, outbox: &Outbox) -> bool {
     let mut transaction = database.pool.begin().await.unwrap();
-    let is_in_time = outbox.cancel(&mut transaction, id).await.unwrap();
+    let is_in_time = outbox.cancel_timer(&mut transaction, "timeout").await.unwrap();
     transaction.commit().await.unwrap();
     is_in_time
 }
@@ -35,7 +35,7 @@ async fn delayed_record_is_never_early_and_blocks_nothing() {
     let database = Database::create().await;
     let outbox = database.outbox().await;
     let delay = Duration::from_millis(400);
-    for order in [Relaxed, PerKey, Strict, PerOrderingKey] {
+    for order in [Relaxed, Strict, PerOrderingKey] {
         let broker = MemoryBroker::new();
         let mq = acemq::connect(broker.url()).await.unwrap();
         mq.declare_queue(&Queue::new("orders")).await.unwrap();
@@ -99,35 +99,37 @@ async fn scheduled_record_is_neither_pending_nor_late() {
 async fn cancel_is_in_time_only_before_first_claim() {
     let database = Database::create().await;
     let outbox = database.outbox().await;
-    let timeout = [placed("timeout").await.after(HOUR)];
-    add(&database, &outbox, &timeout).await;
+    let timeout = placed("timeout").await.after(HOUR);
+    let set_timer = async || {
+        let mut transaction = database.pool.begin().await.unwrap();
+        outbox.set_timer(&mut transaction, "timeout", &timeout).await.unwrap();
+        transaction.commit().await.unwrap();
+    };
+    set_timer().await;
 
     let mut transaction = database.pool.begin().await.unwrap();
-    assert!(outbox.cancel(&mut transaction, "timeout").await.unwrap());
+    assert!(outbox.cancel_timer(&mut transaction, "timeout").await.unwrap());
     transaction.rollback().await.unwrap();
-    assert!(cancel(&database, &outbox, "timeout").await);
-    assert!(!cancel(&database, &outbox, "timeout").await);
+    assert!(cancel(&database, &outbox).await);
+    assert!(!cancel(&database, &outbox).await);
 
     let make_due = format!("UPDATE acemq_outbox SET created_at = {PAST}, locked_until = {PAST}");
-    add(&database, &outbox, &timeout).await;
+    set_timer().await;
     database.execute(&make_due).await;
-    assert!(cancel(&database, &outbox, "timeout").await, "due, but no relay has seen it");
+    assert!(cancel(&database, &outbox).await, "due, but no relay has seen it");
 
-    add(&database, &outbox, &timeout).await;
+    set_timer().await;
     database.execute(&make_due).await;
     let claims = [claim(&outbox, 1).await[0].claim().clone()];
-    assert!(!cancel(&database, &outbox, "timeout").await, "claimed");
+    assert!(!cancel(&database, &outbox).await, "claimed");
     outbox.give_back(&claims).await.unwrap();
-    assert!(!cancel(&database, &outbox, "timeout").await, "perhaps sent without a confirm");
+    assert!(!cancel(&database, &outbox).await, "perhaps sent without a confirm");
     let held = claim(&outbox, 1).await;
     outbox.mark_failed(&[failure(held[0].claim(), "no queue", HOUR)]).await.unwrap();
-    assert!(!cancel(&database, &outbox, "timeout").await, "failed");
+    assert!(!cancel(&database, &outbox).await, "failed");
     outbox.mark_published(&claims).await.unwrap();
-    assert!(!cancel(&database, &outbox, "timeout").await, "published");
-
-    add(&database, &outbox, &[placed("plain").await]).await;
-    assert!(!cancel(&database, &outbox, "plain").await, "not delayed");
-    assert_eq!(database.count("acemq_outbox").await, 2);
+    assert!(!cancel(&database, &outbox).await, "published");
+    assert_eq!(database.count("acemq_outbox").await, 1);
 }
 
 #[database::test]

@@ -7,7 +7,7 @@ use std::{
 
 use acemq::{
     ErrorKind,
-    outbox::{OutboxStore, RecordClaim},
+    outbox::{OutboxStore, store::RecordClaim},
 };
 
 use super::{
@@ -195,7 +195,7 @@ async fn outbox_works_without_prepared_statements() {
     let mut transaction = pool.begin().await.unwrap();
     outbox.add_all(&mut transaction, &["a", "b", "c"].map(record)).await.unwrap();
     outbox.add(&mut transaction, &record("d")).await.unwrap();
-    outbox.add_on_connection(&mut transaction, &record("d")).await.unwrap();
+    outbox.add(&mut transaction, &record("d")).await.unwrap();
     transaction.commit().await.unwrap();
     let batch = claim(&outbox, 3).await;
     assert_eq!(ids(&batch), ["a", "b", "c"]);

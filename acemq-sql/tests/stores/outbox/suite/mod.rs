@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use acemq::{
     OutboxRecord,
-    outbox::{FailedRecord, RecordClaim},
+    outbox::store::{FailedRecord, RecordClaim},
 };
 
 use super::database::{self, Database, Outbox};

@@ -7,10 +7,11 @@ use std::{
 };
 
 use acemq::{
-    OutboxRecord,
+    Envelope, OutboxRecord,
     outbox::{
-        ClaimRequest, ClaimedRecord, OutboxStore,
-        RelayOrder::{self, PerKey, Relaxed, Strict},
+        ClaimRequest, OutboxStore,
+        RelayOrder::{self, PerOrderingKey, Relaxed, Strict},
+        store::ClaimedRecord,
     },
 };
 
@@ -19,7 +20,7 @@ use super::{
     database::{self, Database, FUTURE, Outbox},
     failure,
 };
-use crate::support::{claim, ids, record, record_to, record_with_body};
+use crate::support::{ids, record_with_body};
 
 async fn claim_in(outbox: &Outbox, order: RelayOrder, size: usize) -> Vec<ClaimedRecord> {
     outbox.claim(ClaimRequest::new(size, LEASE).order(order)).await.unwrap()
@@ -30,15 +31,20 @@ async fn give_back(outbox: &Outbox, records: &[ClaimedRecord]) {
     outbox.give_back(&claims).await.unwrap();
 }
 
+/// A record whose `key` is both its routing key and its ordering key.
+fn keyed(id: &str, key: &str) -> OutboxRecord {
+    let envelope = Envelope::new("order.placed").with_id(id).with_ordering_key(key).unwrap();
+    OutboxRecord::new("orders", key, "text/plain", "", &envelope).unwrap()
+}
+
 /// Records `a1 b1 a2 b2 …`, created in that order. The letter is the key.
 fn in_turn(keys: &str, rounds: usize) -> Vec<OutboxRecord> {
-    let round = |n| keys.chars().map(move |key| record_to(&format!("{key}{n}"), &key.to_string()));
+    let round = |n| keys.chars().map(move |key| keyed(&format!("{key}{n}"), &key.to_string()));
     (1..=rounds).flat_map(round).collect()
 }
 
 async fn outbox_with(database: &Database, records: &[OutboxRecord]) -> Outbox {
-    let outbox = Outbox::new(database.pool.clone()).indexed_by_key();
-    outbox.create_table_if_absent().await.unwrap();
+    let outbox = database.outbox().await;
     add(database, &outbox, records).await;
     outbox
 }
@@ -65,10 +71,10 @@ async fn held_record_blocks_its_key_or_all_when_strict() {
         assert_eq!(ids(&claimed), ["a1", "b1"], "{blocker}");
         // The first record of each key is now claimed, and blocks the rest.
         assert!(claim_in(&outbox, Strict, 10).await.is_empty());
-        assert!(claim_in(&outbox, PerKey, 10).await.is_empty());
+        assert!(claim_in(&outbox, PerOrderingKey, 10).await.is_empty());
         give_back(&outbox, &claimed).await;
 
-        let claimed = claim_in(&outbox, PerKey, 10).await;
+        let claimed = claim_in(&outbox, PerOrderingKey, 10).await;
         assert_eq!(ids(&claimed), ["a1", "b1", "b2", "b3"], "{blocker}");
         give_back(&outbox, &claimed).await;
 
@@ -88,9 +94,9 @@ async fn held_record_blocks_its_key_or_all_when_strict() {
 async fn failed_record_blocks_until_retry_or_discard() {
     let database = Database::create().await;
     let outbox = outbox_with(&database, &in_turn("a", 3)).await.max_attempts(1);
-    let first = claim_in(&outbox, PerKey, 1).await;
+    let first = claim_in(&outbox, PerOrderingKey, 1).await;
     outbox.mark_failed(&[failure(first[0].claim(), "no", Duration::ZERO)]).await.unwrap();
-    assert!(claim_in(&outbox, PerKey, 10).await.is_empty());
+    assert!(claim_in(&outbox, PerOrderingKey, 10).await.is_empty());
     assert!(claim_in(&outbox, Strict, 10).await.is_empty());
 
     assert!(outbox.retry("a1").await.unwrap());
@@ -98,38 +104,7 @@ async fn failed_record_blocks_until_retry_or_discard() {
     assert_eq!(ids(&again), ["a1"]);
     outbox.mark_failed(&[failure(again[0].claim(), "no", Duration::ZERO)]).await.unwrap();
     assert_eq!(outbox.discard("a1").await.unwrap(), acemq::outbox::Discard::Removed);
-    assert_eq!(ids(&claim_in(&outbox, PerKey, 10).await), ["a2", "a3"]);
-}
-
-// promise: BX-5
-#[database::test]
-async fn hot_key_leaves_room_for_other_keys() {
-    let database = Database::create().await;
-    let mut records: Vec<_> = (0..400).map(|n| record_to(&format!("m{n:03}"), "m")).collect();
-    records.extend("bcnz".chars().map(|key| record_to(&key.to_string(), &key.to_string())));
-    let outbox = outbox_with(&database, &records).await;
-
-    let claimed = claim_in(&outbox, PerKey, 50).await;
-    let claimed = ids(&claimed);
-    assert_eq!(claimed.len(), 50);
-    let hot: Vec<String> = (0..46).map(|n| format!("m{n:03}")).collect();
-    assert_eq!(claimed[..46], hot);
-    assert_eq!(claimed[46..], ["b", "c", "n", "z"]);
-}
-
-#[database::test]
-async fn hot_keys_are_claimed_round_robin() {
-    let database = Database::create().await;
-    let record = |n: usize| record_to(&format!("r{n:03}"), &format!("k{:02}", n % 30));
-    let outbox = outbox_with(&database, &(0..600).map(record).collect::<Vec<_>>()).await;
-    let mut keys = HashSet::new();
-    for _ in 0..3 {
-        let claimed = claim_in(&outbox, PerKey, 10).await;
-        keys.extend(claimed.iter().map(|one| one.content().unwrap().routing_key().to_owned()));
-        let claims: Vec<_> = claimed.iter().map(|one| one.claim().clone()).collect();
-        outbox.mark_published(&claims).await.unwrap();
-    }
-    assert_eq!(keys.len(), 30);
+    assert_eq!(ids(&claim_in(&outbox, PerOrderingKey, 10).await), ["a2", "a3"]);
 }
 
 // promise: BX-5
@@ -137,13 +112,13 @@ async fn hot_keys_are_claimed_round_robin() {
 async fn many_keys_are_all_claimed_in_order() {
     let database = Database::create().await;
     let key = |n: usize| format!("k{:03}", n % 300);
-    let records: Vec<_> = (0..900).map(|n| record_to(&format!("r{n:03}"), &key(n))).collect();
+    let records: Vec<_> = (0..900).map(|n| keyed(&format!("r{n:03}"), &key(n))).collect();
     let outbox = outbox_with(&database, &records).await;
     database.execute("UPDATE acemq_outbox SET attempts = 10 WHERE id IN ('r007', 'r320')").await;
 
     let mut order: BTreeMap<String, Vec<String>> = BTreeMap::new();
     loop {
-        let claimed = claim_in(&outbox, PerKey, 64).await;
+        let claimed = claim_in(&outbox, PerOrderingKey, 64).await;
         if claimed.is_empty() {
             break;
         }
@@ -171,7 +146,7 @@ async fn racing_ordered_claims_never_overtake() {
     // Records that are about to be marked, and so may no longer block a claim.
     let done = Arc::new(Mutex::new(HashSet::new()));
     let mut relays = tokio::task::JoinSet::new();
-    for (order, size) in [(PerKey, 3), (Strict, 5), (PerKey, 7), (Strict, 11)] {
+    for (order, size) in [(PerOrderingKey, 3), (Strict, 5), (PerOrderingKey, 7), (Strict, 11)] {
         let (store, done) = (outbox.clone(), Arc::clone(&done));
         relays.spawn(async move {
             for _ in 0..40 {
@@ -204,7 +179,7 @@ async fn claim_respects_byte_limit_with_at_least_one() {
         .map(|(n, size)| record_with_body(&n.to_string(), &vec![b'x'; *size]))
         .collect();
     let outbox = outbox_with(&database, &records).await;
-    for order in [Relaxed, PerKey, Strict] {
+    for order in [Relaxed, PerOrderingKey, Strict] {
         let request = ClaimRequest::new(10, LEASE).bytes(1_000).order(order);
         let mut batches = Vec::new();
         loop {
@@ -219,13 +194,4 @@ async fn claim_respects_byte_limit_with_at_least_one() {
         assert_eq!(batches, ["0", "1", "2 3", "4"], "{order:?}");
         database.execute("UPDATE acemq_outbox SET published_at = NULL").await;
     }
-}
-
-#[database::test]
-async fn per_key_order_holds_without_key_index() {
-    let database = Database::create().await;
-    let outbox = database.outbox().await;
-    add(&database, &outbox, &[record("a"), record_to("b", "other"), record("c")]).await;
-    assert_eq!(ids(&claim(&outbox, 1).await), ["a"]);
-    assert_eq!(ids(&claim_in(&outbox, PerKey, 10).await), ["b"]);
 }

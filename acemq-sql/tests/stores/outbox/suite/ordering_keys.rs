@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acemq::{
     OutboxRecord, OutboxRelay, Queue,
-    outbox::{ClaimRequest, ClaimedRecord, OutboxStore, RelayOrder},
+    outbox::{ClaimRequest, OutboxStore, RelayOrder, store::ClaimedRecord},
     testing::MemoryBroker,
 };
 use testkit::eventually;
@@ -115,8 +115,8 @@ async fn prefetched_batch_never_overtakes_failed_record() {
     assert_eq!(queue.iter().map(|it| it.body().to_vec()).collect::<Vec<_>>(), [b"\"b\""; 2]);
 }
 
-const ORDERS: [RelayOrder; 4] =
-    [RelayOrder::Relaxed, RelayOrder::PerKey, RelayOrder::Strict, RelayOrder::PerOrderingKey];
+const ORDERS: [RelayOrder; 3] =
+    [RelayOrder::Relaxed, RelayOrder::Strict, RelayOrder::PerOrderingKey];
 
 /// Records whose `key` is both their routing key and their ordering key.
 async fn with_keys<S: AsRef<str>>(rows: impl IntoIterator<Item = (S, S)>) -> Vec<OutboxRecord> {
@@ -162,7 +162,7 @@ async fn locked_row_blocks_only_its_key() {
     let database = Database::create().await;
     let outbox = database.outbox().await;
     let records = with_keys([("a1", "a"), ("a2", "a"), ("a3", "a"), ("b1", "b")]).await;
-    for (order, expected) in ORDERS.into_iter().zip(["a1a3b1", "a1b1", "a1", "a1b1"]) {
+    for (order, expected) in ORDERS.into_iter().zip(["a1a3b1", "a1", "a1b1"]) {
         for size in [1, 10] {
             add(&database, &outbox, &records).await;
             let mut holder = database.pool.begin().await.unwrap();

@@ -182,7 +182,7 @@ async fn two_relays_publish_each_record_once_in_every_order() {
     let database = Database::create().await;
     let names: Vec<String> = (0..12).rev().map(|n| format!("r{n:02}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let orders = [RelayOrder::Relaxed, RelayOrder::PerKey, RelayOrder::Strict];
+    let orders = [RelayOrder::Relaxed, RelayOrder::Strict];
     for (language, order) in LANGUAGES.into_iter().flat_map(|it| orders.map(|order| (it, order))) {
         let outbox = table(&database, language, &names).await;
         let broker = MemoryBroker::new();

@@ -13,7 +13,7 @@ use acemq::{
     Client, Envelope, OutboxRecord, OutboxRelay, Queue,
     outbox::{
         OutboxStore,
-        RelayOrder::{self, PerKey, Relaxed, Strict},
+        RelayOrder::{self, PerOrderingKey, Relaxed, Strict},
     },
     testing::MemoryBroker,
 };
@@ -39,6 +39,12 @@ fn to(queue: &str, body: &str) -> OutboxRecord {
     OutboxRecord::new("", queue, "text/plain", body.to_owned(), &Envelope::new("placed")).unwrap()
 }
 
+/// Like [`to`], with the queue as its ordering key.
+fn in_order_to(queue: &str, body: &str) -> OutboxRecord {
+    let envelope = Envelope::new("placed").with_ordering_key(queue).unwrap();
+    OutboxRecord::new("", queue, "text/plain", body.to_owned(), &envelope).unwrap()
+}
+
 /// A queue's messages, without duplicates.
 fn firsts(broker: &MemoryBroker, queue: &str) -> Vec<String> {
     let mut seen = HashSet::new();
@@ -55,12 +61,12 @@ fn sent(broker: &MemoryBroker) -> usize {
 #[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relays_losing_sessions_keep_records_and_order() {
     let database = Database::create().await;
-    let outbox = Outbox::new(database.pool.clone()).indexed_by_key();
-    outbox.create_table_if_absent().await.unwrap();
-    for order in [PerKey, Strict] {
+    let outbox = database.outbox().await;
+    for order in [PerOrderingKey, Strict] {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;
-        let records: Vec<_> = (0..300).map(|n| to(QUEUES[n % 3], &format!("{n:04}"))).collect();
+        let records: Vec<_> =
+            (0..300).map(|n| in_order_to(QUEUES[n % 3], &format!("{n:04}"))).collect();
         add(&database, &outbox, &records).await;
         let relays = [(); 2].map(|()| {
             OutboxRelay::builder(&mq, outbox.clone())
@@ -131,21 +137,21 @@ async fn mark_lock_timeout_is_retried_without_duplicate() {
 #[database::test]
 async fn mixed_batch_publishes_good_and_explains_bad() {
     let database = Database::create().await;
-    for order in [Relaxed, PerKey] {
+    for order in [Relaxed, PerOrderingKey] {
         let outbox = database.outbox().await.max_attempts(1);
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;
         let too_large = Envelope::new("placed").with_header("x-note", "n".repeat(200_000)).unwrap();
         let too_large = OutboxRecord::new("", "two", "text/plain", "o", &too_large).unwrap();
         let unreadable = to("three", "o");
-        let unroutable = to("nobody", "o");
+        let unroutable = in_order_to("nobody", "o");
         let records = [
-            to("one", "1"),
+            in_order_to("one", "1"),
             unroutable.clone(),
-            to("one", "2"),
+            in_order_to("one", "2"),
             too_large.clone(),
             unreadable.clone(),
-            to("one", "3"),
+            in_order_to("one", "3"),
         ];
         add(&database, &outbox, &records).await;
         let spoil =
@@ -202,11 +208,11 @@ async fn single_connection_pool_serves_every_relay_order() {
     let database = Database::create().await;
     database.outbox().await;
     let outbox = Outbox::new(database.pool_of_one().await);
-    for order in [Relaxed, PerKey, Strict] {
+    for order in [Relaxed, PerOrderingKey, Strict] {
         let broker = MemoryBroker::new();
         let mq = connected(&broker).await;
         let relay = start(&mq, &outbox, order);
-        let records: Vec<_> = (0..40).map(|n| to("one", &format!("{n:04}"))).collect();
+        let records: Vec<_> = (0..40).map(|n| in_order_to("one", &format!("{n:04}"))).collect();
         add(&database, &outbox, &records).await;
         eventually("all is out", SOON, async || relay.published() == 40).await;
         assert!(firsts(&broker, "one").is_sorted());

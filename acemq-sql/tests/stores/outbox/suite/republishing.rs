@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use acemq::outbox::{OutboxStore, RecordClaim};
+use acemq::outbox::{OutboxStore, store::RecordClaim};
 use tokio::sync::Notify;
 
 use super::{

@@ -253,16 +253,6 @@ async fn missing_table_error_has_working_ddl() {
     assert_eq!(ids(&claim(&outbox, 1).await), ["a"]);
 }
 
-#[database::test]
-async fn indexed_by_key_adds_index_to_existing_table() {
-    let database = Database::create().await;
-    database.outbox().await;
-    let by_key = Outbox::new(database.pool.clone()).indexed_by_key();
-    by_key.create_table_if_absent().await.unwrap();
-    let there = database.describe("acemq_outbox").await;
-    assert!(there.contains("TABLE_key"), "{there}");
-}
-
 // promise: SU-1
 #[database::test]
 async fn created_table_matches_printed_ddl() {
@@ -284,7 +274,7 @@ async fn concurrent_create_table_succeeds_for_every_store() {
     for round in 0..5 {
         let create = async || {
             let (pool, name) = (|| database.pool.clone(), |store| format!("{store}_{round}"));
-            let outbox = Outbox::new(pool()).table(&name("outbox"))?.indexed_by_key();
+            let outbox = Outbox::new(pool()).table(&name("outbox"))?;
             outbox.create_table_if_absent().await?;
             Idempotency::new(pool()).table(&name("keys"))?.create_table_if_absent().await?;
             Sagas::new(pool()).table(&name("sagas"))?.create_table_if_absent().await?;

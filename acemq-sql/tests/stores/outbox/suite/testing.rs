@@ -20,10 +20,10 @@ const MINUTE: Duration = Duration::from_secs(60);
 type Tx = HandlerTransaction<Db>;
 
 /// Records a message for `bills`, and one for `timeouts` after as many minutes as the payload says.
-async fn place(mq: &Client, outbox: &Outbox, n: u32, mut tx: Tx) -> Result<Tx, HandlerError> {
-    outbox.add(&mut tx, &mq.publisher("", "timeouts").record(&n).after(n * MINUTE).await?).await?;
-    outbox.add(&mut tx, &mq.publisher("", "bills").record(&n).await?).await?;
-    Ok(tx)
+async fn place(mq: &Client, outbox: &Outbox, n: u32, tx: &mut Tx) -> Result<(), HandlerError> {
+    outbox.add(tx, &mq.publisher("", "timeouts").record(&n).after(n * MINUTE).await?).await?;
+    outbox.add(tx, &mq.publisher("", "bills").record(&n).await?).await?;
+    Ok(())
 }
 
 async fn payloads(broker: &MemoryBroker, queue: &str) -> Vec<u32> {
@@ -39,9 +39,9 @@ async fn flow(database: &Database, broker: &MemoryBroker) -> usize {
         mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
     }
     let state = (mq.clone(), outbox.clone());
-    let handle = move |message: Message<u32>, tx| {
-        let (mq, outbox) = state.clone();
-        async move { place(&mq, &outbox, *message.payload(), tx).await }
+    let handle = async move |message: Message<u32>, tx: &mut Tx| {
+        let (mq, outbox) = state;
+        place(&mq, &outbox, *message.payload(), tx).await
     };
     let _consumer = mq.consumer("orders").start_in_transaction(inbox, handle).await.unwrap();
     let _relay = OutboxRelay::builder(&mq, outbox.clone()).poll(Duration::from_millis(20)).start();
@@ -86,8 +86,8 @@ async fn transactional_flow_survives_faults() {
 async fn records_shows_what_uncommitted_handler_added() {
     let database = Database::create().await;
     let (outbox, mq) = (database.outbox().await, acemq::connect_lazy("memory://unused").unwrap());
-    let tx = Tx::for_test(&database.pool).await.unwrap();
-    let mut tx = place(&mq, &outbox, 30, tx).await.unwrap();
+    let mut tx = Tx::for_test(&database.pool).await.unwrap();
+    place(&mq, &outbox, 30, &mut tx).await.unwrap();
 
     let [bill, timeout] = outbox.records(&mut tx).await.unwrap().try_into().unwrap();
     assert_eq!((bill.routing_key(), timeout.routing_key()), ("bills", "timeouts"));

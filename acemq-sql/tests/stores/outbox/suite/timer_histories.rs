@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use acemq::outbox::{OutboxStore, RecordClaim};
+use acemq::outbox::{OutboxStore, store::RecordClaim};
 use fastrand::Rng;
 
 use super::{

@@ -37,7 +37,8 @@ async fn timer_set_again_reaches_idempotent_handler() {
     let (outbox, broker) = (database.outbox().await, MemoryBroker::new());
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new("trials")).await.unwrap();
-    let handler = async |_: Message<String>, tx: HandlerTransaction<Db>| Ok::<_, HandlerError>(tx);
+    let handler =
+        async |_: Message<String>, _: &mut HandlerTransaction<Db>| Ok::<_, HandlerError>(());
     let inbox = database.idempotency().await;
     let _consumer = mq.consumer("trials").start_in_transaction(inbox, handler).await.unwrap();
     let relay = OutboxRelay::builder(&mq, outbox.clone()).build();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use acemq::{
     health::HealthStatus,
-    saga::{JoinsTransaction as _, SagaNext, SagaWrite},
+    saga::store::{JoinsTransaction as _, SagaNext, SagaWrite},
 };
 use tokio::{sync::Semaphore, time::sleep};
 
@@ -97,15 +97,12 @@ mod slow {
         let mq = acemq::connect(&*format!("memory://{}", testkit::unique("late"))).await.unwrap();
         let gate = Arc::new(Semaphore::new(0));
         let passing = Arc::clone(&gate);
-        let pay = move |(): (), _| {
-            let gate = Arc::clone(&passing);
-            async move {
-                gate.acquire().await?.forget();
-                Ok(())
-            }
+        let pay = async move |(): (), _: StepContext| {
+            passing.acquire().await?.forget();
+            anyhow::Ok(())
         };
-        let saga =
-            Saga::durable("order", store).step("pay", pay).timeout(4 * SOON).build().unwrap();
+        let saga = Saga::durable("order", store).external_action("pay", pay).pivot();
+        let saga = saga.timeout(4 * SOON).build().unwrap();
         for id in ["o-1", "o-2"] {
             let _ = saga.start(id, &()).await.unwrap();
         }

@@ -80,7 +80,7 @@ async fn cancel_during_external_step_undoes_it_after_lease() {
     assert!(cancelled.due_at >= lease_end && !cancelled.is_held, "{cancelled:?}");
     assert_eq!(hotel.cancel("b-1").await, CancelOutcome::AlreadyFailed(SagaStatus::Compensating));
     hotel.world.resume();
-    hotel.saga.fast_forward(LEASE).await.unwrap();
+    hotel.saga.pass_time(LEASE).await.unwrap();
     hotel.assert_undone().await;
     assert_eq!(hotel.world.calls(), "hold charge refund release");
 }
@@ -133,23 +133,6 @@ async fn failing_compensation_leaves_cancelled_instance_unresolved() {
 
 // promise: SG-19
 #[database::test]
-async fn cancelled_step_without_undo_is_unresolved() {
-    let mut hotel = Hotel::open().await;
-    hotel.saga = Saga::durable("order", hotel.store.clone())
-        .with_state(hotel.world.clone())
-        .step("charge", acemq::try_fn(charge))
-        .build()
-        .unwrap();
-    hotel.world.pause_at("charge");
-    let _worker = hotel.book().await;
-    hotel.world.until_paused("charge").await;
-    assert_eq!(hotel.cancel("b-1").await, CancelOutcome::Accepted);
-    hotel.saga.fast_forward(LEASE).await.unwrap();
-    assert_eq!(hotel.until(SagaStatus::Unresolved).await.unresolved().count(), 1);
-}
-
-// promise: SG-19
-#[database::test]
 async fn cancel_of_call_longer_than_lease_waits_for_its_timeout() {
     let mut hotel = Hotel::open().await;
     let charging = hotel.builder().external_step("charge", charge, refund);
@@ -160,10 +143,10 @@ async fn cancel_of_call_longer_than_lease_waits_for_its_timeout() {
     assert_eq!(hotel.cancel("b-1").await, CancelOutcome::Accepted);
     let cancelled = hotel.until(SagaStatus::Compensating).await;
     assert!(cancelled.due_at.unwrap() >= cancelled.created_at + 5 * LEASE, "{cancelled:?}");
-    hotel.saga.fast_forward(4 * LEASE).await.unwrap();
+    hotel.saga.pass_time(4 * LEASE).await.unwrap();
     assert_eq!(hotel.saga.instances().abandon("b-1", "").await.unwrap(), SagaResolution::GoesOn);
     hotel.world.resume();
-    hotel.saga.fast_forward(2 * LEASE).await.unwrap();
+    hotel.saga.pass_time(2 * LEASE).await.unwrap();
     hotel.until(SagaStatus::Compensated).await;
     assert_eq!(hotel.world.calls(), "charge refund");
 }
@@ -184,11 +167,11 @@ async fn old_replica_cancels_call_of_step_that_it_knows_as_transactional() {
     calling.close().await.unwrap();
 
     // Only the newer release has the undo.
-    hotel.saga.fast_forward(LEASE).await.unwrap();
+    hotel.pass_time_until_due(&["b-1"]).await;
     let error = hotel.saga.run("b-1", &100).await.unwrap_err();
     assert!(error.to_string().contains("has no undo"), "{error}");
     assert!(hotel.until(SagaStatus::Compensating).await.stranded.is_some());
-    newer.fast_forward(LEASE).await.unwrap();
+    hotel.pass_time_until_due(&["b-1"]).await;
     assert_eq!(newer.run("b-1", &100).await.unwrap().compensated(), ["charge"]);
     assert!(!hotel.world.is_charged("b-1"));
 }
@@ -211,7 +194,7 @@ async fn release_with_other_steps_cancels_running_step_if_row_has_its_kind() {
     rename("unknown", "effect").await;
     assert_eq!(hotel.cancel("b-1").await, CancelOutcome::Accepted);
     hotel.world.resume();
-    hotel.saga.fast_forward(LEASE).await.unwrap();
+    hotel.saga.pass_time(LEASE).await.unwrap();
     hotel.assert_undone().await;
 }
 

@@ -1,4 +1,4 @@
-use acemq::saga::{SagaNext, SagaQuery, SagaWrite};
+use acemq::saga::store::{SagaNext, SagaQuery, SagaWrite};
 
 use super::*;
 
@@ -136,7 +136,7 @@ async fn instances_are_listed_and_purged_by_status_and_age() {
     assert_eq!(list(SagaStatus::Completed, 60).await, ["s/done"]);
     assert_eq!(list(SagaStatus::Running, 0).await, ["s/going"]);
     let others = async |steps| {
-        let found = store.with_other_steps("s", steps, 20).await.unwrap();
+        let found = store.with_unknown_steps("s", &[steps], 20).await.unwrap();
         found.into_iter().map(|saga| saga.key).collect::<Vec<_>>()
     };
     assert_eq!(others("x").await, [""; 0]);

@@ -1,4 +1,4 @@
-use acemq::saga::{SagaNext, SagaWrite};
+use acemq::saga::store::{SagaNext, SagaWrite};
 
 use super::*;
 

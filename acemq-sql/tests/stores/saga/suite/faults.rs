@@ -31,8 +31,11 @@ async fn works_with_one_connection_and_no_prepared_cache() {
         let id = format!("o-{n}");
         assert_eq!(saga.run(&id, &1).await.unwrap().output(), Some(&4));
         let held = insert(&store, &id, LEASE).await;
-        let mut write =
-            acemq::saga::SagaWrite::new(SagaStatus::Running, "{}", acemq::saga::SagaNext::Never);
+        let mut write = acemq::saga::store::SagaWrite::new(
+            SagaStatus::Running,
+            "{}",
+            acemq::saga::store::SagaNext::Never,
+        );
         write.records = vec![crate::support::record(&id)];
         assert!(store.write(&held.claim, &write).await.unwrap());
     }
@@ -44,10 +47,9 @@ async fn works_with_one_connection_and_no_prepared_cache() {
 async fn step_values_round_trip_exactly() {
     let database = Database::create().await;
     let store = database.sagas().await;
-    let same = |given: (String, f64, u128), _: StepContext| {
-        std::future::ready(Ok::<_, HandlerError>(given))
-    };
-    let saga = Saga::durable("order", store).step("a", same).step("b", same).build().unwrap();
+    let same = async |given: (String, f64, u128), _: StepContext| anyhow::Ok(given);
+    let saga = Saga::durable("order", store).external_action("a", same).pivot();
+    let saga = saga.external_action("b", same).build().unwrap();
     let texts = ["", "it's \\ \"gone\"\u{0}\u{1}", "grüße 漢字 🦀", &"x".repeat(300_000)];
     for (n, text) in texts.into_iter().enumerate() {
         let given = (text.to_owned(), 0.1 + 0.2, u128::MAX);

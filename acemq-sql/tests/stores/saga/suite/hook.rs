@@ -21,7 +21,7 @@ async fn hook_runs_once_before_compensations_with_typed_cause() {
         hotel.until_asleep().await;
         match cause {
             FailureCause::Cancelled => _ = hotel.cancel("b-1").await,
-            FailureCause::TimedOut => hotel.saga.fast_forward(TWO_DAYS).await.unwrap(),
+            FailureCause::TimedOut => hotel.saga.pass_time(TWO_DAYS).await.unwrap(),
             _ => {
                 hotel.world.refuse_at("ship");
                 assert_eq!(hotel.confirm("b-1").await, NotifyOutcome::InTime);
@@ -96,19 +96,19 @@ async fn abandon_skips_hook() {
 // promise: SG-21
 #[database::test]
 async fn exhausted_retries_and_deadline_have_own_causes() {
-    for (skipped, cause) in [(LEASE, FailureCause::Failed), (TWO_DAYS, FailureCause::Deadline)] {
+    for (delay, cause) in [(LEASE, FailureCause::Failed), (2 * TWO_DAYS, FailureCause::Deadline)] {
         let mut hotel = Hotel::open().await;
         hotel.saga = hotel
             .builder()
             .deadline(TWO_DAYS)
             .external_step("charge", charge, refund)
-            .retry(acemq::RetryPolicy::fixed(2, LEASE))
+            .retry(acemq::RetryPolicy::fixed(2, delay))
             .build()
             .unwrap();
         hotel.world.set_down("charge", true);
         let _worker = hotel.book().await;
         hotel.until_asleep().await;
-        hotel.saga.fast_forward(skipped).await.unwrap();
+        hotel.saga.pass_time(TWO_DAYS).await.unwrap();
         assert_eq!(hotel.until(SagaStatus::Compensated).await.cause, Some(cause));
     }
 }
@@ -132,6 +132,6 @@ async fn step_reads_saga_input_and_mismatch_strands_instance() {
     assert_eq!(stranded.current_step().unwrap().attempts.begun, 0);
 
     let fixed = quoted().transactional_step("total", adds_input).build().unwrap();
-    fixed.fast_forward(LEASE).await.unwrap();
+    hotel.pass_time_until_due(&["b-1"]).await;
     assert_eq!(fixed.run("b-1", &100).await.unwrap().output(), Some(&105));
 }

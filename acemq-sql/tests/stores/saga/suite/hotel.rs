@@ -8,7 +8,7 @@ use std::{
 
 use acemq::saga::{
     CancelOutcome, DurableSagaBuilder, FailureCause, NotifyOutcome, SagaFailure, SagaWorker,
-    TransactionalSagaStore,
+    store::TransactionalSagaStore,
 };
 use acemq_sql::HandlerTransaction;
 use sqlx::AssertSqlSafe;
@@ -265,12 +265,29 @@ impl Hotel {
 
     /// Waits until `b-1` is neither running nor due.
     pub(super) async fn until_asleep(&self) -> SagaInstance {
-        let is_asleep = |stored: acemq::saga::StoredSaga| {
+        let is_asleep = |stored: acemq::saga::store::StoredSaga| {
             !stored.is_held && stored.due_at.is_some_and(|due| due > stored.read_at)
         };
         let find = async || self.store.find("order/b-1").await.unwrap();
         eventually("b-1 is asleep", SOON, async || find().await.is_some_and(is_asleep)).await;
         self.saga.instances().find("b-1").await.unwrap().unwrap()
+    }
+
+    /// Lets time pass until these instances are due, while no worker runs them.
+    pub(super) async fn pass_time_until_due(&self, ids: &[&str]) {
+        let are_due = async || {
+            for id in ids {
+                let stored = self.store.find(&format!("order/{id}")).await.unwrap().unwrap();
+                if stored.due_at > Some(stored.read_at) {
+                    return false;
+                }
+            }
+            true
+        };
+        tokio::select! {
+            passed = self.saga.pass_time(TWO_DAYS) => panic!("nothing became due: {passed:?}"),
+            () = eventually("the instances are due", SOON, are_due) => {}
+        }
     }
 
     pub(super) async fn until_halted(&self) -> SagaInstance {

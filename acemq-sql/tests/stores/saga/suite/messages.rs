@@ -1,36 +1,32 @@
 use acemq::{
-    Envelope, Message, OutboxRecord, OutboxRelay, Queue,
-    outbox::OutboxStore as _,
-    saga::{ReplyOutcome, SagaStore},
+    Envelope, Message, OutboxRecord, OutboxRelay, Queue, outbox::OutboxStore as _,
+    saga::store::SagaStore,
 };
 use testkit::unique;
 
-use super::*;
+use super::{database, hotel::Tx, *};
 
 fn room_wanted(queue: &str, given: u32) -> Result<[OutboxRecord; 1], HandlerError> {
     let envelope = Envelope::new("room.wanted");
     let record = OutboxRecord::new("", queue, "application/json", given.to_string(), &envelope);
-    record.map(|record| [record]).map_err(HandlerError::fatal)
+    Ok([record.map_err(acemq::fatal)?])
 }
 
 fn with_a_room(store: Sagas, queue: &str) -> Numbers {
-    let (asking, undoing) = (queue.to_owned(), queue.to_owned());
+    let queue = queue.to_owned();
+    let ask = async move |given: u32, _: StepContext| room_wanted(&queue, given);
     Saga::durable("order", store)
-        .step("pay", add)
-        .step_by_message::<u32, _, _, _>("room", move |given: u32, _| {
-            std::future::ready(room_wanted(&asking, given))
-        })
-        .compensate_by_message(move |given: u32, _| {
-            std::future::ready(room_wanted(&undoing, given))
-        })
-        .step("ship", add)
+        .external_step("pay", add, nothing)
+        .message_step::<u32>("room", ask.clone(), ask)
+        .external_step("ship", add, nothing)
         .build()
         .unwrap()
 }
 
 // promises: SG-12, SG-13
-#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[database::test]
 async fn message_steps_use_relay_and_resume_on_reply() {
+    let (log, _guard) = testkit::logs::of_this_thread();
     let database = Database::create().await;
     let outbox = database.outbox().await;
     let store = database.sagas().await.outbox(outbox.clone());
@@ -54,24 +50,11 @@ async fn message_steps_use_relay_and_resume_on_reply() {
         .await
         .unwrap();
     let saga = with_a_room(store.clone(), "rooms.wanted");
-    let answering = saga.clone();
-    let (told, mut outcomes) = tokio::sync::mpsc::unbounded_channel();
-    let replies = mq
-        .consumer::<u32>("rooms.booked")
-        .concurrency(4)
-        .start(move |room: Message<u32>| {
-            let (saga, told) = (answering.clone(), told.clone());
-            async move {
-                let id = saga
-                    .id_in(room.envelope())
-                    .ok_or_else(|| HandlerError::from(acemq::fatal("whose?")))?;
-                let outcome = saga.reply(id, "room", room.payload()).await?;
-                let _ = told.send(outcome);
-                Ok::<_, HandlerError>(())
-            }
-        })
-        .await
-        .unwrap();
+    let route = async |saga: Numbers, room: Message<u32>, tx: &mut Tx| {
+        saga.route_reply(tx, room.envelope(), "room", Ok(room.payload())).await
+    };
+    let replies = mq.consumer::<u32>("rooms.booked").concurrency(4).with_state(saga.clone());
+    let replies = replies.start_in_transaction(database.idempotency().await, route).await.unwrap();
     let relay = OutboxRelay::builder(&mq, outbox).start();
     let worker = saga.worker().start();
     let results = futures(20, |id| {
@@ -81,15 +64,10 @@ async fn message_steps_use_relay_and_resume_on_reply() {
     for (id, result) in results.await.into_iter().enumerate() {
         assert_eq!(result.output(), Some(&(id as u32 + 12)), "{result}");
     }
-    let mut counts = (0, 0);
-    for _ in 0..40 {
-        match tokio::time::timeout(SOON, outcomes.recv()).await.unwrap().unwrap() {
-            ReplyOutcome::Continued => counts.0 += 1,
-            ReplyOutcome::Duplicate => counts.1 += 1,
-            other => panic!("{other:?}"),
-        }
-    }
-    assert_eq!(counts, (20, 20));
+    // The second reply to each instance is ignored without an error.
+    eventually("all replies are handled", SOON, async || replies.counters().acknowledged == 40)
+        .await;
+    assert_eq!(log.lines_with(&["saga reply", "Duplicate"]).len(), 20);
     worker.close().await.unwrap();
     relay.close().await.unwrap();
     drop((hotel, replies));
@@ -116,11 +94,14 @@ async fn outbox_message_commits_with_saga_state() {
     let outbox = database.outbox().await;
     let store = database.sagas().await.outbox(outbox.clone());
     let held = insert(&store, "1", LEASE).await;
-    let mut write =
-        acemq::saga::SagaWrite::new(SagaStatus::Waiting, "{}", acemq::saga::SagaNext::After(LEASE));
+    let mut write = acemq::saga::store::SagaWrite::new(
+        SagaStatus::Waiting,
+        "{}",
+        acemq::saga::store::SagaNext::After(LEASE),
+    );
     write.records = vec![crate::support::record("r-1")];
     // A write with a lost claim.
-    let lost = acemq::saga::SagaClaim::new("s/1", "another's");
+    let lost = acemq::saga::store::SagaClaim::new("s/1", "another's");
     assert!(!store.write(&lost, &write).await.unwrap());
     assert_eq!(outbox.pending_count().await.unwrap(), 0);
     assert!(store.write(&held.claim, &write).await.unwrap());
@@ -138,11 +119,11 @@ async fn outbox_message_commits_with_saga_state() {
 async fn step_reusing_message_id_fails_and_sends_nothing() {
     let database = Database::create().await;
     let outbox = database.outbox().await;
+    let ask = async |_: u32, _: StepContext| {
+        anyhow::Ok(["rooms", "audit"].map(|key| crate::support::record_to("17", key)))
+    };
     let saga: Numbers = Saga::durable("order", database.sagas().await.outbox(outbox.clone()))
-        .step_by_message::<u32, _, _, _>("room", |_: u32, _| async {
-            let records = ["rooms", "audit"].map(|key| crate::support::record_to("17", key));
-            Ok::<_, HandlerError>(records)
-        })
+        .message_step("room", ask, ask)
         .build()
         .unwrap();
     let result = saga.run("o-1", &1).await.unwrap();

@@ -25,8 +25,8 @@ use std::time::Duration;
 use acemq::{
     HandlerError, Saga,
     saga::{
-        ClaimedSaga, DurableSaga, NewSaga, SagaInstance, SagaInstances, SagaStatus, SagaStore,
-        StepContext,
+        DurableSaga, SagaInstance, SagaInstances, SagaStatus, StepContext,
+        store::{ClaimedSaga, NewSaga, SagaStore},
     },
 };
 use testkit::eventually;
@@ -58,14 +58,12 @@ pub(super) async fn nothing(_: u32, _: StepContext) -> Result<(), HandlerError> 
     Ok(())
 }
 
-/// Three local steps.
+/// Three external steps.
 pub(crate) fn three_steps(store: Sagas) -> Numbers {
     Saga::durable("order", store)
-        .step("pay", add)
-        .compensate_with(nothing)
-        .step("reserve", add)
-        .compensate_with(nothing)
-        .step("ship", add)
+        .external_step("pay", add, nothing)
+        .external_step("reserve", add, nothing)
+        .external_step("ship", add, nothing)
         .build()
         .unwrap()
 }
@@ -98,5 +96,12 @@ async fn until_it_is(
 /// Ends the lease, or the wait, of every instance.
 pub(super) async fn make_due(database: &Database) {
     let sql = format!("UPDATE acemq_saga SET due_at = {} WHERE due_at IS NOT NULL", database::PAST);
+    database.execute(&sql).await;
+}
+
+/// Moves every deadline into the past, without the retries that would run until then.
+pub(super) async fn expire_deadlines(database: &Database) {
+    let past = database::PAST;
+    let sql = format!("UPDATE acemq_saga SET deadline_at = {past} WHERE deadline_at IS NOT NULL");
     database.execute(&sql).await;
 }

@@ -10,7 +10,7 @@ use testkit::logs;
 
 use super::{
     database,
-    hotel::{Hotel, Step, TWO_DAYS, Tx, charge, confirmed, points, refund, ship, ticket},
+    hotel::{Hotel, Step, Tx, charge, confirmed, points, refund, ship, ticket},
     *,
 };
 
@@ -48,8 +48,10 @@ async fn outage_past_pivot_outlasts_retries_and_deadline_and_refuses_cancel() {
         let instance = hotel.until_asleep().await;
         instance.step("points").unwrap().attempts.failed
     };
+    hotel.until_asleep().await;
+    expire_deadlines(&hotel.database).await;
     while failures().await < 12 {
-        hotel.saga.fast_forward(TWO_DAYS).await.unwrap();
+        hotel.saga.pass_time(LEASE).await.unwrap();
     }
     let instance = hotel.until_asleep().await;
     assert!(instance.is_past_pivot() && !instance.is_cancellable && !instance.is_halted);
@@ -65,7 +67,7 @@ async fn outage_past_pivot_outlasts_retries_and_deadline_and_refuses_cancel() {
     assert_eq!(by_operator, SagaResolution::NotUnresolved);
 
     hotel.world.set_down("points", false);
-    hotel.saga.fast_forward(HOUR).await.unwrap();
+    hotel.saga.pass_time(HOUR).await.unwrap();
     assert!(hotel.assert_shipped().await.retrying().is_none());
 }
 
@@ -81,7 +83,8 @@ async fn cancel_is_undecided_while_pivot_is_called_or_in_doubt() {
     hotel.world.resume();
     hotel.until_asleep().await;
     // The deadline ceases too.
-    hotel.saga.fast_forward(10 * TWO_DAYS).await.unwrap();
+    expire_deadlines(&hotel.database).await;
+    hotel.saga.pass_time(LEASE).await.unwrap();
     assert!(!hotel.until_asleep().await.is_cancellable);
     let in_doubt = hotel.try_cancel("b-1").await.unwrap_err();
     for error in [during_call, in_doubt] {
@@ -89,7 +92,7 @@ async fn cancel_is_undecided_while_pivot_is_called_or_in_doubt() {
     }
     assert_eq!(hotel.saga.instances().cancel("b-1", "").await.unwrap(), SagaResolution::GoesOn);
     hotel.world.set_down("ship", false);
-    hotel.saga.fast_forward(HOUR).await.unwrap();
+    hotel.saga.pass_time(HOUR).await.unwrap();
     hotel.assert_shipped().await;
 }
 
@@ -186,7 +189,7 @@ async fn crashes_at_pivot_halt_despite_deadline() {
     hotel.world.until_paused("ship").await;
     drop(crashing);
     make_due(&hotel.database).await;
-    hotel.saga.fast_forward(2 * HOUR).await.unwrap();
+    expire_deadlines(&hotel.database).await;
     let _worker = hotel.saga.worker().start();
     assert_eq!(hotel.until_halted().await.cause, Some(FailureCause::Failed));
     assert_eq!(hotel.saga.instances().resume("b-1").await.unwrap(), SagaResolution::Done);
@@ -219,7 +222,7 @@ async fn wait_past_pivot_halts_at_timeout_and_takes_its_event() {
     let _worker = hotel.book().await;
     for step in ["rated", "confirmed"] {
         assert_eq!(hotel.until_asleep().await.current_step().unwrap().name, step);
-        hotel.saga.fast_forward(HOUR).await.unwrap();
+        hotel.saga.pass_time(HOUR).await.unwrap();
     }
     assert_eq!(hotel.until_halted().await.cause, Some(FailureCause::TimedOut));
     hotel.nudge().await;

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use acemq::{
     Error, ErrorKind, Result,
-    consume::CommitError,
+    consume::{CommitError, Transactional},
     saga::{
-        CancelOutcome, NotifyOutcome, SagaClaim, SagaQuery, SagaWrite, StoredSaga,
-        TransactionalSagaStore,
+        CancelOutcome, NotifyOutcome,
+        store::{SagaClaim, SagaQuery, SagaWrite, StoredSaga, TransactionalSagaStore},
     },
 };
 use futures_util::future::join_all;
@@ -79,37 +79,29 @@ impl SagaStore for LosesResponses {
         self.store.list(query).await
     }
 
-    async fn with_other_steps(
+    async fn with_unknown_steps(
         &self,
         saga: &str,
-        steps: &str,
+        known: &[&str],
         most: usize,
     ) -> Result<Vec<StoredSaga>> {
-        self.store.with_other_steps(saga, steps, most).await
+        self.store.with_unknown_steps(saga, known, most).await
+    }
+
+    async fn count(&self, saga: &str, status: SagaStatus, most: u64) -> Result<u64> {
+        self.store.count(saga, status, most).await
+    }
+
+    async fn lag(&self, saga: &str, steps: &str) -> Result<Duration> {
+        self.store.lag(saga, steps).await
     }
 }
 
-impl TransactionalSagaStore for LosesResponses {
+impl Transactional for LosesResponses {
     type Transaction = Tx;
-    type Hold = <Sagas as TransactionalSagaStore>::Hold;
 
-    async fn open(&self) -> Result<(Tx, Self::Hold)> {
-        self.store.open().await
-    }
-
-    async fn commit(
-        &self,
-        hold: Self::Hold,
-        transaction: Tx,
-        claim: &SagaClaim,
-        write: &SagaWrite,
-    ) -> Result<bool, CommitError> {
-        let is_written = self.store.commit(hold, transaction, claim, write).await?;
-        self.respond(is_written).await.map_err(CommitError::Unknown)
-    }
-
-    async fn roll_back(&self, hold: Self::Hold) {
-        self.store.roll_back(hold).await;
+    async fn roll_back(&self, transaction: Tx) -> bool {
+        self.store.roll_back(transaction).await
     }
 
     fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
@@ -118,6 +110,22 @@ impl TransactionalSagaStore for LosesResponses {
 
     fn is_contention(&self, error: &(dyn std::error::Error + 'static)) -> bool {
         self.store.is_contention(error)
+    }
+}
+
+impl TransactionalSagaStore for LosesResponses {
+    async fn begin(&self, timeout: Duration) -> Result<Tx> {
+        self.store.begin(timeout).await
+    }
+
+    async fn commit(
+        &self,
+        transaction: Tx,
+        claim: &SagaClaim,
+        write: &SagaWrite,
+    ) -> Result<bool, CommitError> {
+        let is_written = self.store.commit(transaction, claim, write).await?;
+        self.respond(is_written).await.map_err(CommitError::Unknown)
     }
 }
 
@@ -132,7 +140,7 @@ async fn cancel_after_commit_with_lost_response_undoes_step_once() {
     hotel.world.until_paused("response").await;
     assert_eq!(hotel.cancel("b-1").await, CancelOutcome::Accepted);
     hotel.world.resume();
-    hotel.saga.fast_forward(LEASE).await.unwrap();
+    hotel.saga.pass_time(LEASE).await.unwrap();
     hotel.assert_undone().await;
     assert!(!hotel.world.calls().contains("charge"));
 }
@@ -209,7 +217,7 @@ async fn race(hotel: &Hotel, pools: [Pool; 3]) {
         };
         until(&hotel.store, id, status).await;
     }
-    hotel.saga.fast_forward(TWO_DAYS).await.unwrap();
+    hotel.saga.pass_time(TWO_DAYS).await.unwrap();
     for (id, accepted) in ids.iter().zip(&accepted) {
         let is_whole = accepted.confirmation && !accepted.cancellation;
         let status = if is_whole { SagaStatus::Completed } else { SagaStatus::Compensated };

@@ -138,7 +138,7 @@ async fn cancel_or_timeout_sends_undo_and_late_reply_is_ignored() {
     let mut tx = shop.database.pool.begin().await.unwrap();
     assert_eq!(shop.saga.cancel(&mut tx, "o-1", "").await.unwrap(), CancelOutcome::Accepted);
     tx.commit().await.unwrap();
-    shop.saga.fast_forward(REPLY_TIMEOUT).await.unwrap();
+    shop.saga.pass_time(REPLY_TIMEOUT).await.unwrap();
     for (id, reply) in replies {
         let before = until(&shop.store, id, SagaStatus::Compensated).await;
         shop.route(&reply, Ok(1)).await.unwrap();
@@ -222,7 +222,7 @@ async fn message_pivot_halts_without_resend_and_takes_late_reply() {
     let waiting = until(&shop.store, "o-1", SagaStatus::Waiting).await;
     assert!(waiting.waits_until.unwrap() >= waiting.created_at + REPLY_TIMEOUT);
 
-    shop.saga.fast_forward(REPLY_TIMEOUT).await.unwrap();
+    shop.saga.pass_time(REPLY_TIMEOUT).await.unwrap();
     assert_eq!(until_halted(&shop.store, "o-1").await.cause, Some(FailureCause::TimedOut));
     shop.route(&late, Ok(1)).await.unwrap();
     assert_eq!(until(&shop.store, "o-1", SagaStatus::Completed).await.cause, None);

@@ -5,33 +5,34 @@ use std::sync::{
 
 use acemq::{
     RetryPolicy,
+    consume::Transactional as _,
     outbox::OutboxStore as _,
-    saga::{SagaStepStatus, TransactionalSagaStore as _},
+    saga::{SagaStepStatus, store::TransactionalSagaStore as _},
 };
 use acemq_sql::HandlerTransaction;
 
 use super::*;
 
 type Transaction = HandlerTransaction<Db>;
-type Stepped = Result<(u32, Transaction), HandlerError>;
+type Stepped = Result<u32, HandlerError>;
 
 async fn take_effect(transaction: &mut Transaction, what: &str) -> sqlx::Result<()> {
     let sql = format!("INSERT INTO effects (id) VALUES ('{what}')");
     sqlx::query(sqlx::AssertSqlSafe(sql)).execute(&mut **transaction).await.map(drop)
 }
 
-async fn pay(given: u32, step: StepContext, mut transaction: Transaction) -> Stepped {
-    take_effect(&mut transaction, &step.key()).await?;
-    Ok((given + 1, transaction))
+async fn pay(given: u32, step: StepContext, transaction: &mut Transaction) -> Stepped {
+    take_effect(transaction, &step.key()).await?;
+    Ok(given + 1)
 }
 
 async fn refund(
     _: u32,
     step: StepContext,
-    mut transaction: Transaction,
-) -> Result<((), Transaction), HandlerError> {
-    take_effect(&mut transaction, &format!("undo {}", step.key())).await?;
-    Ok(((), transaction))
+    transaction: &mut Transaction,
+) -> Result<(), HandlerError> {
+    take_effect(transaction, &format!("undo {}", step.key())).await?;
+    Ok(())
 }
 
 async fn shop() -> (Database, Sagas) {
@@ -47,21 +48,17 @@ async fn step_writes_messages_and_state_commit_together() {
     let (database, store) = shop().await;
     let outbox = database.outbox().await;
     let adding = outbox.clone();
-    let ship = move |given: u32, step: StepContext, mut transaction: Transaction| {
-        let outbox = adding.clone();
-        async move {
-            take_effect(&mut transaction, &step.key()).await?;
-            outbox.add(&mut transaction, &crate::support::record("shipped")).await?;
-            Ok((given + 1, transaction))
-        }
-    };
+    let ship =
+        async move |given: u32, step: StepContext, transaction: &mut Transaction| -> Stepped {
+            take_effect(transaction, &step.key()).await?;
+            adding.add(transaction, &crate::support::record("shipped")).await?;
+            Ok(given + 1)
+        };
     let saga = Saga::durable("order", store)
-        .step_in_transaction("pay", pay)
-        .compensate_in_transaction(refund)
-        .step_in_transaction("ship", ship)
-        .step("refuse", |_: u32, _| {
-            std::future::ready(Err::<u32, _>(HandlerError::from(acemq::fatal("no"))))
-        })
+        .transactional_step("pay", pay)
+        .transactional_compensation(refund)
+        .transactional_step("ship", ship)
+        .external_step("refuse", async |_: u32, _| Err::<u32, _>(acemq::fatal("no")), nothing)
         .build()
         .unwrap();
     let result = saga.run("o-1", &1).await.unwrap();
@@ -109,23 +106,22 @@ async fn failed_transactional_step_rolls_back_without_doubt() {
     let (database, store) = shop().await;
     let tries = Arc::new(AtomicU32::new(0));
     let trying = Arc::clone(&tries);
-    let step = move |given: u32, step: StepContext, mut transaction: Transaction| {
-        let attempt = trying.fetch_add(1, Ordering::Relaxed);
-        async move {
-            take_effect(&mut transaction, &format!("{attempt}")).await?;
+    let step =
+        async move |given: u32, step: StepContext, transaction: &mut Transaction| -> Stepped {
+            let attempt = trying.fetch_add(1, Ordering::Relaxed);
+            take_effect(transaction, &format!("{attempt}")).await?;
             match attempt {
                 0 => Err(HandlerError::from("not now")),
                 1 => std::future::pending().await,
                 2 => panic!("what is that"),
                 _ => {
                     assert_eq!(step.attempt(), attempt + 1);
-                    Ok((given, transaction))
+                    Ok(given)
                 }
             }
-        }
-    };
+        };
     let saga = Saga::durable("order", store)
-        .step_in_transaction("pay", step)
+        .transactional_step("pay", step)
         .timeout(Duration::from_secs(2))
         .retry(RetryPolicy::fixed(4, Duration::from_millis(10)))
         .build()
@@ -146,18 +142,16 @@ async fn step_with_lost_lease_commits_nothing() {
     let waiting = Arc::new(AtomicU32::new(0));
     let build = |store: Sagas| {
         let (gate, waiting) = (Arc::clone(&gate), Arc::clone(&waiting));
-        let step = move |given: u32, step: StepContext, mut transaction: Transaction| {
-            let (gate, waiting) = (Arc::clone(&gate), Arc::clone(&waiting));
-            async move {
-                take_effect(&mut transaction, &format!("#{}", step.attempt())).await?;
+        let step =
+            async move |given: u32, step: StepContext, transaction: &mut Transaction| -> Stepped {
+                take_effect(transaction, &format!("#{}", step.attempt())).await?;
                 if step.attempt() == 1 {
                     waiting.store(1, Ordering::Relaxed);
                     drop(gate.acquire().await);
                 }
-                Ok((given, transaction))
-            }
-        };
-        Saga::durable("order", store).step_in_transaction("pay", step).build().unwrap()
+                Ok(given)
+            };
+        Saga::durable("order", store).transactional_step("pay", step).build().unwrap()
     };
     let slow = build(store.clone());
     let running = tokio::spawn(async move { slow.run("o-1", &1).await });
@@ -177,12 +171,12 @@ async fn step_with_lost_lease_commits_nothing() {
 #[database::test]
 async fn step_ending_its_transaction_fails_in_doubt() {
     let (database, store) = shop().await;
-    let ends = |given: u32, _: StepContext, mut transaction: Transaction| async move {
-        sqlx::raw_sql("COMMIT").execute(&mut *transaction).await?;
-        Ok((given, transaction))
+    let ends = async |given: u32, _: StepContext, transaction: &mut Transaction| -> Stepped {
+        sqlx::raw_sql("COMMIT").execute(&mut **transaction).await?;
+        Ok(given)
     };
     let saga_store = store.clone();
-    let saga = Saga::durable("order", store).step_in_transaction("pay", ends).build().unwrap();
+    let saga = Saga::durable("order", store).transactional_step("pay", ends).build().unwrap();
     let result = saga.run("o-1", &1).await.unwrap();
     let failure = result.failure().unwrap();
     assert!(failure.reason().contains("has ended the transaction"), "{}", failure.reason());
@@ -197,7 +191,7 @@ async fn step_ending_its_transaction_fails_in_doubt() {
 async fn renew_waits_for_write_in_progress() {
     let (_database, store) = shop().await;
     let held = insert(&store, "1", LEASE).await;
-    let (mut transaction, hold) = store.open().await.unwrap();
+    let mut transaction = store.begin(SOON).await.unwrap();
     let sql = "UPDATE acemq_saga SET state = 'committed soon' WHERE instance = 's/1'";
     sqlx::query(sql).execute(&mut *transaction).await.unwrap();
     let renewing = store.clone();
@@ -206,8 +200,7 @@ async fn renew_waits_for_write_in_progress() {
     assert!(waiting.is_err(), "it did not wait");
     // Readers are not blocked.
     assert_eq!(store.find("s/1").await.unwrap().unwrap().state, "{}");
-    drop(transaction);
-    store.roll_back(hold).await;
+    store.roll_back(transaction).await;
     assert!(renewed.await.unwrap().unwrap());
 }
 
@@ -236,17 +229,18 @@ async fn contended_step_is_deferred_without_using_attempt() {
         }
     }
 
-    let runs = AtomicU32::new(0);
-    let step = move |given: u32, step: StepContext, transaction: Transaction| {
-        let error = (runs.fetch_add(1, Ordering::SeqCst) < 7).then(|| Arc::clone(&error));
-        async move {
+    let runs = Arc::new(AtomicU32::new(0));
+    let step =
+        async move |given: u32, step: StepContext, transaction: &mut Transaction| -> Stepped {
+            let error = (runs.fetch_add(1, Ordering::SeqCst) < 7).then(|| Arc::clone(&error));
             match error {
                 Some(error) => Err(Contended(error).into()),
                 None => pay(given, step, transaction).await,
             }
-        }
-    };
-    let saga = Saga::durable("order", store.clone()).step_in_transaction("pay", step);
+        };
+    let saga = Saga::durable("order", store.clone())
+        .transactional_step("pay", step)
+        .retry(RetryPolicy::none());
     assert!(saga.build().unwrap().run("o-1", &1).await.unwrap().is_complete());
     let attempts = until(&store, "o-1", SagaStatus::Completed).await.steps.remove(0).attempts;
     assert_eq!((attempts.begun, attempts.failed, attempts.crashed), (1, 0, 0));

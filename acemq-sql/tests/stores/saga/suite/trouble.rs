@@ -24,7 +24,7 @@ async fn events_in_retry_delay_use_no_attempts() {
     assert_eq!(hotel.confirm("b-1").await, NotifyOutcome::InTime);
     assert_eq!(hotel.saga.instances().find("b-1").await.unwrap(), Some(before));
     hotel.world.set_down("check", false);
-    hotel.saga.fast_forward(LEASE).await.unwrap();
+    hotel.saga.pass_time(LEASE).await.unwrap();
     hotel.until(SagaStatus::Completed).await;
 }
 
@@ -50,7 +50,7 @@ async fn stranded_wait_is_listed_and_keeps_deadline() {
         Ok(None)
     }
     let mut hotel = Hotel::open().await;
-    let timed = hotel.builder().deadline(TWO_DAYS / 2);
+    let timed = hotel.builder().deadline(10 * LEASE);
     hotel.saga = timed.wait_until("confirmed", TWO_DAYS, confirmed).build().unwrap();
     let worker = hotel.book().await;
     hotel.until_asleep().await;
@@ -62,6 +62,6 @@ async fn stranded_wait_is_listed_and_keeps_deadline() {
     hotel.nudge().await;
     let stranded = async || changed.instances().list(&SagaFilter::new().stranded()).await.unwrap();
     eventually("b-1 is stranded", SOON, async || stranded().await.len() == 1).await;
-    changed.fast_forward(TWO_DAYS / 2).await.unwrap();
+    changed.pass_time(10 * LEASE).await.unwrap();
     assert_eq!(hotel.until(SagaStatus::Compensated).await.cause, Some(FailureCause::Deadline));
 }

@@ -123,7 +123,7 @@ async fn timeout_checks_once_more() {
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     hotel.database.execute("INSERT INTO confirmations (id) VALUES ('b-1')").await;
-    hotel.saga.fast_forward(TWO_DAYS).await.unwrap();
+    hotel.saga.pass_time(TWO_DAYS).await.unwrap();
     hotel.assert_whole().await;
 }
 
@@ -134,8 +134,10 @@ async fn notify_during_last_check_is_in_time() {
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
     hotel.world.pause_at("check");
-    hotel.saga.fast_forward(TWO_DAYS).await.unwrap();
-    hotel.world.until_paused("check").await;
+    tokio::select! {
+        passed = hotel.saga.pass_time(TWO_DAYS) => panic!("the check did not pause: {passed:?}"),
+        () = hotel.world.until_paused("check") => {}
+    }
     assert_eq!(hotel.confirm("b-1").await, NotifyOutcome::InTime);
     hotel.world.resume();
     hotel.assert_whole().await;
@@ -147,10 +149,10 @@ async fn timeout_compensates_and_later_event_is_too_late() {
     let hotel = Hotel::open().await;
     let _worker = hotel.book().await;
     hotel.until_asleep().await;
-    hotel.saga.fast_forward(TWO_DAYS - HOUR).await.unwrap();
+    hotel.saga.pass_time(TWO_DAYS - HOUR).await.unwrap();
     hotel.nudge().await;
     assert_eq!(hotel.until_asleep().await.status, SagaStatus::Waiting);
-    hotel.saga.fast_forward(HOUR).await.unwrap();
+    hotel.saga.pass_time(HOUR).await.unwrap();
     let failure = hotel.assert_undone().await.failure().unwrap();
     assert_eq!((failure.step(), &*failure.reason()), ("confirmed", "the wait timed out"));
     assert!(!failure.is_in_doubt());
@@ -176,7 +178,7 @@ async fn on_timeout_supplies_default_and_later_event_is_too_late() {
     hotel.until(SagaStatus::Waiting).await;
     until(&hotel.store, "b-2", SagaStatus::Waiting).await;
     hotel.database.execute("INSERT INTO confirmations (id) VALUES ('b-2')").await;
-    hotel.saga.fast_forward(TWO_DAYS).await.unwrap();
+    hotel.saga.pass_time(TWO_DAYS).await.unwrap();
     for (id, output, effects, outcome) in [
         ("b-1", 50, "", NotifyOutcome::TooLate),
         ("b-2", 100, "hold", NotifyOutcome::AlreadyPassed),
@@ -204,7 +206,7 @@ async fn deadline_ends_wait_after_last_check() {
     assert_eq!(waiting.waits_until, waiting.deadline_at);
     until(&hotel.store, "b-2", SagaStatus::Waiting).await;
     worker.close().await.unwrap();
-    hotel.saga.fast_forward(2 * HOUR).await.unwrap();
+    hotel.pass_time_until_due(&["b-1", "b-2"]).await;
     assert_eq!(hotel.confirm("b-2").await, NotifyOutcome::InTime);
     let _worker = hotel.saga.worker().start();
     let failure = hotel.until(SagaStatus::Compensated).await.failure().unwrap();
@@ -222,7 +224,7 @@ async fn errors_of_check_are_retried_and_do_not_add_up() {
         hotel.nudge().await;
         let retrying = hotel.until(SagaStatus::Running).await;
         assert_eq!(retrying.current_step().unwrap().attempts.failed, 1);
-        hotel.saga.fast_forward(LEASE).await.unwrap();
+        hotel.saga.pass_time(LEASE).await.unwrap();
         hotel.until(SagaStatus::Waiting).await;
     }
     assert_eq!(hotel.confirm("b-1").await, NotifyOutcome::InTime);

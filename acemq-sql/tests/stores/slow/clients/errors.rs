@@ -2,7 +2,7 @@
 
 use std::any::type_name;
 
-use acemq::consume::TransactionalStore as _;
+use acemq::consume::Transactional as _;
 use acemq_sql::PostgresIdempotency;
 use sqlx::postgres::PgPoolOptions;
 use testkit::PostgresDatabase;

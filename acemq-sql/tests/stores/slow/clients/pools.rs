@@ -5,6 +5,7 @@ use std::time::Duration;
 use acemq::{
     ErrorKind,
     consume::{TransactionClaim, TransactionalStore as _},
+    idempotency::TypedKey,
     outbox::OutboxStore as _,
 };
 use acemq_sql::{
@@ -36,7 +37,7 @@ async fn assert_refused(url: &str, pool: Pool, words: &[&str]) {
     let timer = record("r-2").after(SOON);
     for error in [
         inbox.check().await.unwrap_err(),
-        inbox.begin("o-1", SOON).await.map(drop).unwrap_err(),
+        inbox.begin(&TypedKey::untyped("o-1"), SOON).await.map(drop).unwrap_err(),
         outbox.add(&mut tx, &record("r-1")).await.unwrap_err(),
         outbox.set_timer(&mut tx, "idle", &timer).await.unwrap_err(),
     ] {
@@ -138,13 +139,16 @@ async fn timeout_ends_statement_on_diesel_connection_from_client() {
     let limit = Duration::from_millis(200);
     inbox.set_handler_timeout(limit);
 
-    let claim = inbox.begin("o-1", SOON).await.unwrap();
-    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("a new key") };
+    let claim = inbox.begin(&TypedKey::untyped("o-1"), SOON).await.unwrap().unwrap();
+    let TransactionClaim::Owned(mut transaction) = claim else { panic!("a new key") };
     let sleep = with_diesel::Pool::run(&mut transaction, "SELECT pg_sleep(600)", Wrapper::Bare);
     tokio::time::timeout(limit, sleep).await.unwrap_err();
-    drop((transaction, hold));
+    drop(transaction);
     eventually("the key is free", SOON, async || {
-        matches!(inbox.begin("o-1", limit).await.unwrap(), TransactionClaim::Owned { .. })
+        matches!(
+            inbox.begin(&TypedKey::untyped("o-1"), limit).await.unwrap().unwrap(),
+            TransactionClaim::Owned(_)
+        )
     })
     .await;
 }

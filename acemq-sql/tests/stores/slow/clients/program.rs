@@ -78,6 +78,13 @@ impl<C: Client> Service<C> {
         Arc::new(Self { pool, other_pool, inbox, outbox, direct, seen, held: Mutex::default() })
     }
 
+    /// Tells the outbox of an unused service that transactions set their role.
+    pub(super) fn with_roles(self: Arc<Self>) -> Arc<Self> {
+        let mut service = Arc::into_inner(self).unwrap();
+        service.outbox = service.outbox.transactions_set_role();
+        Arc::new(service)
+    }
+
     /// Delivers the programs at once to a new subscription. Returns the ids of its dead letters.
     pub(super) async fn handle(
         self: &Arc<Self>,

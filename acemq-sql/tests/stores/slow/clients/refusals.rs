@@ -1,6 +1,6 @@
-//! A refusal of the outbox: for one message's transaction, or for everybody.
+//! A refusal of the outbox: with `transactions_set_role`, and by default.
 
-use acemq::{BoxError, consume::TransactionalStore as _};
+use acemq::{BoxError, consume::Transactional as _};
 use acemq_sql::{PostgresOutbox, driver};
 use sea_orm::{ConnectionTrait as _, DatabaseConnection, TransactionTrait as _};
 use sqlx::PgPool;
@@ -26,7 +26,7 @@ fn programs(name: &str, first: &str) -> [Program; 5] {
 
 pub(super) async fn check<C: Client>() {
     let database = PostgresDatabase::create().await;
-    let service = Service::<C>::new(database.url(), database.url(), "").await;
+    let service = Service::<C>::new(database.url(), database.url(), "").await.with_roles();
     for shares in [false, true] {
         let refused = programs(&format!("refused {shares}"), TENANT);
         let mixed = [programs(&format!("healthy {shares}"), "SELECT 1"), refused.clone()].concat();
@@ -35,6 +35,8 @@ pub(super) async fn check<C: Client>() {
         assert_eq!(service.handle(&mixed, shares).await, expected);
     }
 
+    let database = PostgresDatabase::create().await;
+    let service = Service::<C>::new(database.url(), database.url(), "").await;
     let (log, _guard) = logs::of_this_thread();
     service.select(REVOKE).await;
     let healthy = programs("in outage", "SELECT 1");
@@ -75,17 +77,16 @@ async fn own_pool_and_outbox(url: &str) -> (PgPool, PostgresOutbox) {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn only_common_refusal_waits_in_sea_orm_helper() {
+async fn refusal_in_sea_orm_helper_waits_unless_transactions_set_role() {
     let database = PostgresDatabase::create().await;
     let store = own_pool_and_outbox(database.url()).await;
     let client = sea_orm::Database::connect(database.url()).await.unwrap();
-    eventually("the tenant pays", SOON, async || !waits_in_helper(&client, &store, TENANT).await)
-        .await;
+    let with_roles = (store.0.clone(), store.1.clone().transactions_set_role());
+    assert!(!waits_in_helper(&client, &with_roles, TENANT).await);
     sqlx::raw_sql(REVOKE).execute(&store.0).await.unwrap();
     assert!(waits_in_helper(&client, &store, "SELECT 1").await);
 }
 
-/// The store's own pool keeps its privileges, so it cannot tell that every message is refused.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn refusal_of_client_with_another_user_waits() {
@@ -94,7 +95,5 @@ async fn refusal_of_client_with_another_user_waits() {
     sqlx::raw_sql("CREATE USER shop").execute(&store.0).await.unwrap();
     let url = server.url().replace("acemq_test@", "shop@");
     let client = sea_orm::Database::connect(url).await.unwrap();
-    for _ in 0..3 {
-        assert!(waits_in_helper(&client, &store, "SELECT 1").await);
-    }
+    assert!(waits_in_helper(&client, &store, "SELECT 1").await);
 }

@@ -18,14 +18,11 @@ const ORDERS_PER_KILL: u64 = 30;
 
 async fn consume<C: Client>(mq: &acemq::Client, queue: &str, url: &str) -> Consumer {
     let (outbox, ship) = (outbox(url).await, mq.publisher::<u64>("", "shipping"));
-    let handler = move |order: Message<u64>, mut tx: Tx<C>| {
-        let (outbox, ship) = (outbox.clone(), ship.clone());
-        async move {
-            tx.run_script(&format!("INSERT INTO effects VALUES ({})", order.payload())).await?;
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            outbox.add(&mut tx, &ship.record(order.payload()).await?).await?;
-            Ok::<_, HandlerError>(tx)
-        }
+    let handler = async move |order: Message<u64>, tx: &mut Tx<C>| {
+        tx.run_script(&format!("INSERT INTO effects VALUES ({})", order.payload())).await?;
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        outbox.add(tx, &ship.record(order.payload()).await?).await?;
+        Ok::<_, HandlerError>(())
     };
     let inbox = inbox(url, &C::connect(url).await.unwrap()).await;
     mq.consumer::<u64>(queue).concurrency(3).start_in_transaction(inbox, handler).await.unwrap()

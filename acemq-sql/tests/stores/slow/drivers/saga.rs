@@ -5,6 +5,7 @@ use std::time::Duration;
 use acemq::{
     Saga,
     consume::{TransactionClaim, TransactionalStore as _},
+    idempotency::TypedKey,
     saga::{CancelOutcome, NotifyOutcome, SagaFailure, SagaStatus, StepContext},
 };
 use acemq_sql::{
@@ -61,14 +62,14 @@ pub(super) async fn is_notified_and_cancelled<C: Client>(url: &str) {
     }
 
     let inbox = inbox(url, &client).await;
-    let claim = inbox.begin("m-1", SOON).await.unwrap();
-    let TransactionClaim::Owned { transaction: mut tx, hold } = claim else { panic!("{claim:?}") };
+    let claim = inbox.begin(&TypedKey::untyped("m-1"), SOON).await.unwrap().unwrap();
+    let TransactionClaim::Owned(mut tx) = claim else { panic!("{claim:?}") };
     C::execute(&mut tx, "INSERT INTO payments VALUES ('o-1')").await.unwrap();
     assert_eq!(saga.notify(&mut tx, "o-1", "paid").await.unwrap(), NotifyOutcome::InTime);
     assert_eq!(saga.cancel(&mut tx, "o-2", "it's 'off'").await.unwrap(), CancelOutcome::Accepted);
     assert_eq!(saga.notify(&mut tx, "o-2", "paid").await.unwrap(), NotifyOutcome::TooLate);
     assert_eq!(saga.cancel(&mut tx, "o-3", "").await.unwrap(), CancelOutcome::NotFound);
-    inbox.commit(hold, tx).await.unwrap();
+    inbox.commit(tx).await.unwrap();
     until("o-1", SagaStatus::Completed).await;
     until("o-2", SagaStatus::Compensated).await;
     let failures = sqlx::query_scalar::<_, String>("SELECT id FROM failures").fetch_all(&pool);

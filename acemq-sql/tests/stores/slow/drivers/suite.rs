@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use acemq::{
     BoxError, ErrorKind, OutboxRecord,
-    consume::{TransactionClaim, TransactionalStore},
-    saga::TransactionalSagaStore,
+    consume::{TransactionClaim, Transactional as _, TransactionalStore},
+    idempotency::TypedKey,
+    saga::store::TransactionalSagaStore,
     streams::{StreamCheckpointStore as _, TransactionalCheckpointStore as _},
 };
 use acemq_sql::{
     PostgresIdempotency, PostgresOutbox, PostgresSagaStore, PostgresStreamCheckpoints,
-    driver::{self, Execute as _, Tx, TxHold, conformance::Case},
+    driver::{self, Execute as _, Tx, conformance::Case},
 };
 use testkit::{PgBouncer, eventually};
 use tokio::time::timeout;
@@ -32,9 +33,9 @@ pub(super) async fn inbox<C: Client>(url: &str, pool: &C) -> driver::Idempotency
     inbox
 }
 
-async fn begin<C: Client>(inbox: &driver::Idempotency<C>, key: &str) -> (Tx<C>, TxHold<C>) {
-    match inbox.begin(key, SOON).await.unwrap() {
-        TransactionClaim::Owned { transaction, hold } => (transaction, hold),
+async fn begin<C: Client>(inbox: &driver::Idempotency<C>, key: &str) -> Tx<C> {
+    match inbox.begin(&TypedKey::untyped(key), SOON).await.unwrap().unwrap() {
+        TransactionClaim::Owned(transaction) => transaction,
         other => panic!("{key} is {other:?}"),
     }
 }
@@ -58,13 +59,12 @@ pub(super) async fn anyhow_errors_are_classified<C: Client>(url: &str) {
         ("25006", "the transaction is read-only", true, false),
         ("23505", "a duplicate key", false, false),
     ] {
-        let (mut tx, hold) = begin(&inbox, "o-1").await;
+        let mut tx = begin(&inbox, "o-1").await;
         let raise = format!("DO $$ BEGIN RAISE '{message}' USING ERRCODE = '{code}'; END $$");
         let error = BoxError::from(C::execute(&mut tx, &raise).await.unwrap_err());
         let found = (inbox.is_conflict(&*error), inbox.is_contention(&*error));
         assert_eq!(found, (is_conflict, is_contention), "{code}");
-        drop(tx);
-        inbox.roll_back(hold).await;
+        inbox.roll_back(tx).await;
     }
 }
 
@@ -122,9 +122,10 @@ pub(super) async fn cancelled_begin_leaves_no_transaction<C: Client>(url: &str) 
     let direct = driver::connect(url).await.unwrap();
     for polls in 1..16 {
         // Leaves an idle connection, so that the polls are not spent on connecting.
-        let (tx, hold) = begin(&inbox, &format!("warm-{polls}")).await;
-        inbox.commit(hold, tx).await.unwrap();
-        let (mut begun, mut left) = (Box::pin(inbox.begin("o-1", SOON)), polls);
+        let tx = begin(&inbox, &format!("warm-{polls}")).await;
+        inbox.commit(tx).await.unwrap();
+        let key = TypedKey::untyped("o-1");
+        let (mut begun, mut left) = (Box::pin(inbox.begin(&key, SOON)), polls);
         std::future::poll_fn(|context| {
             left -= 1;
             match begun.as_mut().poll(context).is_ready() || left == 0 {
@@ -144,7 +145,7 @@ pub(super) async fn step_can_choose_isolation_level<C: Client>(url: &str) {
     let store = PostgresSagaStore::new(driver::connect(url).await.unwrap());
     store.create_table_if_absent().await.unwrap();
     let store = store.driver(C::connect(url).await.unwrap());
-    let (mut tx, _hold) = store.open_with_timeout(SOON).await.unwrap();
+    let mut tx = store.begin(SOON).await.unwrap();
     tx.run_script("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE").await.unwrap();
     let is_limited =
         "SELECT 1 / (current_setting('idle_in_transaction_session_timeout') = '65s')::int";
@@ -155,11 +156,11 @@ pub(super) async fn restarted_stream_transaction_commits_under_tenant_role<C: Cl
     let own = driver::connect(url).await.unwrap();
     let store = PostgresStreamCheckpoints::new(own.clone()).driver(C::connect(url).await.unwrap());
     store.create_table_if_absent().await.unwrap();
-    let claim = store.begin("log", "reader", 0, SOON).await.unwrap();
-    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("not claimed") };
+    let claim = store.begin("log", "reader", None, 0, SOON).await.unwrap().unwrap();
+    let TransactionClaim::Owned(mut transaction) = claim else { panic!("not claimed") };
     let handler = "ROLLBACK; BEGIN; CREATE TABLE orders (id INT); SET LOCAL ROLE pg_database_owner";
     transaction.run_script(handler).await.unwrap();
-    store.commit(hold, transaction).await.unwrap();
+    store.commit(transaction).await.unwrap();
     assert_eq!(store.load("log", "reader").await.unwrap(), Some(1));
     sqlx::raw_sql("SELECT FROM orders").execute(&own).await.unwrap();
 }

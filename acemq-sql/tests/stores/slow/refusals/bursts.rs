@@ -44,12 +44,12 @@ where
     Ok(())
 }
 
-/// An outbox that has been used.
+/// An outbox for tenants with their own roles, which has been used.
 async fn outbox<DB: SqlDatabase>(pool: &Pool<DB>) -> SqlOutbox<DB>
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
-    let outbox = SqlOutbox::new(pool.clone());
+    let outbox = SqlOutbox::new(pool.clone()).transactions_set_role();
     outbox.create_table_if_absent().await.unwrap();
     request(pool, &outbox, NO_TENANT).await.unwrap();
     outbox

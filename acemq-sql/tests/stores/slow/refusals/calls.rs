@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use acemq::{
-    Error, ErrorKind, Result,
-    consume::TransactionalStore as _,
+    ErrorKind, Result,
+    consume::Transactional as _,
     saga::{
-        JoinsTransaction as _, NewSaga, SagaNext, SagaStatus, SagaStore as _, SagaWrite, StoredSaga,
+        SagaStatus,
+        store::{JoinsTransaction as _, NewSaga, SagaNext, SagaStore as _, SagaWrite, StoredSaga},
     },
 };
 use acemq_sql::{SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore};
 use sqlx::{AssertSqlSafe, Executor, MySqlPool, PgPool, Pool, Transaction, pool::PoolOptions};
-use testkit::{OwnMySql, OwnPostgres, eventually};
+use testkit::{OwnMySql, OwnPostgres};
 
 use super::execute;
 use crate::support::record;
@@ -26,7 +27,7 @@ enum Call {
     Add,
     AddAll,
     AddDelayed,
-    Cancel,
+    CancelTimer,
     SetTimer,
     BeginSaga,
     LockSaga,
@@ -37,7 +38,7 @@ const NEEDS: [(Call, &str); 9] = [
     (Call::Add, "INSERT ON acemq_outbox"),
     (Call::AddAll, "INSERT ON acemq_outbox"),
     (Call::AddDelayed, "INSERT ON acemq_outbox"),
-    (Call::Cancel, "DELETE ON acemq_outbox"),
+    (Call::CancelTimer, "DELETE ON acemq_outbox"),
     (Call::SetTimer, "SELECT ON acemq_outbox"),
     (Call::BeginSaga, "INSERT ON acemq_saga"),
     (Call::BeginSaga, "SELECT ON acemq_saga"),
@@ -56,8 +57,8 @@ impl<DB: SqlDatabase> Shop<DB>
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
-    async fn open(url: &str, pool_size: u32) -> Self {
-        let options = PoolOptions::<DB>::new().max_connections(pool_size);
+    async fn open(url: &str) -> Self {
+        let options = PoolOptions::<DB>::new().max_connections(4);
         let options = options.after_connect(|connection, _| {
             Box::pin(async move { connection.execute(SERVICE).await.map(drop) })
         });
@@ -65,11 +66,21 @@ where
         let sagas = SqlSagaStore::new(pool.clone());
         sagas.insert(&NewSaga::new("stored", "order", "x", "{}"), SOON).await.unwrap();
         let stored = sagas.find("stored").await.unwrap().unwrap();
-        let shop = Self { outbox: SqlOutbox::new(pool.clone()), pool, sagas, stored };
+        let outbox = SqlOutbox::new(pool.clone());
+        let mut tx = pool.begin().await.unwrap();
+        outbox.set_timer(&mut tx, "waiting", &record("timer").after(SOON)).await.unwrap();
+        tx.commit().await.unwrap();
+        let shop = Self { pool, outbox, sagas, stored };
         for (call, _) in NEEDS {
             shop.call_after(SERVICE, call).await.unwrap();
         }
         shop
+    }
+
+    fn with_roles(mut self) -> Self {
+        self.outbox = self.outbox.transactions_set_role();
+        self.sagas = self.sagas.transactions_set_role();
+        self
     }
 
     async fn call(&self, tx: &mut Transaction<'static, DB>, call: Call) -> Result<()> {
@@ -79,7 +90,7 @@ where
             Call::Add => outbox.add(tx, &record("a")).await,
             Call::AddAll => outbox.add_all(tx, &[record("a"), record("b")]).await,
             Call::AddDelayed => outbox.add(tx, &delayed).await,
-            Call::Cancel => outbox.cancel(tx, "delayed").await.map(drop),
+            Call::CancelTimer => outbox.cancel_timer(tx, "waiting").await.map(drop),
             Call::SetTimer => outbox.set_timer(tx, "idle", &delayed).await.map(drop),
             Call::BeginSaga => {
                 sagas.insert_in(tx, &NewSaga::new("new", "order", "x", "{}")).await.map(drop)
@@ -103,20 +114,14 @@ where
         result
     }
 
-    fn waits(&self, error: &Error) -> bool {
-        assert!(matches!(error.kind(), ErrorKind::Refused | ErrorKind::NotFound), "{error}");
-        SqlIdempotency::new(self.pool.clone()).is_contention(error)
-    }
-
-    async fn assert_refusal_is_own(&self, first: &str, call: Call) {
-        eventually(&format!("{call:?} pays for {first}"), SOON, async || {
-            !self.waits(&self.call_after(first, call).await.unwrap_err())
-        })
-        .await;
+    /// The kind of the call's error, and whether a handler that returns it is deferred.
+    async fn refusal(&self, first: &str, call: Call) -> (ErrorKind, bool) {
+        let error = self.call_after(first, call).await.unwrap_err();
+        (error.kind(), SqlIdempotency::new(self.pool.clone()).is_contention(&error))
     }
 }
 
-async fn only_common_refusals_wait<DB: SqlDatabase>(admin: &Pool<DB>, url: &str)
+async fn refusals_wait_unless_transactions_set_role<DB: SqlDatabase>(admin: &Pool<DB>, url: &str)
 where
     for<'p> &'p Pool<DB>: Executor<'p, Database = DB>,
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
@@ -128,53 +133,50 @@ where
         let grant = format!("GRANT SELECT, INSERT, UPDATE, DELETE ON {table} TO service");
         execute(admin, &grant).await;
     }
-    for pool_size in [4, 1] {
-        let shop = Shop::<DB>::open(url, pool_size).await;
+    let shops = [(Shop::<DB>::open(url).await, true), (Shop::open(url).await.with_roles(), false)];
+    for (shop, waits) in shops {
         for (call, privilege) in NEEDS {
-            shop.assert_refusal_is_own(TENANT, call).await;
-
+            let expected = (ErrorKind::Refused, waits);
+            assert_eq!(shop.refusal(TENANT, call).await, expected, "{call:?} as a tenant");
             execute(admin, &format!("REVOKE {privilege} FROM service")).await;
-            for first in [SERVICE, SERVICE, TENANT] {
-                let error = shop.call_after(first, call).await.unwrap_err();
-                assert!(shop.waits(&error), "{call:?} without {privilege}: {error}");
-            }
+            assert_eq!(shop.refusal(SERVICE, call).await, expected, "{call:?} without {privilege}");
             execute(admin, &format!("GRANT {privilege} TO service")).await;
+        }
 
-            // To the store, this looks like an outage that ends right after the refusal.
-            let error = shop.call_after(TENANT, call).await.unwrap_err();
-            assert!(shop.waits(&error), "{call:?} after an outage: {error}");
+        for table in ["acemq_outbox", "acemq_saga"] {
+            execute(admin, &format!("ALTER TABLE {table} RENAME TO {table}_away")).await;
+        }
+        for (call, _) in NEEDS {
+            assert_eq!(shop.refusal(SERVICE, call).await, (ErrorKind::NotFound, true), "{call:?}");
+        }
+        for table in ["acemq_outbox", "acemq_saga"] {
+            execute(admin, &format!("ALTER TABLE {table}_away RENAME TO {table}")).await;
         }
     }
-
-    let mut shop = Shop::<DB>::open(url, 4).await;
-    shop.outbox = SqlOutbox::new(admin.clone());
-    execute(admin, "REVOKE INSERT ON acemq_outbox FROM service").await;
-    for _ in 0..3 {
-        let error = shop.call_after(SERVICE, Call::Add).await.unwrap_err();
-        assert!(shop.waits(&error), "the store's pool has another user: {error}");
-    }
-    execute(admin, "GRANT INSERT ON acemq_outbox TO service").await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn only_common_refusals_wait_on_postgres() {
+async fn refusals_wait_unless_transactions_set_role_on_postgres() {
     let server = OwnPostgres::start().await;
     let admin = PgPool::connect(&server.url()).await.unwrap();
     execute(&admin, "CREATE USER shop NOINHERIT").await;
     let url = server.url().replace("acemq_test@", "shop@");
-    only_common_refusals_wait(&admin, &url).await;
+    refusals_wait_unless_transactions_set_role(&admin, &url).await;
 
-    let mut shop = Shop::<sqlx::Postgres>::open(&url, 4).await;
+    let mut shop = Shop::<sqlx::Postgres>::open(&url).await.with_roles();
     shop.outbox = shop.outbox.notify(true);
     shop.call_after(SERVICE, Call::Add).await.unwrap();
     let policy = "ALTER TABLE acemq_outbox ENABLE ROW LEVEL SECURITY; \
         CREATE POLICY paying ON acemq_outbox USING (current_setting('shop.plan') = 'paid')";
     execute(&admin, policy).await;
     shop.call_after("SET LOCAL shop.plan = 'paid'", Call::Add).await.unwrap();
-    shop.assert_refusal_is_own("SET LOCAL shop.plan = 'free'", Call::Add).await;
+    let by_policy = shop.refusal("SET LOCAL shop.plan = 'free'", Call::Add).await;
+    assert_eq!(by_policy, (ErrorKind::Refused, false));
+    // A search_path that hides the table looks like a renamed table.
     for (call, _) in NEEDS {
-        shop.assert_refusal_is_own("SET LOCAL search_path = tenant", call).await;
+        let hidden = shop.refusal("SET LOCAL search_path = tenant", call).await;
+        assert_eq!(hidden, (ErrorKind::NotFound, true), "{call:?}");
     }
 }
 
@@ -182,17 +184,18 @@ async fn on_mysql(server: OwnMySql) {
     let root = MySqlPool::connect(&server.root_url()).await.unwrap();
     // It needs some privilege to connect to the database.
     execute(&root, "CREATE USER shop; GRANT CREATE TEMPORARY TABLES ON * TO shop").await;
-    only_common_refusals_wait(&root, &server.root_url().replace("root@", "shop@")).await;
+    refusals_wait_unless_transactions_set_role(&root, &server.root_url().replace("root@", "shop@"))
+        .await;
 }
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn only_common_refusals_wait_on_mariadb() {
+async fn refusals_wait_unless_transactions_set_role_on_mariadb() {
     on_mysql(OwnMySql::start_mariadb()).await;
 }
 
 #[tokio::test]
 #[ignore = "needs MySQL"]
-async fn only_common_refusals_wait_on_mysql() {
+async fn refusals_wait_unless_transactions_set_role_on_mysql() {
     on_mysql(OwnMySql::start()).await;
 }

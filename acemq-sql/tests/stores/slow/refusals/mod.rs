@@ -1,8 +1,9 @@
-//! Work waits for a table that refuses everybody, and pays for a refusal of its own transaction.
+//! Work waits for a missing table or grant. If transactions set their role, a missing grant fails it.
 
 mod bursts;
 mod calls;
 mod tenants;
+mod waiting;
 
 use acemq_sql::SqlDatabase;
 use sqlx::{AssertSqlSafe, Executor, Pool};

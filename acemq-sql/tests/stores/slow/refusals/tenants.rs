@@ -87,7 +87,7 @@ where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
     let mut random = fastrand::Rng::with_seed(seed);
-    let outbox = SqlOutbox::new(pool.clone());
+    let outbox = SqlOutbox::new(pool.clone()).transactions_set_role();
     let inbox = SqlIdempotency::new(pool.clone());
     let sagas = SqlSagaStore::new(pool.clone());
     outbox.create_table_if_absent().await.unwrap();

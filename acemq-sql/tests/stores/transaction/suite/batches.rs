@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use crate::support::untyped;
 use acemq::{
     Consumer, ErrorKind, HandlerError, Message,
     consume::{BatchClaim, BatchTransactionalStore as _, KeyClaim, TransactionalStore as _},
@@ -21,17 +22,17 @@ use super::{
 /// The payloads of each handler call.
 type Calls = Arc<Mutex<Vec<String>>>;
 
-async fn handle(calls: Calls, messages: Vec<Message<String>>, mut open: Transaction) -> Handled {
+async fn handle(calls: Calls, messages: Vec<Message<String>>, open: &mut Transaction) -> Handled {
     let payloads: Vec<&str> = messages.iter().map(|it| it.payload().as_str()).collect();
     calls.lock().unwrap().push(payloads.join(" "));
     if let Some((read, usual)) = LOCK_WAIT {
-        let wait: String = sqlx::query_scalar(read).fetch_one(&mut *open).await?;
+        let wait: String = sqlx::query_scalar(read).fetch_one(&mut **open).await?;
         assert_eq!(wait, usual, "the handler inherited the claim's lock timeout");
     }
     for message in &messages {
-        take_effect(&mut open, message).await?;
+        take_effect(open, message).await?;
     }
-    if payloads.contains(&"fail") { Err(HandlerError::from("on purpose")) } else { Ok(open) }
+    if payloads.contains(&"fail") { Err(HandlerError::from("on purpose")) } else { Ok(()) }
 }
 
 /// Starts a consumer whose first batch has all of these orders.
@@ -85,14 +86,14 @@ async fn failed_batch_rolls_back_and_others_apply_once() {
 async fn batch_wait_for_other_transaction_is_bounded() {
     let shop = Shop::open().await;
     let other = Idempotency::new(shop.database.another_pool().await);
-    let BatchClaim { transaction, hold, keys } =
-        other.begin_batch(&[&shop.key("taken")], MOMENT).await.unwrap();
+    let BatchClaim { transaction, keys } =
+        other.begin_batch(&untyped(&[&shop.key("taken")]), MOMENT).await.unwrap();
     assert_eq!(keys, [KeyClaim::Owned]);
-    assert!(shop.store.try_claim_batch(&["free", &shop.key("taken")]).await.is_err());
+    assert!(shop.store.claim_batch(&untyped(&["free", &shop.key("taken")])).await.is_err());
     assert_eq!(shop.store.size().await.unwrap(), 0, "a failed claim left a lease");
     let (consumer, calls) = start(&shop, &["a", "b", "taken"]).await;
     eventually("the others are handled", SOON, async || shop.effects().await == 2).await;
-    other.commit(hold, transaction).await.unwrap();
+    other.commit(transaction).await.unwrap();
     consumer.close().await.unwrap();
     assert_eq!(*calls.lock().unwrap(), ["a", "b"]);
     assert_eq!(consumer.counters().duplicates + shop.ready("").await, 1);
@@ -100,7 +101,7 @@ async fn batch_wait_for_other_transaction_is_bounded() {
 
 // promise: ID-4, ID-10, BX-11
 #[database::test]
-async fn try_claim_batch_claims_free_and_reports_confirmed() {
+async fn claim_batch_claims_free_and_reports_confirmed() {
     let shop = Shop::open().await;
     shop.write_row("done", "CONFIRMED", FUTURE).await;
     shop.write_row("taken", "CLAIMED", FUTURE).await;
@@ -108,7 +109,7 @@ async fn try_claim_batch_claims_free_and_reports_confirmed() {
     let known = ["done", "taken", "old"].map(|id| shop.key(id));
     let free = ["k", "K", "k ", "it's \\ \"$1\" <rows> ü", "007"];
     let keys: Vec<&str> = known.iter().map(String::as_str).chain(free).collect();
-    let claims = shop.store.try_claim_batch(&keys).await.unwrap();
+    let claims = shop.store.claim_batch(&untyped(&keys)).await.unwrap();
     assert_eq!(claims[..3], [Some(Claim::AlreadyConfirmed), None, None]);
     assert_eq!(claims.len(), keys.len());
     for (claim, key) in claims[3..].iter().zip(free) {
@@ -116,11 +117,17 @@ async fn try_claim_batch_claims_free_and_reports_confirmed() {
         assert_eq!(shop.store.try_claim(key).await.unwrap(), Claim::InProgress);
         assert!(lease.key() == key && shop.store.renew(lease).await.unwrap());
     }
-    assert_eq!(shop.store.try_claim_batch(&[]).await.unwrap(), []);
-    assert_eq!(shop.store.try_claim_batch(&["a", ""]).await.unwrap_err().kind(), ErrorKind::Config);
+    assert_eq!(shop.store.claim_batch(&untyped(&[])).await.unwrap(), []);
+    assert_eq!(
+        shop.store.claim_batch(&untyped(&["a", ""])).await.unwrap_err().kind(),
+        ErrorKind::Config
+    );
     shop.database.execute("DROP TABLE acemq_idempotency").await;
-    assert_eq!(shop.store.try_claim_batch(&free).await.unwrap_err().kind(), ErrorKind::NotFound);
-    let error = shop.store.begin_batch(&free, MOMENT).await.unwrap_err();
+    assert_eq!(
+        shop.store.claim_batch(&untyped(&free)).await.unwrap_err().kind(),
+        ErrorKind::NotFound
+    );
+    let error = shop.store.begin_batch(&untyped(&free), MOMENT).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
 }
 
@@ -132,10 +139,10 @@ async fn batch_claims_work_serializable_and_unprepared() {
     let unprepared = shop.database.pool_without_prepared_statements().await;
     for (pool, new) in [(serializable, "s'"), (unprepared, "u'")] {
         let (store, done) = (Idempotency::new(pool), shop.key("done"));
-        let claim = store.begin_batch(&[new, &done], MOMENT).await.unwrap();
+        let claim = store.begin_batch(&untyped(&[new, &done]), MOMENT).await.unwrap();
         assert_eq!(claim.keys, [KeyClaim::Owned, KeyClaim::AlreadyConfirmed]);
-        store.commit(claim.hold, claim.transaction).await.unwrap();
-        let claims = store.try_claim_batch(&[new, &new.repeat(2)]).await.unwrap();
+        store.commit(claim.transaction).await.unwrap();
+        let claims = store.claim_batch(&untyped(&[new, &new.repeat(2)])).await.unwrap();
         assert!(matches!(claims[..], [Some(Claim::AlreadyConfirmed), Some(Claim::Owned(_))]));
     }
 }
@@ -146,8 +153,8 @@ async fn overlapping_batches_in_opposite_order_own_each_key_once() {
     let shop = Shop::open().await;
     let other = Idempotency::new(shop.database.another_pool().await);
     let commit = async |store: &Idempotency, keys: &[&str]| {
-        let claim = store.begin_batch(keys, Duration::from_secs(20)).await.unwrap();
-        store.commit(claim.hold, claim.transaction).await.unwrap();
+        let claim = store.begin_batch(&untyped(keys), Duration::from_secs(20)).await.unwrap();
+        store.commit(claim.transaction).await.unwrap();
         claim.keys.iter().filter(|it| **it == KeyClaim::Owned).count()
     };
     // Above the length at which MariaDB rewrites an IN list.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use acemq::{
     ErrorKind,
-    consume::{TransactionClaim, TransactionalStore as _},
-    idempotency::IdempotencyStore as _,
+    consume::{TransactionClaim, Transactional as _, TransactionalStore as _},
+    idempotency::{IdempotencyStore as _, TypedKey},
 };
 use testkit::eventually;
 
@@ -84,18 +84,17 @@ async fn key_in_open_transaction_defers_until_it_ends() {
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handle).await.unwrap();
     for (id, commits) in [("undone", false), ("done", true)] {
         let before = consumer.counters();
-        let begun = other.begin(&shop.key(id), MOMENT).await.unwrap();
-        let TransactionClaim::Owned { transaction, hold } = begun else { panic!("a new key") };
+        let begun = other.begin(&TypedKey::untyped(shop.key(id)), MOMENT).await.unwrap().unwrap();
+        let TransactionClaim::Owned(transaction) = begun else { panic!("a new key") };
         shop.send(id).await;
         eventually("it goes round", SOON, async || {
             consumer.counters().in_progress > before.in_progress
         })
         .await;
         if commits {
-            other.commit(hold, transaction).await.unwrap();
+            other.commit(transaction).await.unwrap();
         } else {
-            drop(transaction);
-            other.roll_back(hold).await;
+            other.roll_back(transaction).await;
         }
         settled(&consumer, before.acknowledged + 1).await;
         let duplicates = consumer.counters().duplicates - before.duplicates;
@@ -109,7 +108,9 @@ async fn key_in_open_transaction_defers_until_it_ends() {
 #[database::test]
 async fn begin_failure_is_error_not_claim_result() {
     let shop = Shop::open().await;
-    let begin = async |store: &Idempotency| store.begin(&shop.key("o-1"), MOMENT).await.map(drop);
+    let begin = async |store: &Idempotency| {
+        store.begin(&TypedKey::untyped(shop.key("o-1")), MOMENT).await.map(drop)
+    };
     begin(&shop.store).await.unwrap();
     shop.database.execute("DROP TABLE acemq_idempotency").await;
     let error = begin(&shop.store).await.unwrap_err();

@@ -28,7 +28,7 @@ async fn start(shop: &Shop, kind: &str) -> Consumer {
     let (consumer, store) = (shop.consumer(), shop.store.clone());
     let accept = async |_: Message<String>| Ok::<_, HandlerError>(());
     let accept_all = async |_: Vec<Message<String>>| Ok::<_, HandlerError>(());
-    let commit_all = async |_: Vec<Message<String>>, open: Transaction| -> Handled { Ok(open) };
+    let commit_all = async |_: Vec<Message<String>>, _: &mut Transaction| -> Handled { Ok(()) };
     match kind {
         "transaction" => consumer.start_in_transaction(store, handle).await,
         "batch" => consumer.batch(4, MOMENT).start_in_transaction(store, commit_all).await,

@@ -29,9 +29,9 @@ impl Shop {
         self.create_stock().await;
         let mut migration = self.database.pool.begin().await.unwrap();
         sqlx::raw_sql(UPDATE).execute(&mut *migration).await.unwrap();
-        let handler = async |_: Message<String>, mut transaction: Transaction| -> Handled {
-            sqlx::raw_sql(UPDATE).execute(&mut *transaction).await?;
-            Ok(transaction)
+        let handler = async |_: Message<String>, transaction: &mut Transaction| -> Handled {
+            sqlx::raw_sql(UPDATE).execute(&mut **transaction).await?;
+            Ok(())
         };
         let builder = self.default_consumer().concurrency(3);
         let builder = builder.handler_timeout(Duration::from_millis(300));
@@ -77,9 +77,9 @@ async fn handler_timeout_stops_running_statement() {
     // A single writer waits for no row, but keeps the write lock while its statement runs.
     const ENDLESS: &str =
         "WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT max(n) FROM r";
-    let handler = async |message: Message<String>, mut transaction: Transaction| {
+    let handler = async |message: Message<String>, transaction: &mut Transaction| {
         if message.payload() == "endless" {
-            execute(&mut transaction, ENDLESS).await?;
+            execute(transaction, ENDLESS).await?;
         }
         handle(message, transaction).await
     };
@@ -100,11 +100,11 @@ async fn hot_row_under_serializable_commits_every_message() {
     let shop = Shop::open().await;
     shop.create_stock().await;
     // Reading first makes MySQL deadlock where PostgreSQL fails to serialize.
-    let handler = async |_: Message<String>, mut transaction: Transaction| -> Handled {
-        execute(&mut transaction, "SELECT n FROM stock WHERE id = 1").await?;
+    let handler = async |_: Message<String>, transaction: &mut Transaction| -> Handled {
+        execute(transaction, "SELECT n FROM stock WHERE id = 1").await?;
         tokio::time::sleep(Duration::from_millis(5)).await;
-        execute(&mut transaction, UPDATE).await?;
-        Ok(transaction)
+        execute(transaction, UPDATE).await?;
+        Ok(())
     };
     let mut replicas = Vec::new();
     for _ in 0..3 {
@@ -130,12 +130,13 @@ async fn small_pool_warns_and_spares_second_connection() {
     let shop = Shop::open().await;
     let (log, _guard) = testkit::logs::of_this_thread();
     let pool = shop.database.another_pool().await;
-    let handler = async |pool: super::Pool, message: Message<String>, transaction: Transaction| {
-        // Long enough for every handler to begin.
-        tokio::time::sleep(Duration::from_millis(50)).await;
-        sqlx::raw_sql("SELECT 1").execute(&pool).await?;
-        handle(message, transaction).await
-    };
+    let handler =
+        async |pool: super::Pool, message: Message<String>, transaction: &mut Transaction| {
+            // Long enough for every handler to begin.
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            sqlx::raw_sql("SELECT 1").execute(&pool).await?;
+            handle(message, transaction).await
+        };
     let builder = shop.default_consumer().concurrency(8).with_state(pool.clone());
     let consumer = builder.start_in_transaction(Idempotency::new(pool), handler).await.unwrap();
     for n in 0..16 {
@@ -153,10 +154,11 @@ async fn pool_too_small_for_all_consumers_together_warns_once() {
     let warnings = || log.lines_with(&["WARN", "waiting for database connections", "pool_size=4"]);
     let pool = shop.database.another_pool().await;
     let gate = Arc::new(RwLock::new(()));
-    let handler = async |gate: Arc<RwLock<()>>, message: Message<String>, transaction| {
-        drop(gate.read().await);
-        handle(message, transaction).await
-    };
+    let handler =
+        async |gate: Arc<RwLock<()>>, message: Message<String>, transaction: &mut Transaction| {
+            drop(gate.read().await);
+            handle(message, transaction).await
+        };
     let start = || {
         let builder = shop.default_consumer().concurrency(3).prefetch(3).handler_timeout(SOON);
         let store = Idempotency::new(pool.clone());

@@ -1,13 +1,9 @@
 //! Failing handlers.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use acemq::{HandlerError, Message, RetryPolicy, outbox::OutboxStore};
-use testkit::eventually;
-use tokio::sync::{Barrier, Notify};
+use tokio::sync::Notify;
 
 use super::{Handled, SOON, Shop, Transaction, database, handle, settled, take_effect};
 use crate::support::record;
@@ -17,19 +13,16 @@ use crate::support::record;
 async fn handler_error_panic_or_timeout_rolls_back() {
     let shop = Shop::open().await;
     let outbox = shop.outbox.clone();
-    let handler = move |message: Message<String>, mut transaction: Transaction| {
-        let outbox = outbox.clone();
-        async move {
-            let order = format!("{}-{}", message.payload(), message.attempt());
-            outbox.add(&mut transaction, &record(&order)).await?;
-            take_effect(&mut transaction, &message).await?;
-            match (message.attempt(), message.payload().as_str()) {
-                (1, "fails") => Err(HandlerError::from("on purpose")),
-                (1, "panics") => panic!("on purpose"),
-                (1, "hangs") => std::future::pending().await,
-                (_, "fatal") => Err(HandlerError::from(acemq::fatal("on purpose"))),
-                _ => Ok(transaction),
-            }
+    let handler = async move |message: Message<String>, transaction: &mut Transaction| -> Handled {
+        let order = format!("{}-{}", message.payload(), message.attempt());
+        outbox.add(transaction, &record(&order)).await?;
+        take_effect(transaction, &message).await?;
+        match (message.attempt(), message.payload().as_str()) {
+            (1, "fails") => Err(HandlerError::from("on purpose")),
+            (1, "panics") => panic!("on purpose"),
+            (1, "hangs") => std::future::pending().await,
+            (_, "fatal") => Err(HandlerError::from(acemq::fatal("on purpose"))),
+            _ => Ok(()),
         }
     };
     let builder = shop
@@ -57,12 +50,12 @@ async fn handler_error_panic_or_timeout_rolls_back() {
 #[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retry_does_not_contend_with_previous_attempt() {
     let shop = Shop::open().await;
-    let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
-        take_effect(&mut transaction, &message).await?;
+    let handler = async |message: Message<String>, transaction: &mut Transaction| -> Handled {
+        take_effect(transaction, &message).await?;
         if message.attempt() < 5 {
             return Err(HandlerError::from("on purpose"));
         }
-        Ok(transaction)
+        Ok(())
     };
     let builder = shop.consumer().retry(RetryPolicy::fixed(5, Duration::ZERO));
     let consumer = builder.start_in_transaction(shop.store.clone(), handler).await.unwrap();
@@ -80,13 +73,10 @@ async fn dropped_consumer_rolls_back_and_next_handles() {
     let pool = shop.database.another_pool().await;
     let begun = Arc::new(Notify::new());
     let began = Arc::clone(&begun);
-    let handler = move |message: Message<String>, mut transaction: Transaction| {
-        let began = Arc::clone(&began);
-        async move {
-            take_effect(&mut transaction, &message).await?;
-            began.notify_one();
-            std::future::pending::<Handled>().await
-        }
+    let handler = async move |message: Message<String>, transaction: &mut Transaction| -> Handled {
+        take_effect(transaction, &message).await?;
+        began.notify_one();
+        std::future::pending::<Handled>().await
     };
     let store = super::Idempotency::new(pool.clone());
     let consumer = shop.consumer().start_in_transaction(store, handler).await.unwrap();
@@ -98,62 +88,4 @@ async fn dropped_consumer_rolls_back_and_next_handles() {
     settled(&consumer, 1).await;
     assert_eq!((shop.effects().await, shop.confirmed().await), (1, 1));
     shop.assert_no_open_transaction(&pool).await;
-}
-
-#[database::test]
-async fn leaked_transaction_is_logged_and_rolled_back() {
-    let shop = Shop::open().await;
-    let (log, _guard) = testkit::logs::of_this_thread();
-    let kept = Arc::new(Mutex::new(Vec::new()));
-    let keep = Arc::clone(&kept);
-    let handler = move |message: Message<String>, mut transaction: Transaction| {
-        let keep = Arc::clone(&keep);
-        async move {
-            take_effect(&mut transaction, &message).await?;
-            if message.attempt() > 1 {
-                return Ok(transaction);
-            }
-            keep.lock().unwrap().push(transaction);
-            Err(HandlerError::from("on purpose"))
-        }
-    };
-    let pool = shop.database.another_pool().await;
-    let store = super::Idempotency::new(pool.clone());
-    let builder = shop.consumer().retry(RetryPolicy::fixed(2, Duration::from_millis(1)));
-    let consumer = builder.start_in_transaction(store, handler).await.unwrap();
-    shop.send("o-1").await;
-    eventually("it is reported", SOON, async || {
-        !log.lines_with(&["still holds its transaction"]).is_empty()
-    })
-    .await;
-    assert_eq!(shop.effects().await, 0);
-    kept.lock().unwrap().clear();
-    settled(&consumer, 1).await;
-    assert_eq!((shop.effects().await, shop.confirmed().await), (1, 1));
-    shop.assert_no_open_transaction(&pool).await;
-}
-
-#[database::server_test(flavor = "multi_thread", worker_threads = 2)]
-async fn swapped_transactions_fail_both_handlers() {
-    let shop = Shop::open().await;
-    let (places, both) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Barrier::new(2)));
-    let handler = move |message: Message<String>, mut transaction: Transaction| {
-        let (places, both) = (Arc::clone(&places), Arc::clone(&both));
-        async move {
-            take_effect(&mut transaction, &message).await?;
-            places.lock().unwrap().push((message.id().to_owned(), transaction));
-            both.wait().await;
-            let mut places = places.lock().unwrap();
-            let others = places.iter().position(|(id, _)| id != message.id()).unwrap();
-            Ok(places.swap_remove(others).1)
-        }
-    };
-    let builder = shop.consumer().concurrency(2);
-    let consumer = builder.start_in_transaction(shop.store.clone(), handler).await.unwrap();
-    shop.send("o-1").await;
-    shop.send("o-2").await;
-    eventually("both are set aside", SOON, async || consumer.counters().rejected == 2).await;
-    assert_eq!((shop.effects().await, shop.confirmed().await), (0, 0));
-    consumer.close().await.unwrap();
-    shop.assert_no_open_transaction(&shop.database.pool).await;
 }

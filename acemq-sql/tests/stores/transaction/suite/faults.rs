@@ -10,15 +10,15 @@ use std::{
 
 use acemq::{
     Error, ErrorKind, Message, Result,
-    consume::{CommitError, ConsumerState, TransactionClaim, TransactionalStore},
+    consume::{CommitError, ConsumerState, TransactionClaim, Transactional, TransactionalStore},
+    idempotency::{TypedClaim, TypedKey},
 };
-use acemq_sql::TransactionHold;
 use testkit::eventually;
 use tokio::sync::{Barrier, Notify};
 
 use super::{
-    Db, Idempotency, KILL, MOMENT, SOON, Shop, Transaction, database, execute, handle, settled,
-    take_effect,
+    Handled, Idempotency, KILL, MOMENT, SOON, Shop, Transaction, database, execute, handle,
+    settled, take_effect,
 };
 
 // promise: BX-7
@@ -53,20 +53,18 @@ async fn deadlock_reruns_handler_without_using_attempt() {
     shop.database.execute("INSERT INTO stock VALUES (1, 0), (2, 0)").await;
     let runs = Arc::new(AtomicU32::new(0));
     let (counted, both) = (Arc::clone(&runs), Arc::new(Barrier::new(2)));
-    let handler = move |message: Message<String>, mut transaction: Transaction| {
-        let (run, both) = (counted.fetch_add(1, Ordering::SeqCst), Arc::clone(&both));
-        async move {
-            let (first, second) = if message.payload() == "o-1" { (1, 2) } else { (2, 1) };
-            let add = |id| format!("UPDATE stock SET n = n + 1 WHERE id = {id}");
-            execute(&mut transaction, &add(first)).await?;
-            if run < 2 {
-                // Each now holds the lock that the other needs.
-                both.wait().await;
-            }
-            execute(&mut transaction, &add(second)).await?;
-            take_effect(&mut transaction, &message).await?;
-            Ok(transaction)
+    let handler = async move |message: Message<String>, transaction: &mut Transaction| -> Handled {
+        let run = counted.fetch_add(1, Ordering::SeqCst);
+        let (first, second) = if message.payload() == "o-1" { (1, 2) } else { (2, 1) };
+        let add = |id| format!("UPDATE stock SET n = n + 1 WHERE id = {id}");
+        execute(transaction, &add(first)).await?;
+        if run < 2 {
+            // Each now holds the lock that the other needs.
+            both.wait().await;
         }
+        execute(transaction, &add(second)).await?;
+        take_effect(transaction, &message).await?;
+        Ok(())
     };
     let builder = shop.consumer().concurrency(2);
     let consumer = builder.start_in_transaction(shop.store.clone(), handler).await.unwrap();
@@ -83,18 +81,15 @@ async fn deadlock_reruns_handler_without_using_attempt() {
 async fn handler_aborted_during_close_is_rerun() {
     let shop = Shop::open().await;
     let (begun, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (began, goes, runs) = (Arc::clone(&begun), Arc::clone(&go), AtomicU32::new(0));
-    let handler = move |message: Message<String>, transaction: Transaction| {
+    let (began, goes, runs) = (Arc::clone(&begun), Arc::clone(&go), Arc::new(AtomicU32::new(0)));
+    let handler = async move |message: Message<String>, transaction: &mut Transaction| {
         let first = runs.fetch_add(1, Ordering::SeqCst) == 0;
-        let (began, goes) = (Arc::clone(&began), Arc::clone(&goes));
-        async move {
-            if first {
-                began.notify_one();
-                goes.notified().await;
-                return Err(sqlx::Error::Io(std::io::Error::other("the connection went")).into());
-            }
-            handle(message, transaction).await
+        if first {
+            began.notify_one();
+            goes.notified().await;
+            return Err(sqlx::Error::Io(std::io::Error::other("the connection went")).into());
         }
+        handle(message, transaction).await
     };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
     shop.close_meanwhile(&consumer, &begun, &go).await;
@@ -107,13 +102,10 @@ async fn endless_conflict_becomes_handler_failure() {
     let shop = Shop::open().await;
     let runs = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&runs);
-    let handler = move |message: Message<String>, mut transaction: Transaction| {
-        let runs = Arc::clone(&counted);
-        async move {
-            runs.fetch_add(1, Ordering::SeqCst);
-            take_effect(&mut transaction, &message).await?;
-            Err(sqlx::Error::Io(std::io::Error::other("the connection went")).into())
-        }
+    let handler = async move |message: Message<String>, transaction: &mut Transaction| -> Handled {
+        counted.fetch_add(1, Ordering::SeqCst);
+        take_effect(transaction, &message).await?;
+        Err(sqlx::Error::Io(std::io::Error::other("the connection went")).into())
     };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
     shop.send("o-1").await;
@@ -132,27 +124,25 @@ async fn killed_session_uses_no_attempt_and_doubles_nothing() {
     let (shop, kill) = (Shop::open().await, KILL.unwrap());
     let runs = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&runs);
-    let handler = move |message: Message<String>, mut transaction: Transaction| {
+    let handler = async move |message: Message<String>, transaction: &mut Transaction| -> Handled {
         let run = counted.fetch_add(1, Ordering::SeqCst);
-        async move {
-            match (message.payload().as_str(), run) {
-                // Between the claim and the first write.
-                ("o-1", 0) => execute(&mut transaction, kill).await?,
-                ("o-2", 2) => {
-                    take_effect(&mut transaction, &message).await?;
-                    execute(&mut transaction, kill).await?;
-                }
-                ("o-3", 4) => {
-                    take_effect(&mut transaction, &message).await?;
-                    // Between the last write and the commit: the handler does not notice.
-                    let _ = execute(&mut transaction, kill).await;
-                    return Ok(transaction);
-                }
-                _ => {}
+        match (message.payload().as_str(), run) {
+            // Between the claim and the first write.
+            ("o-1", 0) => execute(transaction, kill).await?,
+            ("o-2", 2) => {
+                take_effect(transaction, &message).await?;
+                execute(transaction, kill).await?;
             }
-            take_effect(&mut transaction, &message).await?;
-            Ok(transaction)
+            ("o-3", 4) => {
+                take_effect(transaction, &message).await?;
+                // Between the last write and the commit: the handler does not notice.
+                let _ = execute(transaction, kill).await;
+                return Ok(());
+            }
+            _ => {}
         }
+        take_effect(transaction, &message).await?;
+        Ok(())
     };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
     for n in 1..=3 {
@@ -173,38 +163,47 @@ struct LosesAnswer {
     lost: AtomicBool,
 }
 
-impl TransactionalStore for LosesAnswer {
+impl Transactional for LosesAnswer {
     type Transaction = Transaction;
-    type Hold = TransactionHold<Db>;
 
+    async fn roll_back(&self, transaction: Transaction) -> bool {
+        self.store.roll_back(transaction).await
+    }
+
+    fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        self.store.is_conflict(error)
+    }
+
+    fn is_contention(&self, error: &(dyn std::error::Error + 'static)) -> bool {
+        self.store.is_contention(error)
+    }
+}
+
+impl TransactionalStore for LosesAnswer {
     async fn begin(
         &self,
-        key: &str,
+        key: &TypedKey,
         wait: Duration,
-    ) -> Result<TransactionClaim<Transaction, TransactionHold<Db>>> {
+    ) -> TypedClaim<TransactionClaim<Transaction>> {
         self.store.begin(key, wait).await
     }
 
-    async fn commit(
-        &self,
-        hold: TransactionHold<Db>,
-        transaction: Transaction,
-    ) -> Result<(), CommitError> {
+    async fn commit(&self, transaction: Transaction) -> Result<(), CommitError> {
         if self.lost.swap(true, Ordering::SeqCst) {
-            return self.store.commit(hold, transaction).await;
+            return self.store.commit(transaction).await;
         }
         if self.commits {
-            self.store.commit(hold, transaction).await?;
+            self.store.commit(transaction).await?;
         }
         Err(CommitError::Unknown(Error::new(ErrorKind::Store, "commit: the answer was lost")))
     }
 
-    async fn roll_back(&self, hold: TransactionHold<Db>) {
-        self.store.roll_back(hold).await;
+    fn set_handler_timeout(&mut self, timeout: Duration) {
+        self.store.set_handler_timeout(timeout);
     }
 
-    fn is_conflict(&self, error: &(dyn std::error::Error + 'static)) -> bool {
-        TransactionalStore::is_conflict(&self.store, error)
+    fn retention(&self) -> Option<Duration> {
+        TransactionalStore::retention(&self.store)
     }
 }
 
@@ -237,10 +236,10 @@ async fn cancelled_begin_or_commit_keeps_connection_usable() {
         let store = Idempotency::new(pool.clone());
         let key = shop.key(&format!("o-{step}"));
         let work = async {
-            let begun = store.begin(&key, MOMENT).await;
-            let Ok(TransactionClaim::Owned { mut transaction, hold }) = begun else { return };
+            let begun = store.begin(&TypedKey::untyped(&key), MOMENT).await;
+            let Ok(Ok(TransactionClaim::Owned(mut transaction))) = begun else { return };
             execute(&mut transaction, "INSERT INTO effects (id) VALUES ('x')").await.unwrap();
-            store.commit(hold, transaction).await.unwrap();
+            store.commit(transaction).await.unwrap();
         };
         let patience = Duration::from_millis(step * 8 + 4);
         let _ = tokio::time::timeout(patience, work).await;

@@ -25,16 +25,14 @@ async fn writes_outbox_and_confirmation_commit_together() {
         let runs = Arc::new(AtomicU32::new(0));
         let ship = shop.mq.publisher::<String>("", &*shipped);
         let (outbox, counted) = (shop.outbox.clone(), Arc::clone(&runs));
-        let handler = move |message: Message<String>, mut transaction: Transaction| {
-            counted.fetch_add(1, Ordering::SeqCst);
-            let (outbox, ship) = (outbox.clone(), ship.clone());
-            async move {
+        let handler =
+            async move |message: Message<String>, transaction: &mut Transaction| -> Handled {
+                counted.fetch_add(1, Ordering::SeqCst);
                 let record = ship.record(message.payload()).await?;
-                take_effect(&mut transaction, &message).await?;
-                outbox.add(&mut transaction, &record).await?;
-                Ok(transaction)
-            }
-        };
+                take_effect(transaction, &message).await?;
+                outbox.add(transaction, &record).await?;
+                Ok(())
+            };
         let consumer =
             shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
         shop.send("o-1").await;
@@ -110,15 +108,13 @@ async fn more_handlers_than_connections_all_complete() {
         shop.database.execute("DELETE FROM effects").await;
         let (store, outbox) = (Idempotency::new(pool.clone()), Outbox::new(pool.clone()));
         let send_on = shop.mq.publisher::<String>("", "nowhere");
-        let handler = move |message: Message<String>, mut transaction: Transaction| {
-            let (outbox, send_on) = (outbox.clone(), send_on.clone());
-            async move {
+        let handler =
+            async move |message: Message<String>, transaction: &mut Transaction| -> Handled {
                 let record = send_on.record(message.payload()).await?;
-                take_effect(&mut transaction, &message).await?;
-                outbox.add(&mut transaction, &record).await?;
-                Ok(transaction)
-            }
-        };
+                take_effect(transaction, &message).await?;
+                outbox.add(transaction, &record).await?;
+                Ok(())
+            };
         let builder = shop.consumer().concurrency(8);
         let consumer = builder.start_in_transaction(store, handler).await.unwrap();
         for n in 0..30 {
@@ -150,9 +146,9 @@ async fn payload_key_deduplicates_across_message_ids() {
 #[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_keeps_session_lock_wait_and_savepoints() {
     let shop = Shop::open().await;
-    let handler = async |message: Message<String>, mut transaction: Transaction| {
+    let handler = async |message: Message<String>, transaction: &mut Transaction| {
         if let Some((asked, usual)) = LOCK_WAIT {
-            let wait: String = sqlx::query_scalar(asked).fetch_one(&mut *transaction).await?;
+            let wait: String = sqlx::query_scalar(asked).fetch_one(&mut **transaction).await?;
             if wait != usual {
                 return Err(HandlerError::from(acemq::fatal(format!("a wait of {wait}"))));
             }
@@ -180,14 +176,14 @@ async fn handler_keeps_session_lock_wait_and_savepoints() {
 #[database::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handler_ending_its_transaction_is_rejected() {
     let shop = Shop::open().await;
-    let handler = async |message: Message<String>, mut transaction: Transaction| -> Handled {
-        take_effect(&mut transaction, &message).await?;
+    let handler = async |message: Message<String>, transaction: &mut Transaction| -> Handled {
+        take_effect(transaction, &message).await?;
         if message.payload() == "savepoint" {
             std::mem::forget(transaction.begin().await?);
         } else {
-            sqlx::raw_sql(COMMITS).execute(&mut *transaction).await?;
+            sqlx::raw_sql(COMMITS).execute(&mut **transaction).await?;
         }
-        Ok(transaction)
+        Ok(())
     };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
     for (id, fault) in [("o-1", "has ended the transaction"), ("savepoint", "a savepoint open")] {
@@ -221,13 +217,10 @@ async fn close_waits_for_handler_and_commit() {
     let shop = Shop::open().await;
     let (begun, go) = (Arc::new(tokio::sync::Notify::new()), Arc::new(tokio::sync::Notify::new()));
     let (began, goes) = (Arc::clone(&begun), Arc::clone(&go));
-    let handler = move |message, transaction| {
-        let (began, goes) = (Arc::clone(&began), Arc::clone(&goes));
-        async move {
-            began.notify_one();
-            goes.notified().await;
-            handle(message, transaction).await
-        }
+    let handler = async move |message: Message<String>, transaction: &mut Transaction| {
+        began.notify_one();
+        goes.notified().await;
+        handle(message, transaction).await
     };
     let consumer = shop.consumer().start_in_transaction(shop.store.clone(), handler).await.unwrap();
     shop.close_meanwhile(&consumer, &begun, &go).await;

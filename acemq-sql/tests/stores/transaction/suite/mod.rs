@@ -28,7 +28,7 @@ pub(super) const SOON: Duration = Duration::from_secs(30);
 pub(super) const MOMENT: Duration = Duration::from_millis(20);
 
 pub(super) type Transaction = HandlerTransaction<Db>;
-pub(super) type Handled = Result<Transaction, HandlerError>;
+pub(super) type Handled = Result<(), HandlerError>;
 
 /// A database with a table that handlers write to, and a queue of orders.
 pub(super) struct Shop {
@@ -156,9 +156,9 @@ pub(super) async fn execute(transaction: &mut Transaction, sql: &str) -> sqlx::R
 }
 
 /// A handler that succeeds.
-pub(super) async fn handle(message: Message<String>, mut transaction: Transaction) -> Handled {
-    take_effect(&mut transaction, &message).await?;
-    Ok(transaction)
+pub(super) async fn handle(message: Message<String>, transaction: &mut Transaction) -> Handled {
+    take_effect(transaction, &message).await?;
+    Ok(())
 }
 
 /// Waits until that many messages are acknowledged and none is in flight.

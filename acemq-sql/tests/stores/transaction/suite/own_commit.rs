@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use crate::support::untyped;
 use acemq::{
     HandlerError, Message,
-    consume::{BatchTransactionalStore as _, TransactionClaim, TransactionalStore as _},
+    consume::{
+        BatchTransactionalStore as _, TransactionClaim, Transactional as _, TransactionalStore as _,
+    },
     idempotency::TypedKey,
 };
 use testkit::eventually;
@@ -25,21 +28,20 @@ async fn own_commit_in_batch_parks_its_messages_but_no_duplicate() {
     for fails in [true, false] {
         let shop = Shop::open().await;
         let store = Idempotency::new(shop.database.pool_of_one().await);
-        let earlier = store.begin_batch(&["done $1"], SOON).await.unwrap();
-        store.commit(earlier.hold, earlier.transaction).await.unwrap();
+        let earlier = store.begin_batch(&untyped(&["done $1"]), SOON).await.unwrap();
+        store.commit(earlier.transaction).await.unwrap();
 
-        let mut batch = store.begin_batch(&["a", "b", "done $1"], SOON).await.unwrap();
+        let mut batch = store.begin_batch(&untyped(&["a", "b", "done $1"]), SOON).await.unwrap();
         sqlx::raw_sql(COMMITS).execute(&mut *batch.transaction).await.unwrap();
         if fails {
-            drop(batch.transaction);
-            assert!(!store.recover(batch.hold).await);
+            assert!(!store.roll_back(batch.transaction).await);
         } else {
-            store.commit(batch.hold, batch.transaction).await.unwrap_err();
+            store.commit(batch.transaction).await.unwrap_err();
         }
 
         // A later batch that contains the key does not finish it.
-        let later = store.begin_batch(&["a", "c"], SOON).await.unwrap();
-        store.commit(later.hold, later.transaction).await.unwrap();
+        let later = store.begin_batch(&untyped(&["a", "c"]), SOON).await.unwrap();
+        store.commit(later.transaction).await.unwrap();
         for (key, expected) in [("a", true), ("b", true), ("c", false), ("done $1", false)] {
             assert_eq!(is_parked(&store, key).await, expected, "{key}, fails: {fails}");
         }
@@ -52,11 +54,10 @@ async fn own_commit_after_takeover_parks_message() {
     let shop = Shop::open().await;
     shop.write_row("o-1", "CONFIRMED", database::PAST).await;
     let forgetting = shop.store.clone().retention(Duration::from_hours(24));
-    let claim = forgetting.begin(&shop.key("o-1"), SOON).await.unwrap();
-    let TransactionClaim::Owned { mut transaction, hold } = claim else { panic!("it expired") };
+    let claim = forgetting.begin(&TypedKey::untyped(shop.key("o-1")), SOON).await.unwrap().unwrap();
+    let TransactionClaim::Owned(mut transaction) = claim else { panic!("it expired") };
     sqlx::raw_sql(COMMITS).execute(&mut *transaction).await.unwrap();
-    drop(transaction);
-    forgetting.roll_back(hold).await;
+    forgetting.roll_back(transaction).await;
     assert!(is_parked(&shop.store, &shop.key("o-1")).await);
 }
 
@@ -64,21 +65,20 @@ async fn own_commit_after_takeover_parks_message() {
 async fn copy_that_overtakes_failed_handler_leaves_plain_duplicate() {
     let shop = Shop::open().await;
     let replica = Idempotency::new(shop.database.another_pool().await);
-    let failing = shop.store.begin_batch(&["a"], SOON).await.unwrap();
-    drop(failing.transaction);
+    let failing = shop.store.begin_batch(&untyped(&["a"]), SOON).await.unwrap();
     let copy = async {
-        let copy = replica.begin_batch(&["a"], SOON).await.unwrap();
-        replica.commit(copy.hold, copy.transaction).await.unwrap();
+        let copy = replica.begin_batch(&untyped(&["a"]), SOON).await.unwrap();
+        replica.commit(copy.transaction).await.unwrap();
     };
-    tokio::join!(copy, shop.store.recover(failing.hold));
+    tokio::join!(copy, shop.store.roll_back(failing.transaction));
     assert!(!is_parked(&shop.store, "a").await);
 }
 
 // promise: BX-19
 #[database::test]
 async fn commit_and_begin_in_failed_batch_parks_or_warns_of_each_message() {
-    async fn commit_then_fail(_: Vec<Message<String>>, mut open: Transaction) -> Handled {
-        sqlx::Executor::execute(&mut *open, "COMMIT; BEGIN").await?;
+    async fn commit_then_fail(_: Vec<Message<String>>, open: &mut Transaction) -> Handled {
+        sqlx::Executor::execute(&mut **open, "COMMIT; BEGIN").await?;
         Err(HandlerError::from("on purpose"))
     }
     let (log, _guard) = testkit::logs::of_this_thread();

@@ -44,8 +44,8 @@ async fn handle(
     run(&format!("INSERT INTO effects (id) VALUES ('{name}')")).await?;
     match name {
         "fail" => return Err(HandlerError::from(acemq::fatal("on purpose"))),
-        "commit" => run(COMMITS).await.map_err(HandlerError::fatal)?,
-        "rollback" => run("ROLLBACK").await.map_err(HandlerError::fatal)?,
+        "commit" => run(COMMITS).await.map_err(acemq::fatal)?,
+        "rollback" => run("ROLLBACK").await.map_err(acemq::fatal)?,
         "swallow" => drop(run("SELECT * FROM missing").await),
         "stock" => run("UPDATE stock SET n = n + 1 WHERE id = 1").await?,
         "savepoint" => {

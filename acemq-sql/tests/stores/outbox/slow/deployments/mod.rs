@@ -11,8 +11,11 @@ use std::time::Duration;
 use acemq::{
     Client, Envelope, OutboxRecord, Queue, Result,
     consume::{TransactionClaim, TransactionalStore},
-    idempotency::{Claim, IdempotencyStore},
-    saga::{NewSaga, SagaNext, SagaStatus, SagaStore, SagaWrite},
+    idempotency::{Claim, IdempotencyStore, TypedKey},
+    saga::{
+        SagaStatus,
+        store::{NewSaga, SagaNext, SagaStore, SagaWrite},
+    },
     schema::{SchemaFormat, SchemaRegistry},
     streams::{StreamCheckpointStore, TransactionalCheckpointStore},
     testing::MemoryBroker,
@@ -65,14 +68,17 @@ async fn exercise<DB: SqlDatabase>(store: &str, pool: &Pool<DB>) -> Result<()> {
     match store {
         "Idempotency" => {
             let store = SqlIdempotency::new(pool);
-            let claim = store.begin(&unique("k"), SOON).await?;
-            let TransactionClaim::Owned { transaction, hold } = claim else { unreachable!() };
-            store.commit(hold, transaction).await.unwrap();
+            let claim = store.begin(&TypedKey::untyped(unique("k")), SOON).await?.unwrap();
+            let TransactionClaim::Owned(transaction) = claim else { unreachable!() };
+            store.commit(transaction).await.unwrap();
             let Claim::Owned(lease) = store.try_claim(&key).await? else { unreachable!() };
             assert!(store.renew(&lease).await?);
             store.release(&lease).await?;
             store.confirm(&lease).await?;
-            assert!(matches!(store.begin(&key, SOON).await?, TransactionClaim::AlreadyConfirmed));
+            assert!(matches!(
+                store.begin(&TypedKey::untyped(&key), SOON).await?.unwrap(),
+                TransactionClaim::AlreadyConfirmed
+            ));
             store.purge_expired().await?;
         }
         "Sagas" => {
@@ -86,9 +92,9 @@ async fn exercise<DB: SqlDatabase>(store: &str, pool: &Pool<DB>) -> Result<()> {
         }
         "Checkpoints" => {
             let store = SqlStreamCheckpoints::new(pool);
-            let claim = store.begin("log", &key, 0, SOON).await?;
-            let TransactionClaim::Owned { transaction, hold } = claim else { unreachable!() };
-            store.commit(hold, transaction).await.unwrap();
+            let claim = store.begin("log", &key, None, 0, SOON).await?.unwrap();
+            let TransactionClaim::Owned(transaction) = claim else { unreachable!() };
+            store.commit(transaction).await.unwrap();
             store.save("log", &key, 7).await?;
             assert_eq!(store.load_or_insert("log", &key, 0).await?, 7);
             assert!(store.forget("log", &key).await?);

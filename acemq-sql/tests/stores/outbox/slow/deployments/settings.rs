@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 use acemq::{
     ErrorKind,
     consume::{TransactionClaim, TransactionalStore},
-    idempotency::IdempotencyStore,
+    idempotency::{IdempotencyStore, TypedKey},
     outbox::OutboxStore,
-    saga::SagaStore,
+    saga::store::SagaStore,
 };
 use acemq_sql::{MySqlIdempotency, MySqlOutbox, MySqlSagaStore, PostgresOutbox};
 use sqlx::{MySqlPool, PgPool, mysql::MySqlPoolOptions};
@@ -158,10 +158,10 @@ async fn assert_only_transactions_work(pool: &MySqlPool, setting: &str) {
     outbox.create_table_if_absent().await.unwrap();
     outbox.statement(&record("a")).await.unwrap();
     TransactionalStore::check(&keys).await.unwrap();
-    let claim = keys.begin(&unique("k"), SOON).await.unwrap();
-    let TransactionClaim::Owned { mut transaction, hold } = claim else { unreachable!() };
+    let claim = keys.begin(&TypedKey::untyped(unique("k")), SOON).await.unwrap().unwrap();
+    let TransactionClaim::Owned(mut transaction) = claim else { unreachable!() };
     outbox.add(&mut transaction, &record("a")).await.unwrap();
-    keys.commit(hold, transaction).await.unwrap();
+    keys.commit(transaction).await.unwrap();
 
     for refused in [
         outbox.inspect(None).await.map(drop),

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use acemq::{
     ErrorKind, OutboxRelay,
-    outbox::{Discard, FailedRecord, OutboxStore, RelayOrder},
+    outbox::{Discard, OutboxStore, RelayOrder, store::FailedRecord},
 };
 use acemq_sql::{SqlDatabase, SqlOutbox};
 use sqlx::{MySqlPool, PgPool, Pool};
@@ -104,12 +104,10 @@ async fn works<DB: SqlDatabase>(pool: &Pool<DB>, table: &str, has_whole_seconds:
     }
     let error = outbox.cancel_timer(&mut transaction, "order-1").await.unwrap_err();
     assert!(error.to_string().contains("holds UUIDs"), "{error}");
-    assert!(!outbox.cancel(&mut transaction, "order-1").await.unwrap());
-    assert_eq!(outbox.cancel(&mut transaction, id).await.unwrap(), !has_whole_seconds);
-    transaction.commit().await.unwrap();
+    transaction.rollback().await.unwrap();
 
     let (_broker, mq) = broker().await;
-    for order in [RelayOrder::Relaxed, RelayOrder::PerKey, RelayOrder::PerOrderingKey] {
+    for order in [RelayOrder::Relaxed, RelayOrder::Strict, RelayOrder::PerOrderingKey] {
         add(pool, &outbox, 20).await;
         let relay = OutboxRelay::builder(&mq, outbox.clone()).order(order).build();
         assert_eq!(relay.drain().await.unwrap(), 20);

@@ -6,6 +6,8 @@ use acemq_sql::HandlerTransaction;
 
 use super::*;
 
+type Tx = HandlerTransaction<Db>;
+
 /// Tells a child process which database to work on.
 const CHILD: &str = "ACEMQ_TEST_SAGA_CHILD";
 const SAGAS: u32 = 60;
@@ -24,35 +26,32 @@ async fn effect(
 /// order and so triggers compensation.
 fn orders(pool: &Pool) -> Numbers {
     let own = pool.clone();
-    let note = move |given: u32, step: StepContext| {
-        let pool = own.clone();
-        async move {
-            let mut connection = pool.acquire().await?;
-            effect(&mut connection, &format!("note {}", step.id())).await?;
-            tokio::time::sleep(Duration::from_millis(3)).await;
-            Ok::<_, HandlerError>(given)
-        }
+    let note = async move |given: u32, step: StepContext| {
+        let mut connection = own.acquire().await?;
+        effect(&mut connection, &format!("note {}", step.id())).await?;
+        tokio::time::sleep(Duration::from_millis(3)).await;
+        Ok::<_, HandlerError>(given)
     };
-    let pay = |given: u32, step: StepContext, mut transaction: HandlerTransaction<Db>| async move {
-        effect(&mut transaction, &format!("pay {}", step.id())).await?;
-        Ok((given, transaction))
+    let pay = async |given: u32, step: StepContext, transaction: &mut Tx| {
+        effect(transaction, &format!("pay {}", step.id())).await?;
+        Ok::<_, HandlerError>(given)
     };
-    let refund = |_: u32, step: StepContext, mut transaction: HandlerTransaction<Db>| async move {
-        effect(&mut transaction, &format!("refund {}", step.id())).await?;
-        Ok(((), transaction))
+    let refund = async |_: u32, step: StepContext, transaction: &mut Tx| {
+        effect(transaction, &format!("refund {}", step.id())).await?;
+        Ok::<_, HandlerError>(())
     };
-    let ship = |given: u32, _: StepContext, transaction: HandlerTransaction<Db>| async move {
+    let ship = async |given: u32, _: StepContext, _: &mut Tx| {
         if given.is_multiple_of(3) {
             return Err(HandlerError::from(acemq::fatal("no ship goes there")));
         }
-        Ok((given, transaction))
+        Ok::<_, HandlerError>(given)
     };
     Saga::durable("order", Sagas::new(pool.clone()))
         .lease(Duration::from_millis(700))
-        .step("note", note)
-        .step_in_transaction("pay", pay)
-        .compensate_in_transaction(refund)
-        .step_in_transaction("ship", ship)
+        .external_step("note", note, nothing)
+        .transactional_step("pay", pay)
+        .transactional_compensation(refund)
+        .transactional_step("ship", ship)
         .build()
         .unwrap()
 }

@@ -8,7 +8,7 @@ use std::{
 use acemq::{Client, ConsumerBuilder, Message, consume::StartConsumer, outbox::OutboxStore};
 use testkit::eventually;
 
-use super::{Idempotency, Outbox, Pool, SOON, Shop, Transaction, database, take_effect};
+use super::{Handled, Idempotency, Outbox, Pool, SOON, Shop, Transaction, database, take_effect};
 
 /// Tells a child process where to consume: the broker, the queue and the database.
 const CHILD: &str = "ACEMQ_TEST_TRANSACTION_CHILD";
@@ -20,15 +20,12 @@ const SHIFT: u64 = 9;
 fn start(mq: &Client, consumer: ConsumerBuilder<String>, pool: &Pool) -> StartConsumer {
     let outbox = Outbox::new(pool.clone());
     let ship = mq.publisher::<String>("", "shipping");
-    let handler = move |message: Message<String>, mut transaction: Transaction| {
-        let (outbox, ship) = (outbox.clone(), ship.clone());
-        async move {
-            let record = ship.record(message.payload()).await?;
-            take_effect(&mut transaction, &message).await?;
-            tokio::time::sleep(Duration::from_millis(2)).await;
-            outbox.add(&mut transaction, &record).await?;
-            Ok(transaction)
-        }
+    let handler = async move |message: Message<String>, transaction: &mut Transaction| -> Handled {
+        let record = ship.record(message.payload()).await?;
+        take_effect(transaction, &message).await?;
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        outbox.add(transaction, &record).await?;
+        Ok(())
     };
     let consumer = consumer.prefetch(10).concurrency(4);
     consumer.start_in_transaction(Idempotency::new(pool.clone()), handler)

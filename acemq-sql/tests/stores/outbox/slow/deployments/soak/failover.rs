@@ -10,8 +10,9 @@ use std::{
 
 use acemq::{
     HandlerError, Message, OutboxRelay, Queue,
+    consume::Transactional as _,
     outbox::{OutboxStore, RelayOrder, RelayState},
-    saga::TransactionalSagaStore,
+    saga::store::TransactionalSagaStore,
 };
 use acemq_sql::{SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore};
 use sqlx::{Executor, MySqlPool, PgPool, Pool, pool::PoolOptions};
@@ -123,14 +124,13 @@ where
 
     // A saga step's own write is the first to meet the old server, and runs again.
     for is_stale in [true, false] {
-        let (mut transaction, hold) = sagas.open().await.unwrap();
+        let mut transaction = sagas.begin(SOON).await.unwrap();
         let written = (&mut *transaction).execute(sqlx::raw_sql("DELETE FROM acemq_saga")).await;
         assert_eq!(
             written.map_err(|error| sagas.is_conflict(&error)).err(),
             is_stale.then_some(true)
         );
-        drop(transaction);
-        sagas.roll_back(hold).await;
+        sagas.roll_back(transaction).await;
     }
     consumer.close().await.unwrap();
     assert_eq!(broker.queue("work.dlq").unwrap().len(), 0);
