@@ -3,16 +3,14 @@
 use testkit::eventually;
 
 use super::{Fixture, SOON, arrivals, shout, with_headers};
-use crate::{RetryPolicy, envelope::HeaderValue, on_every_broker};
+use crate::{Message, RetryPolicy, envelope::HeaderValue, on_every_broker, pipeline::Pipeline};
 
 on_every_broker! {
     // promise: PL-8
     async fn pipeline_send_carries_full_route(broker: Broker) {
         let fixture = Fixture::new(&broker, &["validate", "reserve", "dispatch"]).await;
         let (arrived, _) = arrivals();
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("validate", shout)
             .step("reserve", shout)
             .last("dispatch", arrived)
@@ -41,7 +39,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker, &["enrich", "dispatch"]).await;
         fixture.declare_elsewhere("enrich").await;
         fixture.declare_elsewhere("dispatch").await;
-        let step = fixture.mq.pipeline(&*fixture.name).join("enrich", shout).start().await.unwrap();
+        let step = Pipeline::builder(&fixture.mq, &*fixture.name).step("enrich", shout).join().await.unwrap();
         let arrived = with_headers([
             ("x-acemq-id", "6f4d2c36-8e3b-4a6e-9d0e-0d6b9f1f2a10".into()),
             ("x-acemq-type", HeaderValue::from(&*fixture.name)),
@@ -72,7 +70,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker, &["a", "b"]).await;
         fixture.declare_elsewhere("a").await;
         fixture.declare_elsewhere("b").await;
-        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
+        let step = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", shout).join().await.unwrap();
         for position in [HeaderValue::I64(1), HeaderValue::U8(1), " 1 ".into()] {
             let route = [("x-acemq-route", "z, a ,b".into()), ("x-acemq-route-position", position)];
             fixture.publish("a", with_headers(route), "\"o-1\"").await;
@@ -88,10 +86,8 @@ on_every_broker! {
     async fn message_without_slip_starts_at_its_queue_step(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b", "c"]).await;
         let (arrived, seen) = arrivals();
-        let line = fixture
-            .mq
-            .pipeline::<String>(&*fixture.name)
-            .step("a", async |_| Ok(Some("not this way".to_owned())))
+        let line = Pipeline::<String>::builder(&fixture.mq, &*fixture.name)
+            .step("a", async |_: Message<String>| anyhow::Ok(Some("not this way".to_owned())))
             .step("b", shout)
             .last("c", arrived)
             .start()
@@ -110,7 +106,7 @@ on_every_broker! {
         fixture.declare_elsewhere("a").await;
         let policy = RetryPolicy::fixed(5, SOON);
         let step =
-            fixture.mq.pipeline(&*fixture.name).join("a", shout).retry(policy).start().await.unwrap();
+            Pipeline::builder(&fixture.mq, &*fixture.name).step("a", shout).retry(policy).join().await.unwrap();
         let route = |route: &str, position: HeaderValue| {
             with_headers([("x-acemq-route", route.into()), ("x-acemq-route-position", position)])
         };
@@ -138,7 +134,7 @@ on_every_broker! {
     async fn position_past_route_end_completes_run(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a"]).await;
         fixture.declare_elsewhere("a").await;
-        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
+        let step = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", shout).join().await.unwrap();
         for position in [1, 2, i64::MAX] {
             let route =
                 [("x-acemq-route", "a,b".into()), ("x-acemq-route-position", position.into())];

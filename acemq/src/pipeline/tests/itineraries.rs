@@ -3,7 +3,10 @@
 use testkit::eventually;
 
 use super::{Fixture, SOON, arrivals, shout, with_headers};
-use crate::{Queue, RetryPolicy, envelope::HeaderValue, itinerary::Itinerary, on_every_broker};
+use crate::{
+    Queue, RetryPolicy, envelope::HeaderValue, itinerary::Itinerary, on_every_broker,
+    pipeline::Pipeline,
+};
 
 const SLIP: &str = "acemq-routing-slip";
 
@@ -27,9 +30,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker, &["charge", "ship"]).await;
         let (arrived, seen) = arrivals();
         // The slip overrides the next declared step.
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("charge", shout)
             .last("ship", arrived)
             .start()
@@ -80,7 +81,7 @@ on_every_broker! {
     async fn send_along_carries_itinerary_without_route(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a"]).await;
         let (arrived, _) = arrivals();
-        let line = fixture.mq.pipeline(&*fixture.name).last("a", arrived).start().await.unwrap();
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name).last("a", arrived).start().await.unwrap();
         let queue = broker.name("elsewhere");
         fixture.mq.declare_queue(&Queue::new(&*queue)).await.unwrap();
         let slip = Itinerary::empty().then("", &*queue, "first").then(&*fixture.name, "a", "a");
@@ -99,7 +100,7 @@ on_every_broker! {
         for step in ["a", "b", "c"] {
             fixture.declare_elsewhere(step).await;
         }
-        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
+        let step = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", shout).join().await.unwrap();
         let slip = Itinerary::empty().then(&*fixture.name, "a", "").then(&*fixture.name, "c", "");
         let both = with_headers([
             ("x-acemq-route", "a,b".into()),
@@ -120,7 +121,7 @@ on_every_broker! {
         fixture.declare_elsewhere("a").await;
         let policy = RetryPolicy::fixed(5, SOON);
         let step =
-            fixture.mq.pipeline(&*fixture.name).join("a", shout).retry(policy).start().await.unwrap();
+            Pipeline::builder(&fixture.mq, &*fixture.name).step("a", shout).retry(policy).join().await.unwrap();
         for slip in [
             "".into(),
             "a,b".into(),
@@ -155,7 +156,7 @@ on_every_broker! {
     async fn empty_slip_completes_run(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a"]).await;
         fixture.declare_elsewhere("a").await;
-        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
+        let step = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", shout).join().await.unwrap();
         for slip in [r#"{"steps":[]}"#, r#"{"steps":null,"done":null}"#] {
             fixture.publish("a", with_headers([(SLIP, slip.into())]), "\"o-1\"").await;
         }
@@ -167,7 +168,8 @@ on_every_broker! {
     async fn unroutable_stop_is_named_in_dead_letter(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a"]).await;
         fixture.declare_elsewhere("a").await;
-        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
+        let step = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", shout);
+        let step = step.retry(RetryPolicy::none()).join().await.unwrap();
         let nobody = testkit::unique("nobody");
         let here = Itinerary::empty().then(&*fixture.name, "a", "a");
         let long = "k".repeat(300);

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 
 use super::{Fixture, arrivals, shout, with_headers};
-use crate::{envelope::HeaderValue, on_every_broker, support::Broker, transport::Properties};
+use crate::{
+    Message, envelope::HeaderValue, on_every_broker, pipeline::Pipeline, support::Broker,
+    transport::Properties,
+};
 
 fn arriving(broker: &Broker) -> Properties {
     Properties {
@@ -63,7 +66,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker, &["a", "b"]).await;
         fixture.declare_elsewhere("a").await;
         fixture.declare_elsewhere("b").await;
-        let step = fixture.mq.pipeline(&*fixture.name).join("a", shout).start().await.unwrap();
+        let step = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", shout).join().await.unwrap();
         let arrived = arriving(&broker);
         fixture.publish("a", arrived.clone(), "\"o-1\"").await;
         let onward = fixture.take_at("b").await;
@@ -78,10 +81,8 @@ on_every_broker! {
     async fn filter_forwards_body_unchanged(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b"]).await;
         let (arrived, _) = arrivals();
-        let line = fixture
-            .mq
-            .pipeline::<String>(&*fixture.name)
-            .filter("a", async |_| Ok(true))
+        let line = Pipeline::<String>::builder(&fixture.mq, &*fixture.name)
+            .filter("a", async |_: Message<String>| anyhow::Ok(true))
             .last("b", arrived)
             .start()
             .await

@@ -13,6 +13,7 @@ use crate::{
     envelope::HeaderValue,
     itinerary::Itinerary,
     on_every_broker,
+    pipeline::Pipeline,
     transport::{Delivery, Outgoing},
 };
 
@@ -60,9 +61,7 @@ on_every_broker! {
                 }
             }
         };
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", first)
             .step("b", second)
             .last("c", arrived)
@@ -95,9 +94,7 @@ on_every_broker! {
             }
         };
         let (arrived, _) = arrivals();
-        let line = fixture
-            .mq
-            .pipeline(&*fixture.name)
+        let line = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", shout)
             .step("b", second)
             .last("end", arrived)

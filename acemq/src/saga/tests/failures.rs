@@ -86,7 +86,7 @@ async fn timed_out_step_fails_in_doubt() {
     assert_eq!(trace.all(), ["reserve 1", "release 2"]);
     assert!(result.failure().unwrap().is_in_doubt());
     // No compensation failed, but the in-doubt step needs attention.
-    assert!(!result.has_unresolved() && result.needs_attention());
+    assert!(result.unresolved().is_empty() && result.needs_attention());
     assert_eq!(
         result.to_string(),
         "saga \"place-order\" failed at \"pay\": timed out after 5s (it may have taken effect); \

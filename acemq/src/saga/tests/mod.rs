@@ -85,7 +85,7 @@ async fn completed_saga_returns_last_output() {
     assert!(result.is_complete() && !result.needs_attention());
     assert_eq!((result.output(), result.failed_at()), (Some(&3), None));
     assert_eq!((result.saga(), result.completed().len()), ("place-order", 2));
-    assert!(result.compensated().is_empty() && !result.has_unresolved());
+    assert!(result.compensated().is_empty() && result.unresolved().is_empty());
     assert_eq!(result.into_result().unwrap(), 3);
     assert_eq!(trace.all(), ["pay 1", "book 2"]);
 }
@@ -111,7 +111,7 @@ async fn compensation_runs_in_reverse_with_step_output() {
     assert_eq!(result.failed_at(), Some("book"));
     assert_eq!(result.completed(), ["pay", "reserve"]);
     assert_eq!(result.compensated(), ["reserve", "pay"]);
-    assert!(!result.has_unresolved() && !result.needs_attention());
+    assert!(result.unresolved().is_empty() && !result.needs_attention());
     assert_eq!(result.failure().unwrap().reason(), "none is free");
 }
 
@@ -134,7 +134,7 @@ async fn failed_compensation_is_logged_and_others_run() {
     assert_eq!(trace.all(), ["pay 1", "reserve 2", "print 3", "refund 2"]);
     assert_eq!(result.compensated(), ["pay"]);
     assert_eq!(names(result.unresolved()), ["print", "reserve"]);
-    assert!(result.has_unresolved() && result.needs_attention());
+    assert!(!result.unresolved().is_empty() && result.needs_attention());
     let [print, reserve] = result.unresolved() else { panic!("{result:?}") };
     assert_eq!(print.reason(), "it panicked: out of paper");
     assert_eq!(reserve.reason(), "the stock is locked");

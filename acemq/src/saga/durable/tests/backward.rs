@@ -1,16 +1,19 @@
-use super::*;
+use super::{network::Network, *};
 
 #[tokio::test(start_paused = true)]
 async fn compensation_runs_in_reverse_with_step_output() {
     let trace = Trace::default();
-    let saga = Saga::durable("order", MemorySagaStore::new())
-        .step("pay", noted(&trace))
-        .compensate_with(undone(&trace))
-        .step("tell", noted(&trace))
-        .step("reserve", noted(&trace))
-        .compensate_with(undone(&trace))
-        .step("ship", fails::<u32>)
-        .compensate_with(undone(&trace))
+    let tell = noted(&trace);
+    let saga = Saga::durable("order", Network::default())
+        .external_step("pay", noted(&trace), nothing)
+        .external_compensation(undone(&trace))
+        .transactional_step("tell", async move |given: u32, step: StepContext, (): &mut ()| {
+            tell(given, step).await
+        })
+        .external_step("reserve", noted(&trace), nothing)
+        .external_compensation(undone(&trace))
+        .external_step("ship", refused::<u32>, nothing)
+        .external_compensation(undone(&trace))
         .build()
         .unwrap();
     let result = saga.run("o-1", &1).await.unwrap();
@@ -43,12 +46,12 @@ async fn failing_compensation_leaves_saga_unresolved() {
         }
     };
     let saga = Saga::durable("order", MemorySagaStore::new())
-        .step("pay", noted(&trace))
-        .compensate_with(undone(&trace))
-        .step("reserve", noted(&trace))
-        .compensate_with(never)
+        .external_step("pay", noted(&trace), nothing)
+        .external_compensation(undone(&trace))
+        .external_step("reserve", noted(&trace), nothing)
+        .external_compensation(never)
         .compensation_retry(RetryPolicy::fixed(4, SECOND))
-        .step("ship", fails::<u32>)
+        .external_step("ship", refused::<u32>, nothing)
         .build()
         .unwrap();
     let result = saga.run("o-1", &1).await.unwrap();
@@ -70,13 +73,13 @@ async fn compensation_succeeding_on_retry_resolves() {
     let trace = Trace::default();
     let failing = fails_at_first(&trace, 3);
     let saga = Saga::durable("order", MemorySagaStore::new())
-        .step("pay", noted(&trace))
-        .compensate_with(move |given, step| {
+        .external_step("pay", noted(&trace), nothing)
+        .external_compensation(move |given, step| {
             let tried = failing(given, step);
             async move { tried.await.map(drop) }
         })
         .compensation_retry(RetryPolicy::fixed(5, SECOND))
-        .step("ship", fails::<u32>)
+        .external_step("ship", refused::<u32>, nothing)
         .build()
         .unwrap();
     let result = saga.run("o-1", &1).await.unwrap();
@@ -87,24 +90,27 @@ async fn compensation_succeeding_on_retry_resolves() {
 
 #[tokio::test(start_paused = true)]
 async fn in_doubt_step_is_compensated_or_unresolved() {
-    for asks in [true, false] {
+    for is_undone in [true, false] {
         let trace = Trace::default();
-        let saga = Saga::durable("order", MemorySagaStore::new())
-            .step("pay", noted(&trace))
-            .compensate_with(undone(&trace))
-            .step("reserve", hangs::<u32>)
-            .timeout(SECOND);
-        let saga = match asks {
-            true => saga.when_in_doubt(undone(&trace)),
-            false => saga,
+        let release = undone(&trace);
+        let release = async move |given, step| match is_undone {
+            true => release(given, step).await,
+            false => refused(given, step).await,
         };
-        let saga = saga.build().unwrap();
+        let saga = Saga::durable("order", MemorySagaStore::new())
+            .external_step("pay", noted(&trace), nothing)
+            .external_compensation(undone(&trace))
+            .external_step("reserve", hangs::<u32>, release)
+            .timeout(SECOND)
+            .retry(RetryPolicy::none())
+            .build()
+            .unwrap();
         let result = saga.run("o-1", &1).await.unwrap();
         let failure = result.failure().unwrap();
         assert!(failure.is_in_doubt() && failure.reason().contains("timed out after 1s"));
-        assert_eq!(result.needs_attention(), !asks);
+        assert_eq!(result.needs_attention(), !is_undone);
         let instance = saga.instances().find("o-1").await.unwrap().unwrap();
-        if asks {
+        if is_undone {
             assert_eq!(trace.all(), ["pay 1 #1", "undo reserve 2 #1", "undo pay 2 #1"]);
             assert_eq!(instance.status, SagaStatus::Compensated);
         } else {
@@ -121,16 +127,18 @@ async fn panic_or_unstorable_output_is_in_doubt() {
     let panics = |_: u32, _: StepContext| -> std::future::Ready<Result<u32, HandlerError>> {
         panic!("no such room")
     };
-    let saga = Saga::durable("order", MemorySagaStore::new()).step("pay", panics).build().unwrap();
+    let saga = Saga::durable("order", MemorySagaStore::new())
+        .external_step("pay", panics, nothing)
+        .build()
+        .unwrap();
     let result = saga.run("o-1", &1).await.unwrap();
     let failure = result.failure().unwrap();
     assert!(failure.is_in_doubt() && failure.reason().contains("no such room"), "{failure}");
 
     let nan = |_: u32, _: StepContext| std::future::ready(Ok::<_, HandlerError>(f64::NAN));
     let saga = Saga::durable("nan", MemorySagaStore::new())
-        .step("weigh", nan)
+        .external_step("weigh", nan, undone(&trace))
         .retry(RetryPolicy::fixed(3, SECOND))
-        .when_in_doubt(undone(&trace))
         .build()
         .unwrap();
     let result = saga.run("o-1", &1).await.unwrap();

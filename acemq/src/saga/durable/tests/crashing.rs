@@ -21,7 +21,7 @@ fn slowly<T: Send + 'static>(
     trace: &Trace,
     what: &'static str,
     made: fn(u32) -> Result<T, HandlerError>,
-) -> impl Fn(u32, StepContext) -> BoxFuture<'static, Result<T, HandlerError>> + use<T> {
+) -> impl Fn(u32, StepContext) -> BoxFuture<'static, Result<T, HandlerError>> + Clone + use<T> {
     let trace = trace.clone();
     move |given, step: StepContext| {
         trace.note(format!("{what}{} {given} #{}", step.step(), step.attempt()));
@@ -35,13 +35,15 @@ fn slowly<T: Send + 'static>(
 fn slow_saga(store: MemorySagaStore, trace: &Trace) -> Numbers {
     let next: fn(u32) -> Result<u32, HandlerError> = |given| Ok(given + 1);
     Saga::durable("order", store)
-        .step("pay", slowly(trace, "", next))
-        .compensate_with(slowly(trace, "undo ", |_| Ok(())))
-        .when_in_doubt(slowly(trace, "undo ", |_| Ok(())))
-        .step("reserve", slowly(trace, "", next))
-        .compensate_with(slowly(trace, "undo ", |_| Ok(())))
-        .step("ship", slowly(trace, "", |_| Err::<u32, _>(HandlerError::fatal("no ship"))))
-        .when_in_doubt(slowly(trace, "undo ", |_| Ok(())))
+        .external_step("pay", slowly(trace, "", next), slowly(trace, "undo ", |_| Ok(())))
+        .external_compensation(slowly(trace, "undo ", |_| Ok(())))
+        .external_step("reserve", slowly(trace, "", next), nothing)
+        .external_compensation(slowly(trace, "undo ", |_| Ok(())))
+        .external_step(
+            "ship",
+            slowly(trace, "", |_| Err::<u32, _>(HandlerError::fatal("no ship"))),
+            slowly(trace, "undo ", |_| Ok(())),
+        )
         .build()
         .unwrap()
 }
@@ -96,9 +98,8 @@ async fn crashing_step_stops_at_max_crashes() {
         };
         Saga::durable("order", store.clone())
             .max_crashes(2)
-            .step("pay", pay)
+            .external_step("pay", pay, undone(&noting))
             .timeout(10 * LEASE)
-            .when_in_doubt(undone(&noting))
             .build()
             .unwrap()
     };
@@ -145,7 +146,7 @@ async fn worker_with_lost_lease_cannot_write() {
         }
     };
     let saga = Saga::durable("order", store.clone())
-        .step("pay", stuck)
+        .external_step("pay", stuck, nothing)
         .timeout(10 * LEASE)
         .build()
         .unwrap();

@@ -3,13 +3,13 @@
 use std::future::ready;
 
 use super::*;
-use crate::outbox::{MemoryOutboxStore, OutboxRecord};
+use crate::outbox::MemoryOutboxStore;
 
 type MakeError = fn(&'static str) -> HandlerError;
 
 const TRANSIENT: MakeError = HandlerError::transient;
 const FATAL: MakeError = HandlerError::fatal;
-const IN_DOUBT: MakeError = HandlerError::in_doubt;
+const IN_DOUBT: MakeError = |text| crate::in_doubt(text).into();
 
 // promise: SG-8
 #[tokio::test(start_paused = true)]
@@ -30,20 +30,30 @@ async fn doubt_follows_from_errors_and_option() {
             let mut local = Saga::named("order")
                 .step("pay", move |_: u32| pay(calls.fetch_add(1, Ordering::Relaxed)))
                 .retry(RetryPolicy::fixed(2, SECOND));
-            let mut durable = Saga::durable("order", MemorySagaStore::new())
-                .step("pay", move |_: u32, step: StepContext| pay(step.attempt() - 1))
-                .retry(RetryPolicy::fixed(2, SECOND));
             if has_option {
                 local = local.errors_in_doubt();
-                durable = durable.errors_in_doubt();
             }
             if has_handler {
                 local = local.when_in_doubt(|_| ready(Ok(())));
-                durable = durable.when_in_doubt(|_, _| ready(Ok(())));
             }
             let local = local.build().unwrap().run(1).await;
-            let durable = durable.build().unwrap().run("o-1", &1).await.unwrap();
-            for result in [local, durable] {
+
+            // An external step has both the option and an undo. A transactional step has neither.
+            let external = move |_: u32, step: StepContext| pay(step.attempt() - 1);
+            let transactional =
+                async move |given: u32, step: StepContext, (): &mut ()| external(given, step).await;
+            let steps = Saga::durable("order", Spy::new());
+            let steps = match (has_option, has_handler) {
+                (true, true) => Some(steps.external_step("pay", external, nothing)),
+                (false, false) => Some(steps.transactional_step("pay", transactional)),
+                _ => None,
+            };
+            let mut results = vec![local];
+            if let Some(steps) = steps {
+                let durable = steps.retry(RetryPolicy::fixed(2, SECOND)).build().unwrap();
+                results.push(durable.run("o-1", &1).await.unwrap());
+            }
+            for result in results {
                 assert_eq!(result.compensated() == ["pay"], in_doubt && has_handler, "{case}");
                 assert_eq!(result.needs_attention(), in_doubt && !has_handler, "{case}");
                 let error = result.into_result().unwrap_err().into_handler_error();
@@ -60,9 +70,12 @@ async fn doubt_survives_restart() {
     let trace = Trace::default();
     let process = |error: MakeError| {
         Saga::durable("order", store.clone())
-            .step("pay", move |_: u32, _| ready(Err::<u32, _>(error("failed"))))
+            .external_step(
+                "pay",
+                move |_: u32, _| ready(Err::<u32, _>(error("failed"))),
+                undone(&trace),
+            )
             .retry(RetryPolicy::fixed(2, LEASE))
-            .when_in_doubt(undone(&trace))
             .build()
             .unwrap()
     };
@@ -72,22 +85,10 @@ async fn doubt_survives_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn transactional_step_reports_doubt_only_explicitly() {
-    let steps = || {
-        let pay = |_: u32, _, ()| ready(Err::<(u32, ()), _>(IN_DOUBT("504")));
-        Saga::durable("order", Spy::new()).step_in_transaction("pay", pay)
-    };
-    assert!(steps().build().unwrap().run("o-1", &1).await.unwrap().needs_attention());
-    let error = steps().errors_in_doubt().build().unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Config);
-    assert!(error.to_string().contains("from an `external_step`"), "{error}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn message_step_that_times_out_before_sending_leaves_no_doubt() {
     let store = MemorySagaStore::new().outbox(MemoryOutboxStore::new());
     let saga: Numbers = Saga::durable("order", store)
-        .step_by_message("book", hangs::<Vec<OutboxRecord>>)
+        .message_step("book", hangs::<Vec<OutboxRecord>>, sends_nothing)
         .timeout(SECOND)
         .build()
         .unwrap();

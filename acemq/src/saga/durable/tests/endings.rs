@@ -3,7 +3,7 @@
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
 use super::{network::Network, *};
-use crate::{envelope::Envelope, outbox::MemoryOutboxStore};
+use crate::outbox::MemoryOutboxStore;
 
 async fn charge(cents: u32, _: StepContext) -> anyhow::Result<u32> {
     anyhow::ensure!(cents > 0, crate::fatal("the API key is revoked"));

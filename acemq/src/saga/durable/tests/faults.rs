@@ -34,17 +34,29 @@ async fn undecodable_state_keeps_progress_in_both_directions() {
     let trace = Trace::default();
     let paying = trace.clone();
     let saga = Saga::durable("order", store)
-        .step("pay", move |given: u32, step: StepContext| {
-            paying.note(format!("pay #{}", step.attempt()));
-            std::future::ready(Ok::<_, HandlerError>(Picky(given)))
-        })
-        .compensate_with(|_: Picky, _| std::future::ready(Ok(())))
-        .step("reserve", |given: Picky, _| std::future::ready(Ok::<_, HandlerError>(given.0)))
-        .compensate_with(undone(&trace))
-        .step("ship", |_: u32, _| {
-            IS_PICKY.store(true, Ordering::Relaxed);
-            std::future::ready(Err::<u32, _>(HandlerError::fatal("no ship")))
-        })
+        .external_step(
+            "pay",
+            move |given: u32, step: StepContext| {
+                paying.note(format!("pay #{}", step.attempt()));
+                std::future::ready(Ok::<_, HandlerError>(Picky(given)))
+            },
+            nothing,
+        )
+        .external_compensation(nothing::<Picky>)
+        .external_step(
+            "reserve",
+            |given: Picky, _| std::future::ready(Ok::<_, HandlerError>(given.0)),
+            nothing,
+        )
+        .external_compensation(undone(&trace))
+        .external_step(
+            "ship",
+            |_: u32, _| {
+                IS_PICKY.store(true, Ordering::Relaxed);
+                std::future::ready(Err::<u32, _>(HandlerError::fatal("no ship")))
+            },
+            nothing,
+        )
         .build()
         .unwrap();
     let _ = saga.start("o-1", &1).await.unwrap();
@@ -75,13 +87,13 @@ async fn rejected_write_is_not_counted_as_crash() {
         let store = Spy::new();
         let trace = Trace::default();
         let order = three_steps(store.clone(), &trace);
-        let fails = Saga::durable("order", store.clone())
-            .step("pay", noted(&trace))
-            .compensate_with(undone(&trace))
-            .step("ship", fails::<u32>)
+        let failing = Saga::durable("order", store.clone())
+            .external_step("pay", noted(&trace), nothing)
+            .external_compensation(undone(&trace))
+            .external_step("ship", refused::<u32>, nothing)
             .build()
             .unwrap();
-        let saga = if undoes { fails } else { order };
+        let saga = if undoes { failing } else { order };
         store.refuses(move |call, _, write| {
             let write = write.filter(|write| call == "write" && !is_put_aside(write))?;
             let is_undone = write.status == SagaStatus::Compensated;
@@ -196,7 +208,7 @@ async fn crashing_step_does_not_exhaust_other_instances() {
         }
     };
     let saga = Saga::durable("order", MemorySagaStore::new())
-        .step("work", step)
+        .external_step("work", step, nothing)
         .timeout(10 * LEASE)
         .build()
         .unwrap();
@@ -216,7 +228,7 @@ async fn crashing_step_does_not_exhaust_other_instances() {
         let instance = until(&saga, &format!("o-{n}"), SagaStatus::Completed).await;
         assert_eq!(instance.step("work").unwrap().attempts.crashed, 2, "o-{n}");
     }
-    let killer = until(&saga, "o-0", SagaStatus::Unresolved).await;
+    let killer = until(&saga, "o-0", SagaStatus::Compensated).await;
     assert_eq!(killer.step("work").unwrap().attempts.crashed, 6);
 }
 
@@ -226,7 +238,7 @@ async fn other_steps_query_failure_does_not_block_worker() {
     let store = Spy::new();
     let trace = Trace::default();
     let saga = three_steps(store.clone(), &trace);
-    store.refuses(|call, _, _| (call == "with_other_steps").then_some(ErrorKind::Decode));
+    store.refuses(|call, _, _| (call == "with_unknown_steps").then_some(ErrorKind::Decode));
     let _ = saga.start("o-1", &1).await.unwrap();
     let worker = saga.worker().start();
     until(&saga, "o-1", SagaStatus::Completed).await;
@@ -250,7 +262,7 @@ async fn step_is_cancelled_when_lease_expires() {
         }
     };
     let saga = Saga::durable("order", store.clone())
-        .step("pay", step)
+        .external_step("pay", step, nothing)
         .timeout(10 * LEASE)
         .build()
         .unwrap();
@@ -265,13 +277,13 @@ async fn step_is_cancelled_when_lease_expires() {
 async fn pending_commit_is_awaited_and_step_runs_once() {
     let trace = Trace::default();
     let noting = trace.clone();
-    let step = move |given: u32, step: StepContext, (): ()| {
+    let step = async move |given: u32, step: StepContext, (): &mut ()| {
         noting.note(format!("{} {given} #{}", step.step(), step.attempt()));
-        std::future::ready(Ok::<_, HandlerError>((given + 1, ())))
+        anyhow::Ok(given + 1)
     };
     let saga = Saga::durable("order", Spy::new())
-        .step_in_transaction("pay", step.clone())
-        .step_in_transaction("ship", step)
+        .transactional_step("pay", step.clone())
+        .transactional_step("ship", step)
         .build()
         .unwrap();
     assert_eq!(saga.run("o-1", &1).await.unwrap().output(), Some(&3));

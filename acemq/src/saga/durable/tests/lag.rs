@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::nothing;
 use crate::{Saga, health::HealthStatus, saga::MemorySagaStore};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -14,9 +15,9 @@ async fn full_worker_is_degraded_only_while_instance_is_over_a_minute_late() {
     let mq = crate::connect("memory://saga-lag").await.unwrap();
     let pay = async |(): (), _| {
         sleep(100 * SECOND).await;
-        Ok(())
+        anyhow::Ok(())
     };
-    let saga = Saga::durable("order", MemorySagaStore::new()).step("pay", pay);
+    let saga = Saga::durable("order", MemorySagaStore::new()).external_step("pay", pay, nothing);
     let saga = saga.timeout(200 * SECOND).build().unwrap();
     for id in ["o-1", "o-2"] {
         let _ = saga.start(id, &()).await.unwrap();
@@ -35,7 +36,8 @@ async fn full_worker_is_degraded_only_while_instance_is_over_a_minute_late() {
 async fn wait_for_long_poll_interval_is_healthy() {
     let mq = crate::connect("memory://saga-long-poll").await.unwrap();
     let store = MemorySagaStore::new();
-    let process = || Saga::durable("order", store.clone()).step("pay", async |(): (), _| Ok(()));
+    let process =
+        || Saga::durable("order", store.clone()).external_step("pay", nothing::<()>, nothing);
     let worker = process().build().unwrap().worker().poll(600 * SECOND).owned_by(&mq).start();
     sleep(SECOND).await;
     let _ = process().build().unwrap().start("o-1", &()).await.unwrap();

@@ -1,7 +1,8 @@
 use super::*;
 
-/// A saga whose third step fails, and whose second compensation fails while `fixed` is zero.
-fn stuck(store: MemorySagaStore, trace: &Trace, fixed: &Arc<AtomicU32>) -> Numbers {
+/// A saga whose third step fails in doubt and has no undo,
+/// and whose second compensation fails while `fixed` is zero.
+fn stuck(store: Spy, trace: &Trace, fixed: &Arc<AtomicU32>) -> Numbers<Spy> {
     let noting = trace.clone();
     let fixed = Arc::clone(fixed);
     let release = move |given: u32, step: StepContext| {
@@ -11,13 +12,15 @@ fn stuck(store: MemorySagaStore, trace: &Trace, fixed: &Arc<AtomicU32>) -> Numbe
             _ => Ok(()),
         })
     };
+    let ship = async |_: u32, _: StepContext, (): &mut ()| Err::<u32, _>(crate::in_doubt("504"));
     Saga::durable("order", store)
-        .step("pay", noted(trace))
-        .compensate_with(undone(trace))
-        .step("reserve", noted(trace))
-        .compensate_with(release)
-        .step("ship", hangs::<u32>)
-        .timeout(SECOND)
+        .external_step("pay", noted(trace), nothing)
+        .external_compensation(undone(trace))
+        .external_step("reserve", noted(trace), nothing)
+        .external_compensation(release)
+        .compensation_retry(RetryPolicy::none())
+        .transactional_step("ship", ship)
+        .retry(RetryPolicy::none())
         .build()
         .unwrap()
 }
@@ -25,12 +28,12 @@ fn stuck(store: MemorySagaStore, trace: &Trace, fixed: &Arc<AtomicU32>) -> Numbe
 // promise: SG-8
 #[tokio::test(start_paused = true)]
 async fn unresolved_step_is_resolved_or_recompensated() {
-    let store = MemorySagaStore::new();
+    let store = Spy::new();
     let trace = Trace::default();
     let fixed = Arc::default();
     let saga = stuck(store.clone(), &trace, &fixed);
     let result = saga.run("o-1", &1).await.unwrap();
-    assert!(result.needs_attention() && result.has_unresolved());
+    assert!(result.needs_attention() && !result.unresolved().is_empty());
     let instances = SagaInstances::of("order", &store);
     let find = async || instances.find("o-1").await.unwrap().unwrap();
     let names: Vec<_> = find().await.unresolved().map(|step| step.name.clone()).collect();
@@ -44,7 +47,7 @@ async fn unresolved_step_is_resolved_or_recompensated() {
         assert_eq!(instances.resolve(id, step, "").await.unwrap(), expected);
         assert_eq!(instances.retry_compensation(id, step).await.unwrap(), expected);
     }
-    // The step has no in-doubt handler, so there is no compensation to retry.
+    // The step has no undo, so there is no compensation to retry.
     let again = instances.retry_compensation("o-1", "ship").await.unwrap();
     assert_eq!(again, SagaResolution::NotUnresolved);
     assert_eq!(

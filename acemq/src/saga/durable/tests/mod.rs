@@ -9,7 +9,9 @@ use std::{
 use super::*;
 use crate::{
     Saga,
+    envelope::Envelope,
     error::{Error, ErrorKind, HandlerError, Result},
+    outbox::OutboxRecord,
     retry::RetryPolicy,
     saga::SagaResult,
 };
@@ -60,7 +62,7 @@ impl Trace {
 /// A step that records its call and returns its input plus one.
 pub(super) fn noted(
     trace: &Trace,
-) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<u32, HandlerError>> + use<> {
+) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<u32, HandlerError>> + Clone + use<> {
     let trace = trace.clone();
     move |given, step| {
         trace.note(format!("{} {given} #{}", step.step(), step.attempt()));
@@ -71,7 +73,7 @@ pub(super) fn noted(
 /// A compensation that records its call and succeeds.
 pub(super) fn undone(
     trace: &Trace,
-) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<(), HandlerError>> + use<> {
+) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<(), HandlerError>> + Clone + use<> {
     let trace = trace.clone();
     move |given, step| {
         trace.note(format!("undo {} {given} #{}", step.step(), step.attempt()));
@@ -83,9 +85,9 @@ pub(super) fn undone(
 pub(super) fn fails_at_first(
     trace: &Trace,
     times: u32,
-) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<u32, HandlerError>> + use<> {
+) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<u32, HandlerError>> + Clone + use<> {
     let trace = trace.clone();
-    let left = AtomicU32::new(times);
+    let left = Arc::new(AtomicU32::new(times));
     move |given, step| {
         trace.note(format!("{} {given} #{}", step.step(), step.attempt()));
         let fails =
@@ -101,6 +103,30 @@ pub(super) async fn fails<T>(_: u32, _: StepContext) -> Result<T, HandlerError> 
     Err(HandlerError::transient("none is free"))
 }
 
+pub(super) async fn refused<T>(_: u32, _: StepContext) -> Result<T, HandlerError> {
+    Err(crate::fatal("none is free").into())
+}
+
+/// An undo, or a step, that has nothing to do.
+pub(super) async fn nothing<In>(_: In, _: StepContext) -> Result<(), HandlerError> {
+    Ok(())
+}
+
+pub(super) async fn sends_nothing(_: u32, _: StepContext) -> Result<[OutboxRecord; 0]> {
+    Ok([])
+}
+
+/// Routes a reply to the instance with this key.
+pub(super) async fn reply<S: JoinsTransaction<()>>(
+    saga: &Numbers<S>,
+    key: &str,
+    step: &str,
+    answer: Result<impl serde::Serialize, &str>,
+) -> Result<()> {
+    let envelope = Envelope::new("reply").with_correlation_id(key);
+    saga.route_reply(&mut (), &envelope, step, answer).await
+}
+
 pub(super) async fn hangs<T>(_: u32, _: StepContext) -> Result<T, HandlerError> {
     std::future::pending().await
 }
@@ -110,12 +136,12 @@ pub(super) type Numbers<S = MemorySagaStore> = DurableSaga<u32, u32, S>;
 /// Pay, reserve and ship, each with a compensation.
 pub(super) fn three_steps<S: SagaStore>(store: S, trace: &Trace) -> Numbers<S> {
     Saga::durable("order", store)
-        .step("pay", noted(trace))
-        .compensate_with(undone(trace))
-        .step("reserve", noted(trace))
-        .compensate_with(undone(trace))
-        .step("ship", noted(trace))
-        .compensate_with(undone(trace))
+        .external_step("pay", noted(trace), nothing)
+        .external_compensation(undone(trace))
+        .external_step("reserve", noted(trace), nothing)
+        .external_compensation(undone(trace))
+        .external_step("ship", noted(trace), nothing)
+        .external_compensation(undone(trace))
         .build()
         .unwrap()
 }
@@ -177,13 +203,13 @@ async fn step_attempt_is_stored_before_it_runs() {
                 assert!(this.attempts.is_under_way && this.attempts.begun == 1, "{this:?}");
                 assert!(instance.is_held);
                 trace.note(step.key());
-                Ok(given + 1)
+                anyhow::Ok(given + 1)
             }
         }
     };
     let saga = Saga::durable("order", store.clone())
-        .step("pay", look(store.clone(), trace.clone()))
-        .step("ship", look(store.clone(), trace.clone()))
+        .external_step("pay", look(store.clone(), trace.clone()), nothing)
+        .external_step("ship", look(store.clone(), trace.clone()), nothing)
         .build()
         .unwrap();
     assert!(saga.run("o/1", &1).await.unwrap().is_complete());
@@ -198,7 +224,7 @@ async fn second_run_of_id_joins_first() {
     let store = MemorySagaStore::new();
     let trace = Trace::default();
     let saga = Saga::durable("order", store)
-        .step("pay", fails_at_first(&trace, 1))
+        .external_step("pay", fails_at_first(&trace, 1), nothing)
         .retry(RetryPolicy::fixed(2, 10 * SECOND))
         .build()
         .unwrap();
@@ -213,7 +239,10 @@ async fn differently_named_sagas_share_store_and_ids() {
     let store = MemorySagaStore::new();
     let trace = Trace::default();
     let order = three_steps(store.clone(), &trace);
-    let other = Saga::durable("return", store).step("refund", noted(&trace)).build().unwrap();
+    let other = Saga::durable("return", store)
+        .external_step("refund", noted(&trace), nothing)
+        .build()
+        .unwrap();
     assert_eq!(order.run("o-1", &1).await.unwrap().output(), Some(&4));
     assert_eq!(other.run("o-1", &1).await.unwrap().output(), Some(&2));
     assert_eq!(order.instances().list(&SagaFilter::new()).await.unwrap().len(), 1);

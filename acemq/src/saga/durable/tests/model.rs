@@ -36,8 +36,8 @@ enum Call {
 
 #[derive(Clone, Copy, Debug)]
 struct Options {
-    errors_in_doubt: bool,
-    handles_doubt: bool,
+    /// Whether a compensation replaces the undo of the completed step.
+    has_compensation: bool,
 }
 
 /// The shape of a saga.
@@ -52,8 +52,7 @@ struct Plan {
 
 impl Plan {
     fn random() -> Self {
-        let options =
-            |_| Options { errors_in_doubt: fastrand::bool(), handles_doubt: fastrand::bool() };
+        let options = |_| Options { has_compensation: fastrand::bool() };
         let count = fastrand::usize(2..=4);
         let some_step = || fastrand::bool().then(|| fastrand::usize(..count));
         Self {
@@ -126,7 +125,7 @@ async fn answer(
         Answer::Declined => Err(HandlerError::fatal("402")),
         Answer::RuledOut => Err(crate::ruled_out("422").into()),
         Answer::Unavailable => Err(HandlerError::transient("503")),
-        Answer::Lost => Err(HandlerError::in_doubt("504")),
+        Answer::Lost => Err(crate::in_doubt("504").into()),
         Answer::Hangs => std::future::pending().await,
     }
 }
@@ -152,23 +151,23 @@ fn build(network: &Network, ledgers: &Ledgers, plan: &Plan, timeout: Duration) -
             Ok(())
         });
     }
-    let mut saga = builder.step("0", step(0));
+    let mut saga = match plan.can_undo(0) {
+        true => builder.external_step("0", step(0), undo(0)),
+        false => builder.external_action("0", step(0)),
+    };
     for (index, options) in plan.steps.iter().enumerate() {
         if index > 0 {
-            saga = saga.step(index.to_string(), step(index));
+            saga = match plan.can_undo(index) {
+                true => saga.external_step(index.to_string(), step(index), undo(index)),
+                false => saga.external_action(index.to_string(), step(index)),
+            };
         }
         // A retry without a delay keeps the lease.
         let retry = RetryPolicy::fixed(ATTEMPTS, fastrand::u32(..3) * SECOND);
         saga = saga.retry(retry.clone()).timeout(timeout);
         saga = saga.compensation_retry(retry).compensation_timeout(timeout);
-        if options.errors_in_doubt {
-            saga = saga.errors_in_doubt();
-        }
-        if plan.can_undo(index) {
-            saga = saga.compensate_with(undo(index));
-            if options.handles_doubt {
-                saga = saga.when_in_doubt(undo(index));
-            }
+        if plan.can_undo(index) && options.has_compensation {
+            saga = saga.external_compensation(undo(index));
         }
         if plan.pivot == Some(index) {
             saga = saga.pivot();
@@ -192,7 +191,7 @@ fn reference(plan: &Plan, ledger: &Ledger) -> (Vec<Call>, SagaStatus) {
     let mut answers = ledger.calls.iter().map(|&(_, answer)| answer);
     let mut calls = Vec::new();
     // Fails with whether the call is in doubt.
-    let mut try_call = |call, errors_in_doubt| {
+    let mut try_call = |call| {
         let mut in_doubt = false;
         for _ in 0..ATTEMPTS {
             calls.push(call);
@@ -200,14 +199,13 @@ fn reference(plan: &Plan, ledger: &Ledger) -> (Vec<Call>, SagaStatus) {
                 Answer::Done => return Ok(()),
                 Answer::RuledOut if plan.pivot.map(Call::Step) == Some(call) => return Err(false),
                 Answer::Declined | Answer::RuledOut => break,
-                Answer::Unavailable => in_doubt |= errors_in_doubt,
-                Answer::Lost | Answer::Hangs => in_doubt = true,
+                Answer::Unavailable | Answer::Lost | Answer::Hangs => in_doubt = true,
             }
         }
         Err(in_doubt)
     };
-    for (index, options) in plan.steps.iter().enumerate() {
-        let (done, in_doubt) = match try_call(Call::Step(index), options.errors_in_doubt) {
+    for index in 0..plan.steps.len() {
+        let (done, in_doubt) = match try_call(Call::Step(index)) {
             Err(in_doubt) => (index, in_doubt),
             Ok(()) if plan.wait_after == Some(index) && !ledger.has_event => (index + 1, false),
             Ok(()) => continue,
@@ -215,9 +213,9 @@ fn reference(plan: &Plan, ledger: &Ledger) -> (Vec<Call>, SagaStatus) {
         if !(0..done + usize::from(in_doubt)).all(|step| plan.can_undo(step)) {
             return (calls, SagaStatus::Running);
         }
-        let mut is_unresolved = in_doubt && !options.handles_doubt;
-        for step in (0..done + usize::from(in_doubt && options.handles_doubt)).rev() {
-            is_unresolved |= try_call(Call::Undo(step), false).is_err();
+        let mut is_unresolved = false;
+        for step in (0..done + usize::from(in_doubt)).rev() {
+            is_unresolved |= try_call(Call::Undo(step)).is_err();
         }
         return (
             calls,

@@ -1,11 +1,9 @@
 //! A store behind a network with latency, outages and lost responses.
 
-use std::collections::HashMap;
-
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::*;
-use crate::handler::CommitError;
+use crate::handler::{CommitError, Transactional};
 
 /// The time for which a pool waits for the database to return.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(25);
@@ -19,8 +17,6 @@ pub(super) struct Network {
     pub(super) lost_writes: f64,
     pub(super) lost_claims: f64,
     pub(super) outage_end: Arc<Mutex<Option<Instant>>>,
-    /// The latest claim of each instance, with which a caller's transaction revokes its lease.
-    pub(super) claims: Arc<Mutex<HashMap<String, SagaClaim>>>,
     /// The key and the new status of each transaction that has committed.
     pub(super) commits: Arc<Mutex<Vec<(String, SagaStatus)>>>,
 }
@@ -46,24 +42,11 @@ impl Network {
         }
         response
     }
-
-    async fn send_claim<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T>
-    where
-        T: Clone + IntoIterator<Item = ClaimedSaga>,
-    {
-        let recorded = async {
-            let claimed = call.await?;
-            let by_key = claimed.clone().into_iter().map(|saga| (saga.stored.key, saga.claim));
-            self.claims.lock().unwrap().extend(by_key);
-            Ok(claimed)
-        };
-        self.send(self.lost_claims, recorded).await
-    }
 }
 
 impl SagaStore for Network {
     async fn insert(&self, new: &NewSaga, lease: Duration) -> Result<Option<ClaimedSaga>> {
-        self.send_claim(self.store.insert(new, lease)).await
+        self.send(self.lost_claims, self.store.insert(new, lease)).await
     }
 
     async fn claim_due(
@@ -73,11 +56,11 @@ impl SagaStore for Network {
         most: usize,
         lease: Duration,
     ) -> Result<Vec<ClaimedSaga>> {
-        self.send_claim(self.store.claim_due(saga, steps, most, lease)).await
+        self.send(self.lost_claims, self.store.claim_due(saga, steps, most, lease)).await
     }
 
     async fn claim(&self, key: &str, steps: &str, lease: Duration) -> Result<Option<ClaimedSaga>> {
-        self.send_claim(self.store.claim(key, steps, lease)).await
+        self.send(self.lost_claims, self.store.claim(key, steps, lease)).await
     }
 
     async fn write(&self, claim: &SagaClaim, write: &SagaWrite) -> Result<bool> {
@@ -100,13 +83,21 @@ impl SagaStore for Network {
         self.send(0.0, self.store.list(query)).await
     }
 
-    async fn with_other_steps(
+    async fn with_unknown_steps(
         &self,
         saga: &str,
-        steps: &str,
+        known: &[&str],
         most: usize,
     ) -> Result<Vec<StoredSaga>> {
-        self.send(0.0, self.store.with_other_steps(saga, steps, most)).await
+        self.send(0.0, self.store.with_unknown_steps(saga, known, most)).await
+    }
+
+    async fn count(&self, saga: &str, status: SagaStatus, limit: u64) -> Result<u64> {
+        self.store.count(saga, status, limit).await
+    }
+
+    async fn lag(&self, saga: &str, steps: &str) -> Result<Duration> {
+        self.store.lag(saga, steps).await
     }
 
     fn sends(&self) -> bool {
@@ -116,34 +107,47 @@ impl SagaStore for Network {
 
 /// These calls never yield, which stands in for the row lock.
 impl JoinsTransaction<()> for Network {
-    async fn insert_in(&self, (): &mut (), new: &NewSaga) -> Result<bool> {
-        Ok(self.store.insert(new, Duration::ZERO).await?.is_some())
+    async fn insert_in(&self, transaction: &mut (), new: &NewSaga) -> Result<bool> {
+        self.store.insert_in(transaction, new).await
     }
 
-    async fn lock_in(&self, (): &mut (), key: &str) -> Result<Option<StoredSaga>> {
-        self.store.find(key).await
+    async fn lock_in(&self, transaction: &mut (), key: &str) -> Result<Option<StoredSaga>> {
+        self.store.lock_in(transaction, key).await
     }
 
-    async fn change_in(&self, (): &mut (), locked: &StoredSaga, write: &SagaWrite) -> Result<()> {
-        if !self.store.change(locked, write).await? {
-            let claim = self.claims.lock().unwrap()[&locked.key].clone();
-            assert!(self.store.write(&claim, write).await?);
-        }
-        Ok(())
+    async fn change_in(
+        &self,
+        transaction: &mut (),
+        locked: &StoredSaga,
+        write: &SagaWrite,
+    ) -> Result<()> {
+        self.store.change_in(transaction, locked, write).await
+    }
+}
+
+impl Transactional for Network {
+    type Transaction = ();
+
+    async fn roll_back(&self, (): ()) -> bool {
+        false
+    }
+
+    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+
+    fn is_contention(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
     }
 }
 
 impl TransactionalSagaStore for Network {
-    type Transaction = ();
-    type Hold = ();
-
-    async fn open(&self) -> Result<((), ())> {
-        self.send(0.0, async { Ok(((), ())) }).await
+    async fn begin(&self, _: Duration) -> Result<()> {
+        self.send(0.0, async { Ok(()) }).await
     }
 
     async fn commit(
         &self,
-        (): (),
         (): (),
         claim: &SagaClaim,
         write: &SagaWrite,
@@ -156,11 +160,5 @@ impl TransactionalSagaStore for Network {
             Ok(is_applied)
         };
         self.send(self.lost_writes, commit).await.map_err(CommitError::Unknown)
-    }
-
-    async fn roll_back(&self, (): ()) {}
-
-    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
-        false
     }
 }

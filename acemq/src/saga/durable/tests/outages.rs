@@ -14,13 +14,17 @@ fn checkout(network: &Network, trace: &Trace) -> Numbers<Network> {
     let failing = network.clone();
     let reserve = noted(trace);
     Saga::durable("order", network.clone())
-        .step("reserve", move |input, step: StepContext| {
-            if step.attempt() == 1 {
-                failing.fail_for(3 * LEASE);
-            }
-            reserve(input, step)
-        })
-        .step("pay", decline)
+        .external_step(
+            "reserve",
+            move |input, step: StepContext| {
+                if step.attempt() == 1 {
+                    failing.fail_for(3 * LEASE);
+                }
+                reserve(input, step)
+            },
+            nothing,
+        )
+        .external_step("pay", decline, nothing)
         .build()
         .unwrap()
 }
@@ -100,13 +104,13 @@ async fn long_outage_is_no_crash_of_transactional_step() {
     for seed in 0..16 {
         let network = seeded_network(seed);
         let failing = network.clone();
-        let once = std::sync::Once::new();
+        let once = Arc::new(std::sync::Once::new());
         let saga = Saga::durable("order", network)
-            .step_in_transaction("reserve", move |input: u32, _, ()| {
+            .transactional_step("reserve", async move |input: u32, _: StepContext, (): &mut ()| {
                 once.call_once(|| failing.fail_for(3 * LEASE));
-                std::future::ready(Ok((input, ())))
+                anyhow::Ok(input)
             })
-            .step("pay", decline)
+            .external_step("pay", decline, nothing)
             .build()
             .unwrap();
         let _ = saga.start("o-1", &1).await.unwrap();
@@ -120,7 +124,7 @@ async fn long_outage_is_no_crash_of_transactional_step() {
 async fn slow_claim_shortens_neither_lease_nor_deadline() {
     let network = Network { waits: true, ..Network::default() };
     let saga = Saga::durable("order", network.clone()).lease(5 * SECOND).deadline(10 * SECOND);
-    let saga = saga.step("pay", decline).build().unwrap();
+    let saga = saga.external_step("pay", decline, nothing).build().unwrap();
     network.fail_for(20 * SECOND);
     let result = saga.run("o-1", &1).await.unwrap();
     assert_eq!(result.failure().unwrap().reason(), "the card was declined");

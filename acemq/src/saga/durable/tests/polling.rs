@@ -9,13 +9,17 @@ fn sleeper(store: &Spy, trace: &Trace, max_crashes: u32) -> Numbers<Spy> {
     let trace = trace.clone();
     Saga::durable("order", store.clone())
         .max_crashes(max_crashes)
-        .step("work", move |seconds: u32, step: StepContext| {
-            trace.note(step.id());
-            async move {
-                sleep(seconds * SECOND).await;
-                Ok::<_, HandlerError>(seconds)
-            }
-        })
+        .external_step(
+            "work",
+            move |seconds: u32, step: StepContext| {
+                trace.note(step.id());
+                async move {
+                    sleep(seconds * SECOND).await;
+                    Ok::<_, HandlerError>(seconds)
+                }
+            },
+            nothing,
+        )
         .build()
         .unwrap()
 }
@@ -51,7 +55,7 @@ async fn idle_worker_calls_store_at_its_intervals() {
     });
     let _worker = three_steps(store, &Trace::default()).worker().start();
     sleep(69 * SECOND).await;
-    assert_eq!((calls.count("check"), calls.count("with_other_steps")), (2, 7));
+    assert_eq!((calls.count("check"), calls.count("with_unknown_steps")), (2, 7));
     for pair in polls.lock().unwrap().windows(2) {
         let pause = pair[1] - pair[0];
         assert!((900..=1_000).contains(&pause.as_millis()), "{pause:?}");

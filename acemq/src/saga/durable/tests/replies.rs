@@ -1,14 +1,12 @@
 use super::{store::Down, *};
-use crate::{
-    envelope::Envelope,
-    outbox::{MemoryOutboxStore, OutboxRecord, OutboxStore as _},
-};
+use crate::outbox::{MemoryOutboxStore, OutboxStore as _};
 
 /// A message step that records its call and sends one request.
 fn asking(
     trace: &Trace,
-) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<[OutboxRecord; 1], HandlerError>> + use<>
-{
+) -> impl Fn(u32, StepContext) -> std::future::Ready<Result<[OutboxRecord; 1], HandlerError>>
++ Clone
++ use<> {
     let trace = trace.clone();
     move |given, step| {
         trace.note(format!("ask {} {given} #{}", step.step(), step.attempt()));
@@ -21,14 +19,13 @@ fn asking(
 /// Pay, book a room by message, and ship.
 fn with_a_room<S: SagaStore>(store: S, trace: &Trace, retry: RetryPolicy) -> Numbers<S> {
     Saga::durable("trip", store)
-        .step("pay", noted(trace))
-        .compensate_with(undone(trace))
-        .step_by_message::<u32, _, _, _>("room", asking(trace))
+        .external_step("pay", noted(trace), nothing)
+        .external_compensation(undone(trace))
+        .message_step::<u32>("room", asking(trace), asking(trace))
         .timeout(60 * SECOND)
         .retry(retry)
-        .compensate_by_message(asking(trace))
-        .when_in_doubt_by_message(asking(trace))
-        .step("ship", noted(trace))
+        .message_compensation(asking(trace))
+        .external_step("ship", noted(trace), nothing)
         .build()
         .unwrap()
 }
@@ -55,10 +52,7 @@ async fn message_step_uses_outbox_and_resumes_on_reply() {
     assert_eq!(headers["x-acemq-correlation"].as_str(), Some("trip/t-1"));
     assert_eq!(headers["acemq-saga-step"].as_str(), Some("room"));
 
-    let reply = Envelope::new("room.booked").with_correlation_id("trip/t-1");
-    assert_eq!(saga.id_in(&reply), Some("t-1"));
-    assert_eq!(saga.id_in(&Envelope::new("other")), None);
-    assert_eq!(saga.reply("t-1", "room", &41).await.unwrap(), ReplyOutcome::Continued);
+    reply(&saga, "trip/t-1", "room", Ok(41)).await.unwrap();
     until(&saga, "t-1", SagaStatus::Completed).await;
     assert_eq!(trace.all(), ["pay 1 #1", "ask room 2 #1", "ship 41 #1"]);
     assert_eq!(saga.run("t-1", &1).await.unwrap().output(), Some(&42));
@@ -67,30 +61,33 @@ async fn message_step_uses_outbox_and_resumes_on_reply() {
 
 // promise: SG-13
 #[tokio::test(start_paused = true)]
-async fn unexpected_replies_are_ignored_and_reported() {
+async fn unexpected_replies_are_refused_and_duplicates_ignored() {
     let outbox = MemoryOutboxStore::new();
     let trace = Trace::default();
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
     let (log, _guard) = testkit::logs::of_this_thread();
     // No worker is running yet.
     let _ = saga.start("t-1", &1).await.unwrap();
-    let early = saga.reply("t-1", "room", &7).await.unwrap();
-    assert_eq!(early, ReplyOutcome::NotAwaited);
-    assert_eq!(saga.reply("t-2", "room", &7).await.unwrap(), ReplyOutcome::Unknown);
-    assert_eq!(saga.reply("t-1", "pay", &7).await.unwrap_err().kind(), ErrorKind::Config);
-    assert_eq!(saga.reply("t-1", "rum", &7).await.unwrap_err().kind(), ErrorKind::Config);
-    let wrong = saga.reply("t-1", "room", "a suite").await.unwrap_err();
+    for (key, step, kind) in [
+        ("trip/t-1", "room", ErrorKind::Conflict),
+        ("trip/t-2", "room", ErrorKind::NotFound),
+        ("trip/t-1", "pay", ErrorKind::Config),
+        ("trip/t-1", "rum", ErrorKind::Config),
+    ] {
+        assert_eq!(reply(&saga, key, step, Ok(7)).await.unwrap_err().kind(), kind, "{key} {step}");
+    }
+    let wrong = reply(&saga, "trip/t-1", "room", Ok("a suite")).await.unwrap_err();
     assert_eq!(wrong.kind(), ErrorKind::Decode);
 
     let _worker = waiting(&saga).await;
-    assert_eq!(saga.reply("t-1", "room", &7).await.unwrap(), ReplyOutcome::Continued);
-    assert_eq!(saga.reply("t-1", "room", &8).await.unwrap(), ReplyOutcome::Duplicate);
+    reply(&saga, "trip/t-1", "room", Ok(7)).await.unwrap();
+    reply(&saga, "trip/t-1", "room", Ok(8)).await.unwrap();
     until(&saga, "t-1", SagaStatus::Completed).await;
-    assert_eq!(saga.reply("t-1", "room", &9).await.unwrap(), ReplyOutcome::Duplicate);
-    assert_eq!(saga.reply_failed("t-1", "room", "no").await.unwrap(), ReplyOutcome::Duplicate);
+    reply(&saga, "trip/t-1", "room", Ok(9)).await.unwrap();
+    let refusal = reply(&saga, "trip/t-1", "room", Err::<u32, _>("no")).await.unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::Conflict);
     assert_eq!(trace.all().last().unwrap(), "ship 7 #1");
-    assert_eq!(log.lines_with(&["duplicate saga reply", "t-1"]).len(), 3);
-    assert_eq!(log.lines_with(&["WARN", "for an unknown saga instance", "t-2"]).len(), 1);
+    assert_eq!(log.lines_with(&["ignoring", "Duplicate", "t-1"]).len(), 2);
 }
 
 // promise: SG-13
@@ -103,9 +100,9 @@ async fn reply_after_timeout_is_late_and_ignored() {
     let _worker = waiting(&saga).await;
     tokio::time::sleep(61 * SECOND).await;
     let instance = until(&saga, "t-1", SagaStatus::Compensated).await;
-    assert_eq!(saga.reply("t-1", "room", &7).await.unwrap(), ReplyOutcome::Late);
-    assert_eq!(log.lines_with(&["WARN", "step that has already failed", "t-1"]).len(), 1);
-    // The step's message, the in-doubt handler's message, and then the refund.
+    reply(&saga, "trip/t-1", "room", Ok(7)).await.unwrap();
+    assert_eq!(log.lines_with(&["ignoring", "Late", "t-1"]).len(), 1);
+    // The step's message, the undo's message, and then the refund.
     assert_eq!(trace.all(), ["pay 1 #1", "ask room 2 #1", "ask room 2 #1", "undo pay 2 #1"]);
     let room = instance.step("room").unwrap();
     assert!(room.is_in_doubt && room.status == SagaStepStatus::Compensated, "{room:?}");
@@ -122,29 +119,29 @@ async fn unanswered_message_step_is_resent() {
     tokio::time::sleep(65 * SECOND).await;
     // The first attempt has timed out, and the retry is not sent yet.
     assert_eq!(outbox.pending_count().await.unwrap(), 1);
-    assert_eq!(saga.reply("t-1", "room", &7).await.unwrap(), ReplyOutcome::Continued);
+    reply(&saga, "trip/t-1", "room", Ok(7)).await.unwrap();
     until(&saga, "t-1", SagaStatus::Completed).await;
 
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::fixed(2, 10 * SECOND));
     let _worker = waiting(&saga).await;
     tokio::time::sleep(75 * SECOND).await;
     assert_eq!(trace.count("ask room 2 #2"), 1);
-    assert_eq!(saga.reply("t-1", "room", &8).await.unwrap(), ReplyOutcome::Continued);
+    reply(&saga, "trip/t-1", "room", Ok(8)).await.unwrap();
     until(&saga, "t-1", SagaStatus::Completed).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn reply_failed_fails_step_without_doubt() {
+async fn refusal_fails_step_without_doubt() {
     let outbox = MemoryOutboxStore::new();
     let trace = Trace::default();
     let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::fixed(5, SECOND));
     let running = saga.run("t-1", &1);
     let answering = async {
         until(&saga, "t-1", SagaStatus::Waiting).await;
-        saga.reply_failed("t-1", "room", "all are taken").await
+        reply(&saga, "trip/t-1", "room", Err::<u32, _>("all are taken")).await
     };
     let (result, outcome) = tokio::join!(running, answering);
-    assert_eq!(outcome.unwrap(), ReplyOutcome::Continued);
+    outcome.unwrap();
     let result = result.unwrap();
     let failure = result.failure().unwrap();
     assert_eq!((failure.step(), failure.reason()), ("room", "all are taken".to_owned()));
@@ -156,23 +153,21 @@ async fn reply_failed_fails_step_without_doubt() {
 #[tokio::test(start_paused = true)]
 async fn concurrent_replies_have_one_winner() {
     for _ in 0..20 {
+        let (log, _guard) = testkit::logs::of_this_thread();
         let outbox = MemoryOutboxStore::new();
         let trace = Trace::default();
         let saga = with_a_room(Spy::sending(&outbox), &trace, RetryPolicy::none());
         let _worker = waiting(&saga).await;
         let replies = (0..8).map(|n| {
             let saga = saga.clone();
-            tokio::spawn(async move { saga.reply("t-1", "room", &(100 + n)).await.unwrap() })
+            tokio::spawn(
+                async move { reply(&saga, "trip/t-1", "room", Ok(100 + n)).await.unwrap() },
+            )
         });
-        let mut outcomes = Vec::new();
-        for reply in replies.collect::<Vec<_>>() {
-            outcomes.push(reply.await.unwrap());
+        for replying in replies.collect::<Vec<_>>() {
+            replying.await.unwrap();
         }
-        let continued =
-            outcomes.iter().filter(|outcome| **outcome == ReplyOutcome::Continued).count();
-        let duplicates =
-            outcomes.iter().filter(|outcome| **outcome == ReplyOutcome::Duplicate).count();
-        assert_eq!((continued, duplicates), (1, 7));
+        assert_eq!(log.lines_with(&["ignoring", "Duplicate"]).len(), 7);
         until(&saga, "t-1", SagaStatus::Completed).await;
         assert_eq!(trace.count("ship"), 1);
     }
@@ -185,15 +180,16 @@ async fn unacknowledged_write_sends_message_once() {
     let store = Spy::sending(&outbox);
     let deaf = store.clone();
     let asks = asking(&trace);
+    let asks = move |given, step| {
+        deaf.is(Down::Deaf);
+        asks(given, step)
+    };
     let saga = Saga::durable("trip", store)
-        .step_by_message::<u32, _, _, _>("room", move |given, step| {
-            deaf.is(Down::Deaf);
-            asks(given, step)
-        })
+        .message_step::<u32>("room", asks, sends_nothing)
         .build()
         .unwrap();
     let _worker = waiting(&saga).await;
-    assert_eq!(saga.reply("t-1", "room", &7).await.unwrap(), ReplyOutcome::Continued);
+    reply(&saga, "trip/t-1", "room", Ok(7)).await.unwrap();
     assert_eq!(outbox.pending_count().await.unwrap(), 1);
     assert_eq!(trace.all(), ["ask room 1 #1"]);
 }
@@ -205,17 +201,18 @@ async fn saga_deadline_ends_wait_for_reply() {
     let trace = Trace::default();
     let saga = Saga::durable("trip", Spy::sending(&outbox))
         .deadline(10 * SECOND)
-        .step_by_message::<u32, _, _, _>("room", asking(&trace))
+        .message_step::<u32>("room", asking(&trace), sends_nothing)
         .timeout(3_600 * SECOND)
         .retry(RetryPolicy::fixed(5, SECOND))
         .build()
         .unwrap();
     let _worker = waiting(&saga).await;
     tokio::time::sleep(11 * SECOND).await;
-    let instance = until(&saga, "t-1", SagaStatus::Unresolved).await;
+    let instance = until(&saga, "t-1", SagaStatus::Compensated).await;
     let room = instance.step("room").unwrap();
     assert!(room.attempts.failure.as_deref().unwrap().contains("deadline"), "{room:?}");
-    assert_eq!(saga.reply("t-1", "room", &7).await.unwrap(), ReplyOutcome::Late);
+    reply(&saga, "trip/t-1", "room", Ok(7)).await.unwrap();
+    assert_eq!(saga.instances().find("t-1").await.unwrap().unwrap().steps, instance.steps);
 }
 
 #[tokio::test(start_paused = true)]
@@ -230,14 +227,14 @@ async fn reply_wakes_only_its_own_run() {
     let runs: Vec<_> = (0..RUNS).map(run).collect();
     tokio::time::sleep(5 * SECOND).await;
 
+    let _worker = saga.worker().start();
     let before = store.calls().len();
     let start = tokio::time::Instant::now();
     for (n, run) in runs.into_iter().enumerate() {
-        let outcome = saga.reply(&format!("t-{n}"), "room", &41).await.unwrap();
-        assert_eq!(outcome, ReplyOutcome::Continued);
+        reply(&saga, &format!("trip/t-{n}"), "room", Ok(41)).await.unwrap();
         assert!(run.await.unwrap().is_complete());
     }
     assert_eq!(start.elapsed(), Duration::ZERO, "no run waited for its next poll");
     let reads = store.calls()[before..].iter().filter(|call| **call == "find").count();
-    assert_eq!(reads, 2 * RUNS, "one for the reply, and one for the run");
+    assert_eq!(reads, RUNS, "each run reads its result once");
 }

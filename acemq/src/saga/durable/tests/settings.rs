@@ -5,9 +5,9 @@ fn invalid_durable_saga_fails_to_build() {
     let build = |name: &str, steps: &[&str]| {
         let (first, rest) = steps.split_first().unwrap();
         let saga = Saga::durable(name, MemorySagaStore::new());
-        let mut saga = saga.step(*first, noted(&Trace::default()));
+        let mut saga = saga.external_step(*first, noted(&Trace::default()), nothing);
         for step in rest {
-            saga = saga.step(*step, noted(&Trace::default()));
+            saga = saga.external_step(*step, noted(&Trace::default()), nothing);
         }
         saga.build().map(drop)
     };
@@ -25,12 +25,18 @@ fn invalid_durable_saga_fails_to_build() {
     build(&"n".repeat(100), &["a", "b"]).unwrap();
 
     let saga = || Saga::durable("s", MemorySagaStore::new());
-    let zero = saga().deadline(Duration::ZERO).step("a", noted(&Trace::default())).build();
+    let zero = saga()
+        .deadline(Duration::ZERO)
+        .external_step("a", noted(&Trace::default()), nothing)
+        .build();
     assert!(zero.unwrap_err().to_string().contains("deadline must be greater than zero"));
-    let zero = saga().step("a", noted(&Trace::default())).timeout(Duration::ZERO).build();
+    let zero = saga()
+        .external_step("a", noted(&Trace::default()), nothing)
+        .timeout(Duration::ZERO)
+        .build();
     assert!(zero.unwrap_err().to_string().contains("timeout"));
-    let sends = |_: u32, _: StepContext| std::future::ready(Ok::<_, HandlerError>([]));
-    let without = saga().step_by_message::<u32, _, _, _>("a", sends).build().unwrap_err();
+    let without =
+        saga().message_step::<u32>("a", sends_nothing, sends_nothing).build().unwrap_err();
     assert!(without.to_string().contains("no outbox"), "{without}");
 }
 
@@ -39,7 +45,7 @@ async fn durable_saga_accepts_duration_max() {
     let saga = Saga::durable("s", MemorySagaStore::new())
         .lease(Duration::MAX)
         .deadline(Duration::MAX)
-        .step("a", noted(&Trace::default()))
+        .external_step("a", noted(&Trace::default()), nothing)
         .timeout(Duration::MAX)
         .build()
         .unwrap();
@@ -60,7 +66,7 @@ async fn invalid_id_or_input_is_rejected_before_run() {
         assert_eq!(saga.start(id, &1).await.unwrap_err().kind(), kind);
     }
     let nan = Saga::durable("s", store.clone())
-        .step("a", |_: f64, _| std::future::ready(Ok::<_, HandlerError>(1)))
+        .external_step("a", |_: f64, _| std::future::ready(Ok::<_, HandlerError>(1)), nothing)
         .build()
         .unwrap();
     assert_eq!(nan.run("o-1", &f64::NAN).await.unwrap_err().kind(), ErrorKind::Encode);

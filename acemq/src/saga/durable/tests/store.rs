@@ -1,7 +1,7 @@
 //! A store that records its calls and injects faults.
 
 use super::*;
-use crate::handler::CommitError;
+use crate::handler::{CommitError, Transactional};
 use crate::outbox::MemoryOutboxStore;
 
 #[derive(Clone)]
@@ -162,18 +162,26 @@ impl SagaStore for Spy {
         self.ask("list", self.inner.list(query)).await
     }
 
-    async fn with_other_steps(
+    async fn with_unknown_steps(
         &self,
         saga: &str,
-        steps: &str,
+        known: &[&str],
         most: usize,
     ) -> Result<Vec<StoredSaga>> {
-        self.faulty("with_other_steps", saga, None).await?;
-        self.ask("with_other_steps", self.inner.with_other_steps(saga, steps, most)).await
+        self.faulty("with_unknown_steps", saga, None).await?;
+        self.ask("with_unknown_steps", self.inner.with_unknown_steps(saga, known, most)).await
     }
 
     async fn check(&self) -> Result<()> {
         self.faulty("check", "", None).await
+    }
+
+    async fn count(&self, saga: &str, status: SagaStatus, limit: u64) -> Result<u64> {
+        self.inner.count(saga, status, limit).await
+    }
+
+    async fn lag(&self, saga: &str, steps: &str) -> Result<Duration> {
+        self.inner.lag(saga, steps).await
     }
 
     fn sends(&self) -> bool {
@@ -181,30 +189,55 @@ impl SagaStore for Spy {
     }
 }
 
+impl JoinsTransaction<()> for Spy {
+    async fn insert_in(&self, transaction: &mut (), new: &NewSaga) -> Result<bool> {
+        self.ask("insert_in", self.inner.insert_in(transaction, new)).await
+    }
+
+    async fn lock_in(&self, transaction: &mut (), key: &str) -> Result<Option<StoredSaga>> {
+        self.ask("lock_in", self.inner.lock_in(transaction, key)).await
+    }
+
+    async fn change_in(
+        &self,
+        transaction: &mut (),
+        locked: &StoredSaga,
+        write: &SagaWrite,
+    ) -> Result<()> {
+        self.ask("change_in", self.inner.change_in(transaction, locked, write)).await
+    }
+}
+
+impl Transactional for Spy {
+    type Transaction = ();
+
+    async fn roll_back(&self, (): ()) -> bool {
+        false
+    }
+
+    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+
+    fn is_contention(&self, _: &(dyn std::error::Error + 'static)) -> bool {
+        false
+    }
+}
+
 /// Every commit loses its response, and is applied by the next renewal.
 impl TransactionalSagaStore for Spy {
-    type Transaction = ();
-    type Hold = ();
-
-    async fn open(&self) -> Result<((), ())> {
-        Ok(((), ()))
+    async fn begin(&self, _: Duration) -> Result<()> {
+        Ok(())
     }
 
     async fn commit(
         &self,
-        (): (),
         (): (),
         claim: &SagaClaim,
         write: &SagaWrite,
     ) -> Result<bool, CommitError> {
         *self.under_way.lock().unwrap() = Some((claim.clone(), write.clone()));
         Err(CommitError::Unknown(Error::new(ErrorKind::Store, "the answer was lost")))
-    }
-
-    async fn roll_back(&self, (): ()) {}
-
-    fn is_conflict(&self, _: &(dyn std::error::Error + 'static)) -> bool {
-        false
     }
 }
 
@@ -232,7 +265,8 @@ async fn store_outage_error_reports_known_state() {
             std::future::ready(Ok::<_, HandlerError>(given))
         }
     };
-    let saga = Saga::durable("cut", store.clone()).step("pay", cut).build().unwrap();
+    let saga =
+        Saga::durable("cut", store.clone()).external_step("pay", cut, nothing).build().unwrap();
     let error = saga.run("o-1", &1).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Store);
     assert!(error.to_string().contains("let a worker resume from the last saved state"), "{error}");
@@ -256,10 +290,10 @@ async fn unacknowledged_write_does_not_rerun_step() {
                 std::future::ready(Ok::<_, HandlerError>(given + 1))
             }
         };
-        let saga = Saga::durable("order", store.clone()).step("pay", deaf);
+        let saga = Saga::durable("order", store.clone()).external_step("pay", deaf, nothing);
         let saga = match last {
             true => saga.build(),
-            false => saga.step("ship", noted(&trace)).build(),
+            false => saga.external_step("ship", noted(&trace), nothing).build(),
         };
         let result = saga.unwrap().run("o-1", &1).await.unwrap();
         assert_eq!(result.output(), Some(if last { &2 } else { &3 }));
@@ -280,7 +314,11 @@ async fn outage_longer_than_lease_does_not_postpone_instance() {
             std::future::ready(Ok::<_, HandlerError>(given))
         }
     };
-    let saga = Saga::durable("order", store).lease(5 * SECOND).step("pay", cut).build().unwrap();
+    let saga = Saga::durable("order", store)
+        .lease(5 * SECOND)
+        .external_step("pay", cut, nothing)
+        .build()
+        .unwrap();
     assert_eq!(saga.run("o-1", &1).await.unwrap().output(), Some(&1));
 
     let _ = saga.start("o-2", &1).await.unwrap();

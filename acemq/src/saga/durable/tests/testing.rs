@@ -12,10 +12,11 @@ async fn wait_until_idle_waits_for_steps_but_not_replies() {
     let trace = Trace::default();
     let saga: Numbers =
         Saga::durable("order", MemorySagaStore::new().outbox(MemoryOutboxStore::new()))
-            .step("pay", fails_at_first(&trace, 1))
+            .external_step("pay", fails_at_first(&trace, 1), nothing)
             .retry(RetryPolicy::fixed(2, LEASE))
-            .compensate_with(hangs)
-            .step_by_message("book", |_, _| std::future::ready(Ok([])))
+            .external_compensation(hangs)
+            .compensation_retry(RetryPolicy::none())
+            .message_step("book", sends_nothing, sends_nothing)
             .timeout(100 * LEASE)
             .build()
             .unwrap();
@@ -39,9 +40,9 @@ async fn reruns_repeat_steps_and_compensations_of_owned_worker() {
         let trace = Trace::default();
         let saga = Saga::durable("order", MemorySagaStore::new())
             .max_crashes(0)
-            .step("pay", noted(&trace))
-            .compensate_with(undone(&trace))
-            .step("ship", fails::<u32>)
+            .external_step("pay", noted(&trace), nothing)
+            .external_compensation(undone(&trace))
+            .external_step("ship", refused::<u32>, nothing)
             .build()?;
         let _worker = saga.worker().owned_by(&mq).start();
         assert!(!saga.run("o-1", &1).await?.needs_attention());

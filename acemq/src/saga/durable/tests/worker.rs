@@ -22,8 +22,8 @@ async fn workers_run_started_instances_concurrently() {
         }
     };
     let saga = Saga::durable("order", store)
-        .step("work", step)
-        .step("note", noted(&trace))
+        .external_step("work", step, nothing)
+        .external_step("note", noted(&trace), nothing)
         .build()
         .unwrap();
     for id in 0..100 {
@@ -83,8 +83,8 @@ async fn worker_keeps_step_output_through_store_outage() {
         }
     };
     let saga = Saga::durable("order", store.clone())
-        .step("pay", down)
-        .step("ship", noted(&trace))
+        .external_step("pay", down, nothing)
+        .external_step("ship", noted(&trace), nothing)
         .build()
         .unwrap();
     let _ = saga.start("o-1", &1).await.unwrap();
@@ -109,8 +109,8 @@ async fn close_finishes_running_step_and_releases_lease() {
         }
     };
     let saga = Saga::durable("order", MemorySagaStore::new())
-        .step("pay", slow)
-        .step("ship", noted(&trace))
+        .external_step("pay", slow, nothing)
+        .external_step("ship", noted(&trace), nothing)
         .build()
         .unwrap();
     let _ = saga.start("o-1", &1).await.unwrap();
@@ -134,7 +134,7 @@ async fn close_finishes_running_step_and_releases_lease() {
 #[tokio::test(start_paused = true)]
 async fn close_is_bounded_and_drop_stops_immediately() {
     let saga = Saga::durable("order", MemorySagaStore::new())
-        .step("pay", hangs::<u32>)
+        .external_step("pay", hangs::<u32>, nothing)
         .timeout(100 * LEASE)
         .build()
         .unwrap();
@@ -157,7 +157,8 @@ async fn close_is_bounded_and_drop_stops_immediately() {
 async fn owning_client_reports_step_cancelled_by_drain() {
     let broker = crate::transport::MemoryBroker::new();
     let mq = crate::connect(broker.url()).drain_timeout(3 * SECOND).await.unwrap();
-    let saga = Saga::durable("order", MemorySagaStore::new()).step("pay", hangs::<u32>);
+    let saga =
+        Saga::durable("order", MemorySagaStore::new()).external_step("pay", hangs::<u32>, nothing);
     let saga = saga.build().unwrap();
     let _ = saga.start("o-1", &1).await.unwrap();
     let _worker = saga.worker().owned_by(&mq).start();
@@ -176,8 +177,8 @@ async fn changed_step_list_conflicts_and_keeps_instance() {
     let _ = old.start("o-old", &1).await.unwrap();
     let before = store.find("order/o-old").await.unwrap().unwrap();
     let new = Saga::durable("order", store.clone())
-        .step("pay", noted(&trace))
-        .step("ship", noted(&trace))
+        .external_step("pay", noted(&trace), nothing)
+        .external_step("ship", noted(&trace), nothing)
         .build()
         .unwrap();
     let (log, _guard) = testkit::logs::of_this_thread();
@@ -226,7 +227,8 @@ async fn store_panic_during_save_does_not_rerun_step() {
             pay(input, step)
         }
     };
-    let saga = Saga::durable("order", store.clone()).step("pay", pay).build().unwrap();
+    let saga =
+        Saga::durable("order", store.clone()).external_step("pay", pay, nothing).build().unwrap();
     let _ = saga.start("o-1", &1).await.unwrap();
     let worker = saga.worker().start();
     tokio::time::sleep(10 * SECOND).await;
@@ -256,13 +258,13 @@ async fn stranded_instance_degrades_health_until_it_is_abandoned() {
     let trace = Trace::default();
     let steps = || {
         Saga::durable("order", store.clone())
-            .step("pay", noted(&trace))
-            .compensate_with(undone(&trace))
-            .step_by_message::<u32, _, _, _>("book", |_, _| std::future::ready(Ok([])))
+            .external_step("pay", noted(&trace), nothing)
+            .external_compensation(undone(&trace))
+            .message_step::<u32>("book", sends_nothing, sends_nothing)
             .timeout(100 * LEASE)
     };
     let old = steps().build().unwrap();
-    let new = steps().step("ship", noted(&trace)).build().unwrap();
+    let new = steps().external_step("ship", noted(&trace), nothing).build().unwrap();
     let _ = old.start("o-1", &1).await.unwrap();
     let old_worker = old.worker().start();
     until(&old, "o-1", SagaStatus::Waiting).await;
@@ -284,7 +286,9 @@ async fn stranded_instance_degrades_health_until_it_is_abandoned() {
             (SagaStepStatus::Resolved, Some("refunded"))
         );
     }
-    assert_eq!(new.reply("o-1", "book", &7).await.unwrap(), ReplyOutcome::Late);
+    // Nothing will undo the booking, so its reply must reach an operator.
+    let late = reply(&new, "order/o-1", "book", Ok(7)).await.unwrap_err();
+    assert_eq!(late.kind(), ErrorKind::Conflict);
     assert!(!old.run("o-1", &1).await.unwrap().needs_attention());
     tokio::time::sleep(12 * SECOND).await;
     assert_eq!(mq.health().await.status, crate::health::HealthStatus::Up);
@@ -293,7 +297,8 @@ async fn stranded_instance_degrades_health_until_it_is_abandoned() {
 
 #[tokio::test(start_paused = true)]
 async fn abandon_refuses_a_leased_instance() {
-    let saga = Saga::durable("order", MemorySagaStore::new()).step("pay", hangs::<u32>);
+    let saga =
+        Saga::durable("order", MemorySagaStore::new()).external_step("pay", hangs::<u32>, nothing);
     let saga = saga.build().unwrap();
     let _ = saga.start("o-1", &1).await.unwrap();
     let _worker = saga.worker().start();
