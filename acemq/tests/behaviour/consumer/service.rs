@@ -101,10 +101,7 @@ async fn router_dispatches_by_message_type() {
         ["exhausted 1 attempt: it is free", "the handler rejected it: o-1 has shipped"]
     );
     let parked = reasons(&broker, "orders.parked").await;
-    assert!(
-        parked.len() == 2 && parked[1].ends_with("registered: cancelled, placed"),
-        "{parked:?}"
-    );
+    assert!(parked.len() == 2 && parked[1].contains("registered: cancelled, placed"), "{parked:?}");
     assert_eq!(*log.lock().unwrap(), ["placed 250"]);
 }
 

@@ -176,6 +176,7 @@ on_every_broker! {
         let start = Pipeline::builder(&fixture.mq, &*fixture.name)
             .step("a", Seen::default().step("a"))
             .last("b", nothing)
+            .retry(RetryPolicy::none())
             // Nobody declares its queue, which shows only when its consumer starts.
             .consumer(|consumer| consumer.declare(false))
             .start();
@@ -216,7 +217,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker, &["a"]).await;
         let line = || {
             let line = Pipeline::builder(&fixture.mq, &*fixture.name).last("a", nothing);
-            line.consumer(|consumer| consumer.declare(false))
+            line.retry(RetryPolicy::none()).consumer(|consumer| consumer.declare(false))
         };
         let error = line().start().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
