@@ -54,9 +54,8 @@ async fn required_header_is_on_every_kind_of_message() {
     pipeline.send(&"run".into()).await.unwrap();
     let publisher = orders.clone();
     let saga = Saga::durable("order", MemorySagaStore::new().outbox(outbox.clone()))
-        .message_action::<()>("ask", move |text: String, _: StepContext| {
-            let orders = publisher.clone();
-            async move { anyhow::Ok([orders.record(&text).await?]) }
+        .message_action::<()>("ask", async move |text: String, _: StepContext| {
+            anyhow::Ok([publisher.record(&text).await?])
         })
         .pivot()
         .build()

@@ -65,7 +65,7 @@ async fn pipeline_step_spans_form_chain() {
     on(every_broker(), async |broker, Fixture { mq, .. }, traces| {
         let name = broker.pipeline(&["a", "b"]);
         let line =
-            Pipeline::builder(&mq, &*name).filter("a", async |_: Message<u32>| anyhow::Ok(true));
+            Pipeline::builder(mq, &*name).filter("a", async |_: Message<u32>| anyhow::Ok(true));
         let line = line.last("b", recorder().0).start().await.unwrap();
         line.send(&4).await.unwrap();
 
