@@ -111,7 +111,7 @@ on_every_broker! {
             .start(handler)
             .await
             .unwrap();
-        eventually("it halts", SOON, async || !consumer.halted().is_empty()).await;
+        eventually("it halts", SOON, async || consumer.counters().halted == 1).await;
         assert_eq!(*attempts.lock().unwrap(), [1, 2, 3]);
         assert_eq!(consumer.halted()[0].attempts, 3);
         assert_eq!(consumer.counters().retried, 2);

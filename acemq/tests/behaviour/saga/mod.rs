@@ -5,6 +5,7 @@ mod memory_store;
 #[cfg(feature = "encryption")]
 mod messages;
 mod repeated_id;
+mod snooze;
 mod stranded;
 
 use std::{

@@ -125,6 +125,22 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
+    async fn snoozed_message_keeps_its_place_and_its_attempt(broker: Broker) {
+        let log = Log::new(&broker).await;
+        log.write(0..2).await;
+        let seen = Seen::default();
+        let record = Arc::clone(&seen);
+        let handler = move |message: Message<u64>| {
+            let mut seen = record.lock().unwrap();
+            seen.push((*message.payload(), message.attempt()));
+            std::future::ready(if seen.len() < 3 { Err(acemq::snooze(MOMENT).into()) } else { Ok(()) })
+        };
+        let consumer = log.reader().from(StreamOffset::First).start(handler).await.unwrap();
+        handled_up_to(&consumer, 1).await;
+        assert_eq!(*seen.lock().unwrap(), [(0, 1), (0, 1), (0, 1), (1, 1)]);
+        log.mq.close().await.unwrap();
+    }
+
     async fn skipped_failure_is_counted_and_offset_advances(broker: Broker) {
         let log = Log::new(&broker).await;
         log.write(0..10).await;

@@ -1,6 +1,7 @@
 //! `Client::subscribe`. Tests with events have a broker of their own, because the names are constants.
 
 mod bad_deploy;
+mod batches;
 mod blocking;
 mod changes;
 mod failing_key;
@@ -13,6 +14,8 @@ mod scaling;
 mod sharing;
 mod slow;
 mod temporary;
+mod waiting;
+mod waiting_keys;
 mod wrapped_store;
 
 use std::{

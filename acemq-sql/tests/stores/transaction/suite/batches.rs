@@ -8,7 +8,9 @@ use std::{
 use crate::support::untyped;
 use acemq::{
     Consumer, ErrorKind, HandlerError, Message,
-    consume::{BatchClaim, BatchTransactionalStore as _, KeyClaim, TransactionalStore as _},
+    consume::{
+        BatchClaim, BatchTransactionalStore as _, KeyClaim, Router, TransactionalStore as _,
+    },
     idempotency::{Claim, IdempotencyStore as _},
 };
 use testkit::eventually;
@@ -79,6 +81,37 @@ async fn failed_batch_rolls_back_and_others_apply_once() {
     assert_eq!(*calls.lock().unwrap(), ["a fail b", "a", "fail", "b"]);
     assert_eq!((shop.effects().await, shop.confirmed().await), (2, 2));
     assert_eq!(consumer.counters().duplicates, 0);
+}
+
+// promise: BX-13
+#[database::test]
+async fn subscription_commits_a_batch_once_after_its_snooze_has_rolled_back() {
+    let mut shop = Shop::open().await;
+    shop.queue.push_str(".batches");
+    let snooze_at_first =
+        async |calls: Calls, batch: Vec<Message<String>>, open: &mut Transaction| {
+            handle(Arc::clone(&calls), batch, open).await?;
+            let is_ready = calls.lock().unwrap().len() > 3;
+            if is_ready { Ok(()) } else { Handled::Err(acemq::snooze(MOMENT).into()) }
+        };
+    let calls = Calls::default();
+    let router = Router::with_state(Arc::clone(&calls)).on(&shop.queue, snooze_at_first);
+    let subscribe = shop.mq.subscribe(&shop.queue, router).batch(2, SOON / 100);
+    let consumer = subscribe.in_transaction(shop.store.clone()).await.unwrap();
+    consumer.pause().await.unwrap();
+    for id in ["a", "b"] {
+        shop.send(id).await;
+    }
+    consumer.resume().await.unwrap();
+    eventually("both are handled", SOON, async || consumer.counters().acknowledged == 2).await;
+    assert_eq!(calls.lock().unwrap()[..3], ["a b", "a", "b"]);
+    assert_eq!((shop.effects().await, consumer.counters().snoozed), (2, 2));
+
+    for id in ["a", "c", "d"] {
+        shop.send(id).await;
+    }
+    eventually("all are handled", SOON, async || consumer.counters().acknowledged == 5).await;
+    assert_eq!((shop.effects().await, consumer.counters().duplicates), (4, 1));
 }
 
 // promise: ID-5

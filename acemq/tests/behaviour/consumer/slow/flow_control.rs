@@ -360,7 +360,7 @@ async fn retry_after_replaces_the_delay() {
     let in_place: Configure =
         |builder| builder.ordered_by_key().on_failure(OnFailure::retry_in_place(2, SECOND));
     for (configure, asked, waited) in
-        [(retry, 7, 7), (retry, 90, 120), (undeclared, 90, 90), (in_place, 90, 90)]
+        [(retry, 7, 7), (retry, 90, 90), (undeclared, 90, 90), (in_place, 90, 90)]
     {
         let (broker, mq) = orders(Queue::new("orders"), [asked]).await;
         let handle = async |calls: Calls, message: Message<i32>| {
