@@ -1,4 +1,7 @@
 //! Small helpers that know nothing about messaging.
+//!
+//! They are in the lowest layer, so every module may use them. A helper with one user belongs to that
+//! user instead.
 
 pub(crate) mod clock;
 mod counted;

@@ -1,4 +1,7 @@
 //! TLS settings.
+//!
+//! They name the trusted CAs and the client's certificate. `config` reads those files, and turns them into
+//! the configuration of rustls.
 
 mod config;
 mod development;

@@ -1,4 +1,7 @@
 //! The state that the handles and workers of one durable saga share. Nothing here does I/O.
+//!
+//! Its submodules run one instance. `lease` holds and renews the claim, and `runner` loops over the steps.
+//! Each `attempt` ends in a `transition`, which is the next journal and the one write that stores it.
 
 mod attempt;
 pub(super) mod claims;

@@ -1,4 +1,7 @@
 //! Listing instances and resolving them manually.
+//!
+//! These calls need only the store, and not the saga's steps, so the CLI makes them too. They read an
+//! instance's journal, and change it by optimistic locking while no process holds its lease.
 
 pub(super) mod filter;
 pub(super) mod instance;

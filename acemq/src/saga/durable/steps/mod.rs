@@ -1,4 +1,7 @@
 //! A saga's steps, their functions and what those receive.
+//!
+//! The builder erases each function to one that takes and returns JSON, because that is what the journal
+//! stores. A `Definition` is the list of those steps, and its fingerprint ties an instance to it.
 
 pub(super) mod context;
 pub(super) mod default_retries;

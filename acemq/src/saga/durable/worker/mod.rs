@@ -1,4 +1,7 @@
 //! The public handle and builder of a saga worker.
+//!
+//! A worker's `poller` claims due instances up to its concurrency, and gives each to the engine's runner.
+//! `gauges` and `lag` read the store now and then, for metrics and health.
 
 mod gauges;
 mod lag;

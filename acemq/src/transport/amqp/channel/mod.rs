@@ -1,4 +1,7 @@
 //! Channels: one for publishing, one per subscription, and one per synchronous request.
+//!
+//! The broker reports an error by closing its channel. With one channel for each job, a failed declaration
+//! or a lost subscription affects nothing else.
 
 mod close_reason;
 pub(super) mod consume;

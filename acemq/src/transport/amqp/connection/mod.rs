@@ -1,4 +1,7 @@
 //! One AMQP connection: its socket, handshake, driver and channel table.
+//!
+//! After the handshake, one task, the driver, owns the socket. Channels queue their frames for it, and it
+//! passes each frame that it reads to that frame's channel.
 
 pub(super) mod channel_limit;
 pub(super) mod driver;

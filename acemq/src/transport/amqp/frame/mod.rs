@@ -1,4 +1,7 @@
 //! The AMQP 0-9-1 wire format, without I/O.
+//!
+//! Decoding and encoding are functions over byte buffers, so they can be fuzzed, and compared with an
+//! independent codec. They cover only the methods that acemq sends or receives.
 
 pub(super) mod assembly;
 pub(super) mod buffer;
