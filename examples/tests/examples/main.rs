@@ -16,3 +16,4 @@ mod portable;
 mod pricing;
 mod support;
 mod web_shop;
+mod webhooks;
