@@ -9,7 +9,7 @@ use std::time::Duration;
 use acemq::{Event, Message};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
-use sqlx::PgTransaction;
+use sqlx::{PgExecutor, PgTransaction};
 use tokio::time::Instant;
 
 use crate::{
@@ -94,10 +94,11 @@ const DISABLE_IF_DEAD: &str = "
 /// Makes the endpoint's next call, if it may start now.
 pub(crate) async fn call_next(app: App, message: Message<EndpointDue>) -> Result<()> {
     let endpoint = &message.payload().endpoint;
+    // If nothing is due, the last commit has left a timer. The first look needs no lock, so that
+    // surplus messages do not queue for one endpoint's row with the pool's connections.
+    let Some((_, Duration::ZERO)) = next(&app.pool, endpoint).await? else { return Ok(()) };
     let mut tx = lock(&app, endpoint).await?;
-    let Some((id, Duration::ZERO)) = next(&mut tx, endpoint).await? else {
-        return commit(&app, tx, endpoint).await;
-    };
+    let Some((id, Duration::ZERO)) = next(&mut *tx, endpoint).await? else { return Ok(()) };
     // The lease outlasts the call, so a killed replica's call keeps its slot until it has timed out.
     let deadline = Instant::now() + app.settings.call_timeout;
     let claim = sqlx::query_as(CLAIM).bind(id).bind(2 * app.settings.call_timeout);
@@ -139,25 +140,23 @@ pub(crate) async fn lock(app: &App, endpoint: &str) -> Result<Tx> {
 /// Commits, with a message or a timer for the moment when the endpoint's next call may start.
 pub(crate) async fn commit(app: &App, mut tx: Tx, endpoint: &str) -> Result<()> {
     let due = EndpointDue { endpoint: endpoint.to_owned() };
-    let timer = format!("endpoint/{endpoint}/due");
-    match next(&mut tx, endpoint).await? {
+    match next(&mut *tx, endpoint).await? {
         Some((_, Duration::ZERO)) => {
             app.outbox.add(&mut tx, &app.mq.record(&due).await?).await?;
         }
         Some((_, wait)) => {
+            let timer = format!("endpoint/{endpoint}/due");
             app.outbox.set_timer(&mut tx, &timer, &app.mq.record(&due).after(wait).await?).await?;
         }
-        None => {
-            app.outbox.cancel_timer(&mut tx, &timer).await?;
-        }
+        None => {}
     }
     tx.commit().await?;
     app.outbox.wake();
     Ok(())
 }
 
-async fn next(tx: &mut Tx, endpoint: &str) -> Result<Option<(i64, Duration)>> {
+async fn next(db: impl PgExecutor<'_>, endpoint: &str) -> Result<Option<(i64, Duration)>> {
     let next = sqlx::query_as::<_, (i64, f64)>(NEXT).bind(endpoint);
-    let next = next.fetch_optional(&mut **tx).await?;
+    let next = next.fetch_optional(db).await?;
     Ok(next.map(|(id, seconds)| (id, Duration::from_secs_f64(seconds.max(0.0)))))
 }

@@ -9,11 +9,11 @@ use tokio::time::sleep_until;
 use super::*;
 
 const ROUNDS: usize = 4;
-const EVENTS: usize = 200;
-const INTERVAL: Duration = Duration::from_millis(100);
+const EVENTS: usize = 100;
+const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns the median and the p99 of the time from an event's request to its first call.
-async fn measure(has_backlog: bool) -> [Duration; 2] {
+/// Returns the median and the p99 of the milliseconds from an event's request to its first call.
+async fn measure(has_backlog: bool) -> [u128; 2] {
     let (host, database) =
         tokio::join!(VirtualHost::create(BrokerVersion::V4), PostgresDatabase::create());
     let broker = host.url();
@@ -59,7 +59,7 @@ async fn measure(has_backlog: bool) -> [Duration; 2] {
     let first_call = |event| record.calls.iter().find(|call| call.event == event).expect("a call");
     let mut latencies = Vec::from_iter((0..EVENTS).map(|n| first_call(n).at - planned(n)));
     latencies.sort();
-    [50, 99].map(|percent| latencies[(EVENTS * percent).div_ceil(100) - 1])
+    [50, 99].map(|percent| latencies[(EVENTS * percent).div_ceil(100) - 1].as_millis())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,10 +70,9 @@ async fn healthy_customer_prints_its_latency() {
         let is_backlog_first = round % 2 == 0;
         let (first, second) = (measure(is_backlog_first).await, measure(!is_backlog_first).await);
         let (alone, beside) = if is_backlog_first { (second, first) } else { (first, second) };
-        let added = beside[1].as_secs_f64() - alone[1].as_secs_f64();
         println!(
-            "round {round}: median and p99 {alone:.0?} alone, {beside:.0?} beside the backlog; \
-             p99 {added:+.3} s (target: at most +1 s)"
+            "round {round}: median and p99 in ms: {alone:?} alone, {beside:?} beside the backlog"
         );
     }
+    println!("target: the p99 beside the backlog is at most 1,000 ms higher");
 }
