@@ -35,6 +35,7 @@ mod outbox;
 mod publish;
 mod relay;
 mod request;
+mod retries;
 mod saga;
 mod schemas;
 mod topology;
@@ -67,6 +68,7 @@ commands! {
     Doctor(doctor),
     Trace(trace),
     Dlq(dlq),
+    Retries(retries),
     Console(console),
     Relay(relay),
     Outbox(outbox),

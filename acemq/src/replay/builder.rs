@@ -237,7 +237,8 @@ impl ReplayBuilder {
     }
 
     /// Preserves the attempt number and failure reason. A message that exhausted its attempts gets
-    /// one more.
+    /// one more. A message that moves from a delay queue to its own queue only stops waiting, and is
+    /// not marked as replayed.
     pub fn keep_attempts(mut self) -> Self {
         self.keep_attempts = true;
         self

@@ -7,6 +7,7 @@
 use super::hazard;
 use crate::{
     error::{Error, ErrorKind, Result},
+    topology::names::delay_of,
     transport::{Delivery, Link, QueueType},
 };
 
@@ -49,6 +50,10 @@ impl Coverage {
     ) -> Result<()> {
         if after.has_other_consumer {
             return Err(other_reader(queue));
+        }
+        // A message that leaves a delay queue meanwhile no longer waits, and none overtakes another.
+        if delay_of(queue).is_some() {
+            return Ok(());
         }
         if self.read < total {
             let missing = total - self.read;

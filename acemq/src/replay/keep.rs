@@ -5,17 +5,23 @@
 //!
 //! A quorum queue delivers by priority, so a copy can overtake messages that are still unread. A pass
 //! therefore [marks](Mark) its copies.
+//!
+//! A delay queue is different. Republishing restarts a message's wait, and messages expire only at
+//! the head, so any change of order makes some late. A quorum queue puts a nacked message behind those
+//! that were requeued earlier, or at its tail if it has no delivery limit. Only a closed channel's
+//! messages always return to the head in order, so one consumer takes them all and is closed. If
+//! that exceeds the delivery limit, they return to their queue early, and its consumer delays them again.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{handle::Settings, hazard};
+use super::{coverage::incomplete, handle::Settings, hazard};
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
     handler::{Destination, copies::to_queue},
-    topology::holds_failures,
+    topology::{holds_failures, names::delay_of},
     transport::{Delivery, Link, Outgoing, Properties, QueueType, properties_frame_len},
 };
 
@@ -33,6 +39,8 @@ pub(super) enum Keep {
     RequeueUpTo(u32),
     /// Republish the whole queue, behind any message that arrives meanwhile.
     Rotate,
+    /// Hold every message of a quorum delay queue, and requeue them in one step.
+    Together,
 }
 
 impl Keep {
@@ -41,12 +49,20 @@ impl Keep {
         link: &dyn Link,
         settings: &Settings,
         queue_type: Option<QueueType>,
+        total: u64,
     ) -> Result<Self> {
         let queue = &*settings.from;
         if matches!(queue_type, Some(QueueType::Classic | QueueType::Stream)) {
             return Ok(Self::Requeue);
         }
         let takes_all = !settings.dry_run && settings.filter.is_none();
+        if delay_of(queue).is_some() {
+            return match u16::try_from(total) {
+                Ok(_) => Ok(Self::Together),
+                Err(_) if takes_all && settings.limit >= total => Ok(Self::Requeue),
+                Err(_) => Err(too_long(queue, total)),
+            };
+        }
         let keep = if !holds_failures(queue) {
             // Republishing reorders a work queue, so it is the last resort there.
             let limit = hazard::delivery_limit(link, queue).await?.unwrap_or(u32::MAX);
@@ -69,11 +85,20 @@ impl Keep {
 
     pub(super) fn republishes(self, delivery: &Delivery) -> bool {
         match self {
-            Self::Requeue => false,
+            Self::Requeue | Self::Together => false,
             Self::RequeueUpTo(most) => delivery_count(delivery) >= most.into(),
             Self::Rotate => true,
         }
     }
+}
+
+fn too_long(queue: &str, total: u64) -> Error {
+    let why = format!(
+        "it has {total}, and reading more than {} would delay some; it can only be moved or \
+         discarded whole, without a filter or limit",
+        u16::MAX
+    );
+    incomplete(queue, &why)
 }
 
 /// Identifies the copies that one pass has published to the queue that it reads.

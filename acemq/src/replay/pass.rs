@@ -30,6 +30,7 @@ use crate::{
     envelope::{self, ReadContext},
     error::{Error, ErrorKind, Result},
     handler::{Destination, copies::for_queue},
+    topology::names::delay_of,
     transport::{Delivery, Link, Outgoing},
     util::counted,
 };
@@ -124,7 +125,8 @@ async fn open(
     if let Some(into) = &settings.into {
         inspect(&*link, into, "replay to").await?;
     }
-    if is_shared && settings.requires_complete {
+    // Two readers of a delay queue would change its order.
+    if is_shared && (settings.requires_complete || delay_of(&settings.from).is_some()) {
         return Err(other_reader(&settings.from));
     }
     let bound = if settings.filter.is_some() { total } else { total.min(settings.limit) };
@@ -139,11 +141,12 @@ async fn open(
         return Ok(None);
     }
     let queue_type = link.queue_type(&settings.from).await?;
-    let keep = Keep::choose(client, &*link, settings, queue_type).await?;
+    let keep = Keep::choose(client, &*link, settings, queue_type, total).await?;
     if mode.is_viewer_closed() {
         return Ok(None);
     }
-    let bound = if keep == Keep::Rotate { total } else { bound };
+    let is_one_window = keep == Keep::Together;
+    let bound = if keep == Keep::Rotate || is_one_window { total } else { bound };
     let max_window = match &settings.rate_limit {
         Some(rate_limit) => RateLimit::max_prefetch(rate_limit).min(WINDOW),
         None if !mode.removes() && keep == Keep::Requeue => READ_ONLY_WINDOW,
@@ -151,7 +154,7 @@ async fn open(
     };
     // A rotation that holds its own copies also acknowledges originals.
     let removes = mode.removes() || keep == Keep::Rotate;
-    let options = PullOptions { bound, removes, max_window, queue_type, is_shared };
+    let options = PullOptions { bound, removes, max_window, queue_type, is_shared, is_one_window };
     let pull = Pull::open(client, Arc::clone(&link), Arc::clone(&settings.from), options).await?;
     Ok(Some(Pass {
         core,
@@ -234,6 +237,11 @@ impl Pass<'_> {
                     self.keep(delivery).await?;
                     return Err(stop);
                 }
+            }
+            if self.keep == Keep::Together && position.is_multiple_of(WINDOW.into()) {
+                // Bounds the duplicates that a crash can leave, as the end of a window does.
+                self.settle().await?;
+                self.pull.acknowledge();
             }
         }
         Ok(self.settle().await?)
@@ -469,6 +477,10 @@ impl Pass<'_> {
     }
 
     async fn keep_prefetched(&mut self) -> Result<()> {
+        // Closing the channel requeues these too, in the same step as the others.
+        if self.keep == Keep::Together {
+            return Ok(());
+        }
         self.pull.cancel().await?;
         while let Some(mut delivery) = self.pull.next().await? {
             if self.mark.take(&mut delivery) {
@@ -525,6 +537,13 @@ fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing {
     };
     if let Some(original) = Destination::of_queued(delivery, &settings.from) {
         original.record(&mut properties, core.client.frame_max());
+    }
+    let is_own_retry = delay_of(&settings.from).is_some_and(|(home, _)| home == into);
+    if is_own_retry && settings.keep_attempts && settings.body.is_none() {
+        // Only its wait ends. An inbox must not trust an id that a second copy would not share.
+        let mut copy = for_queue(into, properties, || id, delivery.body.clone());
+        copy.properties.message_id.take_if(|_| !delivery.properties.has_id());
+        return copy;
     }
     let replay = envelope::ReplayStamp {
         from: &settings.from,

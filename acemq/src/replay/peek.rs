@@ -55,6 +55,8 @@ const READ_AHEAD: usize = 32;
 ///   up. This can change the order, for example if messages arrive meanwhile. It needs write
 ///   permission on the default exchange, restarts message TTLs, and drops `user-id` and `CC`. A
 ///   crash during the peek can duplicate up to 256 messages.
+/// * **Quorum delay queue:** all its messages are requeued in place, whatever the limit, which counts
+///   as a delivery of each. The peek fails if there are more than 65,535, or another reader.
 /// * **Other quorum queue:** they are requeued, which counts as a delivery. A message is republished
 ///   to the tail instead once it has used half of the queue's `x-delivery-limit`, or 10 deliveries.
 ///   This needs the same permission. Both can change the order, so do not peek at an ordered queue.

@@ -18,7 +18,7 @@ use crate::{
     envelope::Headers,
     error::{Error, ErrorKind, Result},
     transport::{
-        ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Link, QueueInfo, QueueType,
+        ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Link, Order, QueueInfo, QueueType,
         Subscription,
     },
 };
@@ -55,6 +55,7 @@ pub(super) struct Pull {
     held_per_channel: u64,
     queue_type: Option<QueueType>,
     is_shared: bool,
+    is_one_window: bool,
     silence_timeout: Duration,
     /// Messages still to read: in all, and in the current window.
     left: u64,
@@ -76,6 +77,8 @@ pub(super) struct PullOptions {
     pub(super) queue_type: Option<QueueType>,
     /// Whether the queue has other consumers, which take requeued messages at once.
     pub(super) is_shared: bool,
+    /// Whether one consumer takes all `bound` messages, and closing its channel requeues them.
+    pub(super) is_one_window: bool,
 }
 
 /// A channel, and the stretch of the queue that was read on it.
@@ -107,15 +110,19 @@ impl Pull {
         client: &Client,
         link: Arc<dyn Link>,
         queue: Arc<str>,
-        PullOptions { bound, removes, max_window, queue_type, is_shared }: PullOptions,
+        options: PullOptions,
     ) -> Result<Self> {
+        let PullOptions { bound, removes, max_window, queue_type, is_shared, is_one_window } =
+            options;
         let options = client.options();
-        let first_window = window(bound, max_window.min(FIRST_WINDOW));
+        let first_window =
+            window(bound, if is_one_window { u16::MAX } else { max_window.min(FIRST_WINDOW) });
         // Half of the free channels are left to the application.
         let channels = if removes { (link.free_channels() as u64 / 2).max(1) } else { 1 };
         Ok(Self {
             queue_type,
             is_shared,
+            is_one_window,
             current: Segment::open(&*link, &queue, first_window).await?,
             earlier: Vec::new(),
             held_per_channel: bound.div_ceil(channels).max(HELD_PER_CHANNEL),
@@ -198,6 +205,12 @@ impl Pull {
         self.current.to_ack.push(tag);
     }
 
+    /// Acknowledges the removed messages within a window. The broker may then deliver others in
+    /// their place, so this is only for a reader with one window.
+    pub(super) fn acknowledge(&mut self) {
+        self.current.acknowledge();
+    }
+
     /// Starts the next window, if there is one. Each message so far must be held or removed.
     pub(super) async fn next_window(&mut self) -> Result<bool> {
         if self.left == 0 || self.reading != Reading::Subscribed {
@@ -231,8 +244,8 @@ impl Pull {
         Ok(())
     }
 
-    /// Requeues the held messages, after [`cancel`](Self::cancel). `Ok` means that the broker has
-    /// taken every ack.
+    /// Requeues the held messages, after [`cancel`](Self::cancel) unless there is only one window.
+    /// `Ok` means that the broker has taken every ack.
     pub(super) async fn close(self) -> Result<Aftermath> {
         let Self { link, queue, queue_type, mut current, earlier: mut segments, .. } = self;
         current.acknowledge();
@@ -246,14 +259,21 @@ impl Pull {
             segments.reverse();
         }
         for segment in segments {
-            segment.close(is_quorum).await?;
+            if self.is_one_window {
+                // A cancel would requeue the deliveries in transit ahead of the held ones.
+                segment.channel.close_ordered(Order::Required).await?;
+            } else {
+                segment.close(is_quorum).await?;
+            }
         }
         let Some(before) = before else {
             return Ok(Aftermath { ready: 0, has_other_consumer: self.is_shared });
         };
         // A quorum queue counts a cancelled consumer until its messages are settled.
         let is_classic = queue_type == Some(QueueType::Classic);
-        let expected = if held > 0 { before.messages + held as u64 } else { 0 };
+        // That is the only sign for a delay queue, whose messages may have fallen due meanwhile.
+        let is_counted = held > 0 && !self.is_one_window;
+        let expected = if is_counted { before.messages + held as u64 } else { 0 };
         let Some(after) = wait_until_released(&*link, &queue, expected, !is_classic).await? else {
             return Ok(Aftermath::default());
         };

@@ -13,7 +13,7 @@ use crate::{
     codec::{Decode, Json, is_textual},
     envelope::{self, Envelope, HeaderValue, Headers, deaths},
     handler::Destination,
-    topology::holds_failures,
+    topology::{holds_failures, names::delay_of},
     transport::{Delivery, Properties},
     util::clock::from_epoch_millis,
 };
@@ -97,16 +97,38 @@ impl QueuedMessage {
     }
 
     /// When the message was last dead-lettered or parked, by the clock of the consumer or, to the
-    /// second, of the broker.
+    /// second, of the broker. In a delay queue, when it last failed.
     ///
     /// `None` if neither recorded it. The other AceMQ libraries and older versions of acemq do not.
     #[must_use]
     pub fn failed_at(&self) -> Option<SystemTime> {
         let headers = self.raw_headers();
         let recorded = envelope::integer(headers, envelope::FAILED_AT).and_then(from_epoch_millis);
+        if self.is_waiting() {
+            // The broker's record is about the end of an earlier wait.
+            return recorded;
+        }
         let latest = recorded.max(died_at(headers))?;
         // A client that does not know the header forwards it, so it may predate a replay.
         Some(self.envelope.replayed().at.map_or(latest, |replayed| replayed.max(latest)))
+    }
+
+    /// When a message in a delay queue is due, for the CLI. `None` if its consumer did not record it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retry_at(&self) -> Option<SystemTime> {
+        let millis = self.retry_header(envelope::RETRY_AT)?.as_i64()?;
+        from_epoch_millis(millis).filter(|_| self.is_waiting())
+    }
+
+    fn is_waiting(&self) -> bool {
+        delay_of(&self.queue).is_some()
+    }
+
+    /// Without the time of failure, such a header is left from an earlier wait.
+    fn retry_header(&self, name: &str) -> Option<&HeaderValue> {
+        let headers = self.raw_headers();
+        headers.get(name).filter(|_| headers.contains_key(envelope::FAILED_AT))
     }
 
     /// All headers, including the reserved ones that [`Envelope::headers`] leaves out.
@@ -140,13 +162,19 @@ impl QueuedMessage {
     }
 
     /// The failure reason recorded by an AceMQ or Spring AMQP consumer, or else the broker's:
-    /// `rejected`, `expired`, `maxlen` or `delivery_limit`.
+    /// `rejected`, `expired`, `maxlen` or `delivery_limit`. In a delay queue, the error of its last
+    /// attempt.
     #[must_use]
     pub fn reason(&self) -> Option<&str> {
+        let last_error = || self.retry_header(envelope::RETRY_REASON)?.as_str();
+        if self.is_waiting() {
+            return last_error();
+        }
         self.envelope
             .error()
             .or_else(|| self.raw_headers().get(SPRING_REASON)?.as_str())
             .or_else(|| last_death(&self.delivery.properties.headers)?.get("reason")?.as_str())
+            .or_else(last_error)
     }
 
     /// The exchange it was last published to; empty for the default exchange.

@@ -41,6 +41,8 @@ pub(super) struct App {
     pub(super) history: Vec<PastAction>,
     pub(super) readings: Mutex<Readings>,
     pub(super) snapshots: Mutex<BTreeMap<String, Indexed>>,
+    /// Held by the search that reads the delay queues, because a second reader would be refused.
+    pub(super) delay_queue_reader: tokio::sync::Mutex<()>,
     /// Wakes the monitor after an action.
     pub(super) changed: watch::Sender<()>,
 }

@@ -180,6 +180,7 @@ impl Console {
             actions,
             readings: Default::default(),
             snapshots: Default::default(),
+            delay_queue_reader: Default::default(),
             changed: Default::default(),
         });
         // An invalid table name fails here, and not at each read.

@@ -1,4 +1,4 @@
-//! Selecting dead letters.
+//! Selecting dead letters and waiting retries.
 
 use std::{
     fmt,
@@ -23,7 +23,7 @@ const ENCRYPTED: &str = "application/vnd.acemq.encrypted";
 // select every message.
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 #[command(next_help_heading = "Filters")]
-pub(super) struct Filter {
+pub(crate) struct Filter {
     /// Match this message id; may be repeated
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     id: Vec<String>,
@@ -67,36 +67,40 @@ pub(super) struct Filter {
 
 impl Filter {
     /// Whether no filter is set.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    pub(super) fn has_positions(&self) -> bool {
+    pub(crate) fn has_positions(&self) -> bool {
         !self.position.is_empty()
     }
 
-    pub(super) fn named(&self) -> Named {
+    pub(crate) fn has_died_in(&self) -> bool {
+        self.died_in.is_some()
+    }
+
+    pub(crate) fn named(&self) -> Named {
         Named { ids: self.id.clone(), positions: self.position.clone() }
     }
 
     /// Whether it looks for particular messages, and not for a kind of failure.
-    pub(super) fn is_search(&self) -> bool {
+    pub(crate) fn is_search(&self) -> bool {
         self.search.is_some() || self.correlation_id.is_some() || self.key_id.is_some()
     }
 
     /// Where the message contains the search term.
-    pub(super) fn explain(&self, message: &QueuedMessage) -> Option<Match> {
+    pub(crate) fn explain(&self, message: &QueuedMessage) -> Option<Match> {
         let term = self.search.as_ref()?;
         Fields::of_message(message).find(term)
     }
 
     /// Whether the message lacks the time of failure by which this filter selects.
-    pub(super) fn cannot_date(&self, message: &QueuedMessage) -> bool {
+    pub(crate) fn cannot_date(&self, message: &QueuedMessage) -> bool {
         self.failed_since.or(self.failed_before).is_some() && message.failed_at().is_none()
     }
 
     /// Whether a message that does not match might, if its body could be read.
-    pub(super) fn cannot_read(&self, message: &QueuedMessage, now: SystemTime) -> bool {
+    pub(crate) fn cannot_read(&self, message: &QueuedMessage, now: SystemTime) -> bool {
         // A stored claim check or compression hides the key id.
         let may_have_key = |id: &str| match Encrypted::key_id_of(message.body()) {
             Some(found) => found == id,
@@ -110,7 +114,7 @@ impl Filter {
     }
 
     /// Warns of the messages that it [cannot read](Self::cannot_read).
-    pub(super) fn report_unreadable(&self, count: u64, queue: &str, output: &Output) {
+    pub(crate) fn report_unreadable(&self, count: u64, queue: &str, output: &Output) {
         if count == 0 {
             return;
         }
@@ -124,7 +128,7 @@ impl Filter {
         });
     }
 
-    pub(super) fn matches(&self, message: &QueuedMessage, now: SystemTime) -> bool {
+    pub(crate) fn matches(&self, message: &QueuedMessage, now: SystemTime) -> bool {
         self.matches_metadata(message, now)
             && (self.key_id.is_none()
                 || self.key_id.as_deref() == Encrypted::key_id_of(message.body()))
@@ -165,15 +169,19 @@ impl Filter {
 }
 
 /// The ids and positions that a filter names. Not finding one is a failure.
-pub(super) struct Named {
+pub(crate) struct Named {
     ids: Vec<String>,
     positions: Vec<u64>,
 }
 
 impl Named {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.ids.is_empty() && self.positions.is_empty()
+    }
+
     /// Fails if some were not found in `queue`.
-    pub(super) fn require_none(&self, queue: &str) -> failure::Result {
-        if self.ids.is_empty() && self.positions.is_empty() {
+    pub(crate) fn require_none(&self, queue: &str) -> failure::Result {
+        if self.is_empty() {
             return Ok(());
         }
         let text = format!("there is no such message in \"{queue}\": {self}");
@@ -182,7 +190,7 @@ impl Named {
         ))
     }
 
-    pub(super) fn remove(&mut self, message: &QueuedMessage) {
+    pub(crate) fn remove(&mut self, message: &QueuedMessage) {
         self.ids.retain(|id| id != message.id());
         self.positions.retain(|position| *position != message.position());
     }
@@ -197,7 +205,7 @@ impl fmt::Display for Named {
 }
 
 /// A message's age. A timestamp over a day ahead is invalid, such as milliseconds read as seconds.
-pub(super) fn age(message: &QueuedMessage, now: SystemTime) -> Option<Duration> {
+pub(crate) fn age(message: &QueuedMessage, now: SystemTime) -> Option<Duration> {
     match now.duration_since(message.timestamp()?) {
         Ok(age) => Some(age),
         Err(ahead) => (ahead.duration().as_secs() < 24 * 60 * 60).then_some(Duration::ZERO),
@@ -205,7 +213,7 @@ pub(super) fn age(message: &QueuedMessage, now: SystemTime) -> Option<Duration> 
 }
 
 /// Warns that a time filter has skipped messages that it could not judge.
-pub(super) fn report_undated(count: u64, queue: &str, output: &Output) {
+pub(crate) fn report_undated(count: u64, queue: &str, output: &Output) {
     if count > 0 {
         let messages = counted(count, "message");
         output.warn(format!(

@@ -7,7 +7,8 @@
 pub(super) mod archive;
 pub(super) mod breakdown;
 pub(super) mod edit;
-mod filter;
+pub(super) mod filter;
+pub(super) mod follow;
 mod list;
 mod pass;
 mod queues;
@@ -15,7 +16,7 @@ mod reason;
 pub(super) mod retention;
 mod show;
 mod summary;
-mod tally;
+pub(super) mod tally;
 mod transfer;
 pub(super) mod unanswered;
 

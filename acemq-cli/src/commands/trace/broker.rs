@@ -8,11 +8,11 @@ use std::{
 use acemq::{
     Client, Headers,
     management::{Management, QueueDetails, Routes},
-    topology::names::{home_of, partition_queue},
+    topology::names::{delay_of, home_of, partition_queue},
 };
 use tokio::time::timeout;
 
-use super::coverage::Coverage;
+use super::{coverage::Coverage, queues::is_part_of};
 use crate::{
     commands::doctor::{delay_target, failures_queues, subscription_of},
     guard::has_single_active_consumer,
@@ -99,6 +99,19 @@ impl Broker {
             |queue: &&QueueDetails| home_of(&queue.name).is_none() && delay_target(queue).is_none();
         let listed = self.listed.values().filter(is_work).map(|queue| &queue.name);
         listed.chain(&self.named).cloned().collect()
+    }
+
+    /// The delay queues of the named queues, or else of all, each with the queue that it leads to.
+    pub(super) fn delay_queues(&self) -> impl Iterator<Item = (&str, &str)> {
+        let delays = self.listed.values().filter(|queue| delay_of(&queue.name).is_some());
+        let delays = delays.filter_map(|queue| Some((queue.name.as_str(), delay_target(queue)?)));
+        delays.filter(|(_, home)| {
+            self.named.is_empty() || self.named.iter().any(|name| is_part_of(home, name))
+        })
+    }
+
+    pub(crate) fn is_quorum(&self, queue: &str) -> bool {
+        self.listed.get(queue).is_some_and(|details| details.kind == "quorum")
     }
 
     /// Each failures queue, with its subscription.

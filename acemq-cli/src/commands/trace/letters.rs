@@ -1,12 +1,12 @@
 //! The dead letters that belong to a trace. The CLI reads them from the queues, and the console from
-//! its snapshots.
+//! its snapshots. A message that waits in a delay queue is collected in the same way.
 
 use std::{collections::BTreeSet, time::SystemTime};
 
 use acemq::{
     itinerary::Itinerary,
     replay::QueuedMessage,
-    topology::names::{PARKED, dead_letter_queue, home_of, parking_queue},
+    topology::names::{PARKED, dead_letter_queue, delay_of, home_of, parking_queue},
 };
 
 use super::{
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     commands::dlq::unanswered::{self, is_unanswered},
-    output::counted,
+    output::{counted, elapsed, timestamp_in_seconds},
     search::{Fields, Match, Term},
 };
 
@@ -40,6 +40,7 @@ pub(super) struct Letter {
     position: u64,
     attempt: u32,
     reason: Option<String>,
+    due_at: Option<SystemTime>,
 }
 
 /// Collects the dead letters that contain the term, and those of the messages already found.
@@ -108,6 +109,10 @@ impl Letters {
             return true;
         }
         let slip = Itinerary::of(envelope).ok().flatten().map(|slip| slip.done().len());
+        let home = match delay_of(queue) {
+            Some((home, _)) => home,
+            None => message.replay_target(home_of(queue).unwrap_or(queue)),
+        };
         kept.push(Letter {
             id: id.map(str::to_owned),
             message_type: envelope.message_type().to_owned(),
@@ -116,13 +121,14 @@ impl Letters {
             published_at: message.timestamp(),
             failed_at: message.failed_at(),
             matched,
-            home: message.replay_target(home_of(queue).unwrap_or(queue)).to_owned(),
+            home: home.to_owned(),
             passed: slip.or_else(|| envelope.route().map(|route| route.position)),
             queue: queue.to_owned(),
             fingerprint: message.fingerprint(),
             position,
             attempt: envelope.attempt(),
             reason: message.reason().map(str::to_owned),
+            due_at: message.retry_at(),
         });
         if kept.len() > if is_related { MAX_RELATED } else { self.limit } {
             let last = (0..kept.len()).min_by_key(|&index| kept[index].rank()).unwrap_or_default();
@@ -156,10 +162,12 @@ impl Letter {
 
     pub(super) fn step(&self, sources: &Sources) -> Step {
         let Self { queue, position, .. } = self;
+        if delay_of(queue).is_some() {
+            return self.waiting_step(sources);
+        }
         let state = if self.is_parked() { State::Parked } else { State::DeadLettered };
         let selector = match &self.id {
-            Some(id) if id.starts_with('-') => vec![format!("--id={id}")],
-            Some(id) => vec!["--id".to_owned(), id.clone()],
+            Some(id) => id_flag(id),
             None => vec!["--position".to_owned(), position.to_string()],
         };
         let selector = Vec::from_iter(selector.iter().map(String::as_str));
@@ -180,5 +188,32 @@ impl Letter {
             position: *position,
         });
         step
+    }
+
+    fn waiting_step(&self, sources: &Sources) -> Step {
+        let Self { queue, home, attempt, due_at, .. } = self;
+        let due = match due_at.map(|at| at.elapsed()) {
+            None => "no due time was recorded".to_owned(),
+            Some(Ok(late)) => format!("due {} ago", elapsed(late)),
+            Some(Err(ahead)) => format!("due in {}", elapsed(ahead.duration())),
+        };
+        let reason = self.reason.as_ref().map(|reason| format!("; {reason}")).unwrap_or_default();
+        let until = due_at.map(|at| format!(" until {}", timestamp_in_seconds(at)));
+        let mut step = Step::new(State::Retrying, Tone::Pending, Place::queue(home))
+            .at(self.failed_at)
+            .detail(format!("{due}{reason}"))
+            .detail(format!("attempt {attempt} waits in {queue}{}", until.unwrap_or_default()));
+        step.due_at = *due_at;
+        let Some(selector) = self.id.as_deref().map(id_flag) else { return step };
+        let selector = Vec::from_iter(selector.iter().map(String::as_str));
+        let command = sources.on_broker("retries now", &selector, home);
+        step.fix("wait, or fix the cause and retry it now".to_owned(), command)
+    }
+}
+
+fn id_flag(id: &str) -> Vec<String> {
+    match id.starts_with('-') {
+        true => vec![format!("--id={id}")],
+        false => vec!["--id".to_owned(), id.to_owned()],
     }
 }

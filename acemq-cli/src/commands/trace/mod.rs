@@ -23,6 +23,7 @@ mod sources;
 mod state;
 pub(super) mod story;
 mod tracer;
+mod waiting;
 
 use std::{
     path::PathBuf,
@@ -37,6 +38,7 @@ pub(super) use self::{
     broker::Broker,
     letters::Letters,
     question::{DEFAULT_LIMIT, Question},
+    queues::is_part_of,
     sources::{Flags, Sources, Tables, addresses},
     tracer::Tracer,
 };
@@ -62,11 +64,11 @@ use crate::{
 /// How long a connection may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Show where a message is: in an outbox, handled, waiting or dead-lettered
+/// Show where a message is: in an outbox, handled, waiting for a retry or dead-lettered
 ///
 /// Prints a one-line answer, a timeline of the closest matches with their follow-ups and saga steps,
 /// and the commands that fix what it found. Changes no row, and never reads a work queue. Bound
-/// queues come from the management API.
+/// queues and delay queues come from the management API.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Trace {
@@ -88,8 +90,8 @@ pub(crate) struct Trace {
     /// List what was searched, even if something was found
     #[arg(long)]
     show_searched: bool,
-    /// Read only the .dlq and .parked of this queue and its partitions; may be repeated [default:
-    /// all, which needs the management API]
+    /// Read only the .dlq, .parked and delay queues of this queue and its partitions; may be repeated
+    /// [default: all, which needs the management API]
     #[arg(long, value_name = "QUEUE", value_parser = NonEmptyStringValueParser::new())]
     queue: Vec<String>,
     /// Also read quorum dead-letter queues. This republishes their messages to the same queue, which
@@ -220,6 +222,9 @@ impl Trace {
         let mut letters = tracer.letters();
         let reader = Reader { mq, guard: &guard, registry, read_quorum: self.read_quorum };
         let skipped = reader.read(&self.queue, &mut tracer, &mut letters).await;
+        for queue in tracer.delay_queues(&mut letters).await {
+            tracer.read_delay_queue(mq, &queue, &mut letters).await;
+        }
         let mut story = tracer.finish(letters).await;
         if story.gaps.iter().flat_map(|gap| &gap.queue).any(|queue| skipped.contains(queue)) {
             story.fixes.push(Fix {

@@ -222,7 +222,7 @@ fn is_in(step: &Step, queue: &str) -> bool {
 }
 
 /// Whether `name` is the queue or one of its partitions.
-pub(super) fn is_part_of(name: &str, queue: &str) -> bool {
+pub(crate) fn is_part_of(name: &str, queue: &str) -> bool {
     let number = name.rsplit(|c: char| !c.is_ascii_digit()).next().and_then(|end| end.parse().ok());
     name == queue || number.is_some_and(|number| name == partition_queue(queue, number))
 }

@@ -86,9 +86,7 @@ impl Reader<'_> {
         }
         let peek = self.guard.peek(queue).await?.require_complete().limit(READ_LIMIT);
         let scan = peek.scan(|message| {
-            let avro = self.avro(&message);
-            let fields = Fields::of_message(&message).with_body(avro.as_deref());
-            unreadable += u64::from(!letters.offer(&message, &fields) && fields.is_unreadable);
+            unreadable += u64::from(!offer(&message, self.registry, letters));
             true
         });
         if scan.await? > READ_LIMIT {
@@ -96,18 +94,23 @@ impl Reader<'_> {
         }
         Ok(Read::Whole { unreadable })
     }
+}
 
-    fn avro(&self, message: &QueuedMessage) -> Option<String> {
-        let content_type = message.content_type();
-        if !avro::is_registered(content_type) {
-            return None;
-        }
-        // The callback is synchronous. Only the first message of each schema waits for the database.
-        block_in_place(|| {
-            Handle::current().block_on(self.registry.decode(content_type, message.body()))
-        })?
-        .ok()
+/// Offers a message with its decoded body. Returns `false` if it may be wanted, but cannot be read.
+pub(super) fn offer(message: &QueuedMessage, registry: &Registry, letters: &mut Letters) -> bool {
+    let avro = decode_avro(message, registry);
+    let fields = Fields::of_message(message).with_body(avro.as_deref());
+    letters.offer(message, &fields) || !fields.is_unreadable
+}
+
+fn decode_avro(message: &QueuedMessage, registry: &Registry) -> Option<String> {
+    let content_type = message.content_type();
+    if !avro::is_registered(content_type) {
+        return None;
     }
+    // The callback is synchronous. Only the first message of each schema waits for the database.
+    block_in_place(|| Handle::current().block_on(registry.decode(content_type, message.body())))?
+        .ok()
 }
 
 enum Read {

@@ -26,7 +26,7 @@ pub(crate) struct Story {
 
 #[derive(PartialEq)]
 pub(crate) struct Gap {
-    /// The dead-letter or parking queue that it is about.
+    /// The dead-letter, parking or delay queue that it is about.
     pub(crate) queue: Option<String>,
     pub(crate) text: String,
 }
@@ -72,6 +72,9 @@ pub(crate) struct Step {
     pub(crate) place: Place,
     #[serde(serialize_with = "time")]
     pub(crate) at: Option<SystemTime>,
+    /// When its retry is due, if that was recorded.
+    #[serde(serialize_with = "time", skip_serializing_if = "Option::is_none")]
+    pub(crate) due_at: Option<SystemTime>,
     pub(crate) details: Vec<String>,
     #[serde(skip)]
     pub(crate) tone: Tone,
@@ -166,7 +169,16 @@ impl Entry {
 
 impl Step {
     pub(super) fn new(state: State, tone: Tone, place: Place) -> Self {
-        Self { state, place, at: None, details: Vec::new(), tone, link: None, fix: None }
+        Self {
+            state,
+            place,
+            at: None,
+            due_at: None,
+            details: Vec::new(),
+            tone,
+            link: None,
+            fix: None,
+        }
     }
 
     /// Whether it is known to be waiting or failing here.

@@ -32,9 +32,9 @@ pub(crate) struct Tracer<'a> {
     /// Whether published records and finished sagas are searched for the term, and not only asked
     /// for it as an id. The others always are, because one that is stuck changes the answer.
     pub(super) searches_history: bool,
-    pub(super) broker: Broker,
+    pub(crate) broker: Broker,
     pub(super) evidence: HashMap<String, Evidence>,
-    /// The dead-letter and parking queues on which a state depends.
+    /// The dead-letter, parking and delay queues on which a state depends.
     pub(super) needed: BTreeSet<String>,
 }
 

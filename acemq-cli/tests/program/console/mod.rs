@@ -17,6 +17,7 @@ mod named;
 mod outcomes;
 mod proxy;
 mod quorum;
+mod retries;
 mod running;
 mod saga_advice;
 mod saga_cancel;

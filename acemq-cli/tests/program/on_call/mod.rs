@@ -1,4 +1,4 @@
-//! The on-call commands: `acemq doctor` and `acemq dlq`.
+//! The on-call commands: `acemq doctor`, `acemq dlq` and `acemq retries`.
 
 mod checklist;
 mod dead_letters;
@@ -9,6 +9,7 @@ mod ordering;
 mod partitions;
 mod pipelines;
 mod previews;
+mod retries;
 mod routes;
 mod sagas;
 mod soak;
@@ -79,7 +80,9 @@ impl Site {
         let words = shlex::split(line).expect(line);
         command.args(words.iter().map(|word| word.replace("QUEUE", &self.queue)));
         // A shared broker may or may not have a management API.
-        if self.management.is_empty() && matches!(&*words[0], "consume" | "dlq" | "doctor") {
+        if self.management.is_empty()
+            && matches!(&*words[0], "consume" | "dlq" | "doctor" | "retries")
+        {
             command.arg("--no-management");
         }
         command.env("ACEMQ_URL", &self.url).env("ACEMQ_MANAGEMENT_URL", &self.management);

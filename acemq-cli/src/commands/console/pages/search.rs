@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use acemq::topology::names::delay_of;
 use axum::http::Uri;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -136,7 +137,10 @@ fn gaps(app: &App, gaps: &[Gap], filter: &Parameters) -> Markup {
             strong { "The search is incomplete." }
             ul { @for gap in gaps { li {
                 @if let Some(queue) = &gap.queue {
-                    a href=(link(&queue_path("dead-letters", queue), &[("search", text)])) { (queue) } ": "
+                    @if delay_of(queue).is_some() { (queue) } @else {
+                        a href=(link(&queue_path("dead-letters", queue), &[("search", text)])) { (queue) }
+                    }
+                    ": "
                 }
                 (sentence(&gap.text))
             } } }
@@ -150,7 +154,7 @@ async fn trace(app: &App, question: &Question) -> Result<Answer> {
     let management = app.management.lock().clone();
     let mq = app.check_connection().ok().map(|()| app.mq.clone());
     let broker = Broker::new(mq, management, &app.queues).await;
-    let tracer = Tracer::start(question, &app.sources, &registry, broker).await;
+    let mut tracer = Tracer::start(question, &app.sources, &registry, broker).await;
     let mut letters = tracer.letters();
     // The gaps that will close by themselves, by their queue.
     let mut closing = Vec::new();
@@ -165,9 +169,32 @@ async fn trace(app: &App, question: &Question) -> Result<Answer> {
         closing.extend(is_pending.then(|| Some(queue.clone())));
         if is_whole { &mut letters.read } else { &mut letters.unread }.insert(queue);
     }
+    search_delay_queues(app, &mut tracer, &mut letters, &mut closing).await;
     let story = tracer.finish(letters).await;
     let is_provisional = story.gaps.iter().any(|gap| closing.contains(&gap.queue));
     Ok(Answer { story, is_provisional })
+}
+
+/// A page that is still `closing` gaps reloads every second, so the read waits for its last load.
+async fn search_delay_queues(
+    app: &App,
+    tracer: &mut Tracer<'_>,
+    letters: &mut Letters,
+    closing: &mut Vec<Option<String>>,
+) {
+    let _turn = app.delay_queue_reader.lock().await;
+    let will_reload = !closing.is_empty();
+    for queue in tracer.delay_queues(letters).await {
+        if !app.may_act() && tracer.broker.is_quorum(&queue) {
+            let why = "A read-only console does not read quorum queues.";
+            tracer.skip_delay_queue(&queue, why, letters);
+        } else if will_reload {
+            tracer.skip_delay_queue(&queue, "Not read yet.", letters);
+            closing.push(Some(queue));
+        } else {
+            tracer.read_delay_queue(&app.mq, &queue, letters).await;
+        }
+    }
 }
 
 /// Says why there may be dead letters in other queues. Returns whether a sample is about to tell.

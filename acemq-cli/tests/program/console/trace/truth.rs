@@ -43,8 +43,8 @@ const TRUTHS: [Truth; 20] = [
         waits_in: &["billing"],
         ..doubtful(
             Fate::BankDown,
-            "bill.due: published, billing not handled yet",
-            "1 waiting for a retry",
+            "bill.due: published, billing retrying",
+            "is retrying in queue billing: due in",
         )
     },
     doubtful(Fate::Declined, "bill.due: published, billing dead-lettered", "the card was declined"),

@@ -29,7 +29,7 @@ const STORIES: [(&str, &str, &str); 8] = [
          order.packed: published, shipping handled",
         "no given inbox",
     ),
-    (RETRYING, "order.placed: published, billing not handled yet", "1 waiting for a retry"),
+    (RETRYING, "order.placed: published, billing retrying", "the bank is unavailable"),
     (DEAD, "order.placed: published, billing dead-lettered", "blocked"),
     (TIMER, "order.placed: scheduled", "timer reminder"),
     (IN_SAGA, "saga: waiting\n> stock.wanted: published, warehouse unknown", "no consumer"),

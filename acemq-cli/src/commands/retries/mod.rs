@@ -1,0 +1,46 @@
+//! `acemq retries`: the messages that wait in a queue's delay queues.
+//!
+//! `scope` finds those queues. Each command then reads them in turn, with the parts of `acemq dlq`.
+
+mod list;
+mod pass;
+mod scope;
+
+use clap::{Args, Subcommand};
+
+use crate::{context::Context, failure::Result};
+
+/// List the messages that wait for a retry, run them now, or discard them
+///
+/// Covers the delay queues of QUEUE and its partitions: QUEUE.retry.quorum.DELAY and
+/// QUEUE.retry.DELAY. A retry that waits in its consumer, as short ones and those of an ordered queue
+/// do, is in no delay queue.
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Retries {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    List(list::List),
+    Now(pass::Now),
+    Discard(pass::Discard),
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  acemq retries list webhooks
+  acemq retries now webhooks --reason 'timed out'
+  acemq retries discard webhooks --search customer-17 --save dropped.jsonl --yes";
+
+impl Retries {
+    pub(crate) async fn run(self, context: &Context) -> Result {
+        match self.command {
+            Command::List(command) => command.run(context).await,
+            Command::Now(command) => command.run(context).await,
+            Command::Discard(command) => command.run(context).await,
+        }
+    }
+}
