@@ -41,7 +41,7 @@ const TRUTHS: [Truth; 20] = [
     truth(Fate::Billed, "bill.due: published, billing handled", "is handled in queue billing"),
     Truth {
         waits_in: &["billing"],
-        ..doubtful(
+        ..truth(
             Fate::BankDown,
             "bill.due: published, billing retrying",
             "is retrying in queue billing: due in",
@@ -79,7 +79,11 @@ const TRUTHS: [Truth; 20] = [
     doubtful(Fate::Draft, UNRECORDED_RUN, "is unknown"),
     Truth {
         waits_in: &["invoices.render"],
-        ..doubtful(Fate::PrinterDown, UNRECORDED_RUN, "in queue invoices.render is unknown")
+        ..truth(
+            Fate::PrinterDown,
+            "invoices: published, invoices.check handled, invoices.render retrying",
+            "is retrying in queue invoices.render: due in",
+        )
     },
     doubtful(
         Fate::DiskFull,
@@ -116,8 +120,8 @@ const TRUTHS: [Truth; 20] = [
             Fate::HotelDown,
             "stay.requested: published, stays handled\n\
              saga: waiting\n\
-             > room.wanted: published, hotel not handled yet",
-            "room.wanted is not handled yet in queue hotel",
+             > room.wanted: published, hotel retrying",
+            "room.wanted is retrying in queue hotel",
         )
     },
     NO_TAXI,
