@@ -14,7 +14,6 @@ use crate::{
 
 const OPERATION: &str = "store a recurring message";
 
-#[doc(hidden)]
 impl<DB: SqlDatabase> RecurringStore for SqlOutbox<DB> {
     async fn current_time(&self) -> Result<SystemTime> {
         let now = |sql: &OutboxSql| Statement::new(&sql.timers.now);
