@@ -57,7 +57,6 @@ const MAX_REASON_CHARS: usize = 1_000;
 /// # use acemq::{OutboxRecord, outbox::MemoryOutboxStore};
 /// # struct Transaction;
 /// # fn example(transaction: &mut Transaction, record: &OutboxRecord) {
-/// # // promise: OB-30
 /// MemoryOutboxStore::new().add(transaction, record);
 /// # }
 /// ```

@@ -73,7 +73,7 @@ example!(shared_state, "how_to_consuming", 1, |mq| {
     ensure!(total.load(Ordering::Relaxed) == 42);
 });
 
-example!(flow_control, "how_to_retries", 2, |mq| {
+example!(flow_control, "how_to_retries", 3, |mq| {
     tokio::time::pause();
     mq.send_to_queue("orders", "o-1").message_type("order.placed").await?;
     let consumer = start(&mq).await?;
