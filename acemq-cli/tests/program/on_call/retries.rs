@@ -15,9 +15,11 @@ use crate::{support::Run as _, times::parse_rfc3339};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// The attempts that a consumer has run, each with its start.
+/// An attempt that a consumer has run, and its start.
+type Attempt = (Message<u32>, SystemTime);
+
 #[derive(Clone, Default)]
-struct Runs(Arc<Mutex<Vec<(Message<u32>, SystemTime)>>>);
+struct Runs(Arc<Mutex<Vec<Attempt>>>);
 
 impl Runs {
     /// A job's payload is the number of its attempts that fail.
