@@ -45,7 +45,9 @@ fn text_formats_honour_bom_and_charset() {
         assert!(read::<Value>(&AnyFormat, essence, &latin1).is_err(), "it is not guessed");
         for label in ["utf-16", "none"] {
             let content_type = format!("{essence}; charset={label}");
-            assert!(read::<Value>(&AnyFormat, &content_type, text.as_bytes()).is_err(), "{label}");
+            // Not a `Value`, because YAML reads any garbled text as a string.
+            let read = read::<serde_json::Map<_, _>>(&AnyFormat, &content_type, text.as_bytes());
+            assert!(read.is_err(), "{content_type}");
         }
     }
 }
