@@ -4,7 +4,7 @@
 //! stores. A `Definition` is the list of those steps, and its fingerprint ties an instance to it.
 
 pub(super) mod context;
-pub(super) mod default_retries;
+mod default_retries;
 pub(super) mod definition;
 pub(super) mod input;
 pub(super) mod step_fn;
