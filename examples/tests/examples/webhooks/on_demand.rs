@@ -9,8 +9,8 @@ use tokio::time::sleep_until;
 use super::*;
 
 const ROUNDS: usize = 4;
-const EVENTS: usize = 100;
-const INTERVAL: Duration = Duration::from_millis(250);
+const EVENTS: usize = 200;
+const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the median and the p99 of the milliseconds from an event's request to its first call.
 async fn measure(has_backlog: bool) -> [u128; 2] {
