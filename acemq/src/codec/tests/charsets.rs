@@ -67,6 +67,7 @@ fn text_charset_is_converted_or_rejected() {
         ("utf-8", b"h\xe9", Err("not valid UTF-8 after 1 byte")),
         ("ebcdic", b"\x88\x89", Err("the charset 'ebcdic' is not supported")),
         ("utf-32", b"h\0\0\0", Err("the charset 'utf-32' is not supported")),
+        ("utf-8", b"\xff\xfe\0\0h\0\0\0", Err("the charset 'UTF-32' is not supported")),
     ] {
         let content_type = format!("text/plain; charset={charset}");
         for text in [read(&Text, &content_type, body), read(&AnyFormat, &content_type, body)] {
