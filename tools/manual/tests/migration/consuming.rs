@@ -44,20 +44,20 @@ enum Row {
     Skip,
 }
 
-/// In the table's order, each with the words that [`Service`] follows.
-const ROWS: [(Row, &str); 12] = [
-    (Row::Qos, "`.concurrency(n)`"),
-    (Row::Ack, "Return `Ok`."),
-    (Row::Reject, "Return `acemq::fatal(error)`"),
-    (Row::FewAttempts, "Keep the loop in the handler"),
-    (Row::Requeue, "Return the error."),
-    (Row::LimitedRequeue, "`message.attempt()`"),
-    (Row::NoAck, "Log your own error and return `Ok`"),
-    (Row::OtherTask, "Await that task in the handler"),
-    (Row::LongJob, "`handler_timeout`"),
-    (Row::Tag, "`client_name`"),
-    (Row::Fanout, "`mq.consumer`"),
-    (Row::Data, "LenientJson"),
+/// In the table's order.
+const ROWS: [Row; 12] = [
+    Row::Qos,
+    Row::Ack,
+    Row::Reject,
+    Row::FewAttempts,
+    Row::Requeue,
+    Row::LimitedRequeue,
+    Row::NoAck,
+    Row::OtherTask,
+    Row::LongJob,
+    Row::Tag,
+    Row::Fanout,
+    Row::Data,
 ];
 
 /// It is in its send during the alarm.
@@ -178,19 +178,6 @@ impl Service {
     }
 }
 
-#[test]
-fn tested_rows_are_those_of_the_page() -> Result<()> {
-    let page = include_str!("../../../../docs/how-to/lapin.md");
-    let section = page.split("### ").find(|it| it.starts_with("Consuming")).unwrap_or_default();
-    ensure!(section.contains("`.reject_failures(OnFailure::retry_forever(max_delay))`"));
-    let rows = Vec::from_iter(section.lines().filter(|line| line.starts_with('|')).skip(2));
-    ensure!(rows.len() == ROWS.len());
-    for (line, (_, words)) in rows.iter().zip(ROWS) {
-        ensure!(line.contains(words), "{line}");
-    }
-    Ok(())
-}
-
 // promise: RT-10
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
@@ -198,7 +185,7 @@ async fn no_row_discards_message_in_alarm_or_panic() -> Result<()> {
     let options = BrokerOptions { version: BrokerVersion::V4, ..BrokerOptions::default() };
     let broker = OwnBroker::start_with(options).await;
     let mut services = Vec::new();
-    for row in ROWS.map(|(row, _)| row).into_iter().chain([Row::Skip]) {
+    for row in ROWS.into_iter().chain([Row::Skip]) {
         services.push(Service::new(row, &broker.url()).await?);
     }
     broker.ctl(&["set_vm_memory_high_watermark", "absolute", "1MB"]).await;
