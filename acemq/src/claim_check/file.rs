@@ -35,6 +35,9 @@ use crate::error::{Error, ErrorKind, Result};
 /// process that starts without the mount cannot detect that, so make the mount a condition of its
 /// start.
 ///
+/// A full disk or quota counts as an outage, which consumers wait for. A limit on the size of one
+/// file fails only that payload.
+///
 /// I/O runs on tokio's blocking pool and continues if the future is dropped. A cancelled `put` can
 /// leave an orphaned file, and a hung disk occupies one thread per call.
 ///

@@ -9,6 +9,9 @@
 //! acemq's registries derive a new ID from the schema's text. A registry that lacks a schema
 //! therefore does not know its ID, and the message is refused instead of misread.
 //!
+//! A new schema gets the ID of a given other one with a chance of one in a billion. Its registration
+//! then fails with a `Config` error. Add a space to its text to give it another ID.
+//!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
 //! use acemq::schema::{MemorySchemaRegistry, SchemaFormat, SchemaRegistry as _};

@@ -82,6 +82,8 @@ impl fmt::Debug for Credentials {
 /// If the password is an OAuth 2 token (a JWT with an `exp` claim), each connection also calls the
 /// provider whenever half of the token's remaining lifetime has passed, at most once a second. A
 /// token that expires later replaces the current one without a reconnect.
+/// If the broker refuses an expired token, the client reconnects, and is not ready until the provider
+/// returns a valid one.
 ///
 /// Pass it to [`Connect::credentials`](crate::Connect::credentials). If the provider fails,
 /// [`connect`](crate::connect()) returns the error. A reconnecting client calls the provider again

@@ -73,6 +73,9 @@ pub(super) struct State {
     /// The last `queue.declare-ok`.
     queue: Option<QueueInfo>,
     /// See [`ConsumeChannel::ack_timeout`](crate::transport::ConsumeChannel::ack_timeout).
+    ///
+    /// From 4.3, RabbitMQ does not state its timeout, so this is the age of the oldest
+    /// unacknowledged message. The consumer raises it to at least a minute.
     pub(super) ack_timeout: Option<Duration>,
 }
 

@@ -4,6 +4,10 @@
 //! those are committed. Closing loses that buffer: 165 to 807 of 10,000 messages were redelivered,
 //! and up to 467 after a `basic.qos` round trip. `basic.cancel` does wait for the commit, and one
 //! more round trip covers the buffer: no redelivery in 20 runs of 10,000.
+//!
+//! An ordered consumer, or one with a backlog, cannot cancel first without reordering messages. It
+//! waits 100 ms instead, so a slower broker still redelivers its last messages. A partition's
+//! consumer can always cancel.
 
 use std::time::{Duration, Instant};
 
