@@ -1,4 +1,4 @@
-//! Runs the saga of `docs/how-to/saga-steps.md` against the participant in `examples/recipes`.
+//! Runs the saga of `docs/how-to/saga-services.md` against the participant in `examples/recipes`.
 
 use acemq::{OutboxRelay, Queue, testing::MemoryBroker};
 use anyhow::ensure;
@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use self::courier::Service;
 use crate::{DEADLINE, database};
 
-manual::block!("how_to_saga_steps", 1);
+manual::block!("how_to_saga_services", 1);
 
 const TWO_DAYS: Duration = Duration::from_hours(48);
 
