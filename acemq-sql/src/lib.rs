@@ -71,6 +71,24 @@
 //!
 //! Create the tables in your migrations, with the SQL from `schema_statements()`. In development
 //! and tests, call `create_table_if_absent()`.
+//!
+//! To run the strings of `schema_statements()` with sqlx, wrap each in `sqlx::AssertSqlSafe`.
+//! `create_table_if_absent()` needs no DDL privilege if the table exists.
+//!
+//! On PostgreSQL, DDL without a schema creates its table in the first schema of the `search_path`. If a
+//! later schema has a table of that name, new connections find the new table, while open ones can keep
+//! writing to the old one. Set the store's `schema`, or restart the service after the migration.
+//!
+//! # Server settings
+//!
+//! On MySQL and MariaDB, a store refuses `autocommit=0`, and every store but the schema registry
+//! refuses `binlog_format=STATEMENT`. The error is `Config`, at the first use, and names the setting.
+//! Adding records and transactional consumers work under both settings, because they run in explicit
+//! transactions.
+//!
+//! Even two single inserts of one key can deadlock on those servers. After a deadlock or a
+//! serialization failure, a store reruns a statement on its own pool up to twice, and then returns a
+//! transient error. It cannot rerun one in your transaction, so run that transaction again.
 
 #![cfg_attr(
     not(any(feature = "_mysql", feature = "_postgres", feature = "sqlite")),

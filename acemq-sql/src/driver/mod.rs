@@ -30,7 +30,8 @@
 //! ```
 //!
 //! For another client, implement [`Execute`] and [`Driver`], and test them with the `conformance`
-//! feature. acemq supplies the SQL, decides whether to commit and classifies the errors.
+//! feature. acemq supplies the SQL, decides whether to commit and classifies the errors. Run
+//! every `conformance::Case` against a real server.
 //!
 //! # Errors that use an attempt
 //!
@@ -47,7 +48,19 @@
 //! Behind those two wrappers, Diesel's errors are recognized by PostgreSQL's wording. Do not raise
 //! one of its exact messages, such as `deadlock detected`, from your own SQL.
 //!
+//! # Timeouts
+//!
+//! Diesel and SeaORM cannot always close a transaction's connection, so a cancelled handler's statement
+//! would keep running and keep its locks. acemq therefore has the server end any statement that runs a
+//! second longer than the `handler_timeout`, which costs one round trip per transaction. A subscription
+//! has that timeout by default. With `Client::consumer`, set it yourself.
+//!
 //! # Behind a pooler
+//!
+//! Your pool can go through a pooler in transaction mode while [`connect`] goes directly to the server.
+//! acemq prepares no statement on tokio-postgres, so that client works as it is, even in a pool that
+//! recycles with `DISCARD ALL`. Diesel and SeaORM always prepare theirs, so they need session mode.
+//! PgBouncer's `max_prepared_statements` (1.21 or later) is an untested alternative.
 //!
 //! A call in your transaction normally takes no second connection, so a full pooler cannot block it.
 //!

@@ -64,6 +64,32 @@
 //!
 //! Leases, retention and due times use the hosts' clocks, which must agree to well within the
 //! shortest lease. A host that is ahead takes leases over early, and forgets keys early.
+//!
+//! If it is ahead by most of a lease, it takes over work that is still running: a record is published
+//! twice, or an `idempotent` handler runs twice. `in_transaction` stays exact for as long as the key is
+//! retained.
+//!
+//! # Limits
+//!
+//! - A record with an ordering key fails with `Unsupported`, and so does the whole relay if an ordered
+//!   mode is set. Set the relay's order to `Relaxed`, and put a version number in the event.
+//! - There are no named timers, recurring messages or `republish`. Add a record with `after` or `at`,
+//!   and have its handler check that it still applies.
+//! - `add` takes only a transaction of [`Database::begin`], and not one of your own pool. Reach your
+//!   client through [`Tx::call`].
+//! - The stores set no lock or idle limit on a transaction. A duplicate waits for the session's lock
+//!   timeout, and a frozen replica keeps its locks, so set both limits when you connect.
+//! - If a handler commits by itself and does not finish, its message is parked.
+//! - The CLI, the console and the other AceMQ libraries do not read these tables. Health and the gauges
+//!   show stuck records. Manage them with the outbox's `stuck`, `retry`, `retry_all` and `discard`.
+//! - On PostgreSQL, leave autovacuum on. Without it, claims get slower with every published record.
+//!
+//! # Tables
+//!
+//! Only the stores may write to their tables. Times are microseconds since 1970, by the host's clock.
+//! Text is printable ASCII, with other bytes and `%'?\` escaped as `%xx`. An `id` keeps only digits,
+//! lower-case letters and `/.-_:`, so `Order-1` is stored as `%4frder-1`. A key that would exceed 255
+//! characters becomes `%h` and its SHA-256.
 
 mod connection;
 mod database;

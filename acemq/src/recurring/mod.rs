@@ -94,6 +94,8 @@ impl Recurring {
     ///
     /// `name` identifies the schedule among all that share a client, an outbox table or a
     /// receiving queue. It consists of 1 to 43 ASCII letters, digits, dots, dashes and underscores.
+    ///
+    /// If two services use one name in one table, each replaces the other's occurrences.
     pub fn every(name: impl Into<String>, interval: Duration) -> RecurringBuilder {
         RecurringBuilder { name: name.into(), schedule: Recurrence::every(interval) }
     }
@@ -107,6 +109,10 @@ impl Recurring {
     /// A time that a daylight saving change skips is due at the change, and one that it repeats is
     /// due once. An expression with `*` or a step in its time fields follows the wall clock instead.
     /// The time zone rules are compiled in, so the host needs none.
+    ///
+    /// With a wall-clock expression such as `30 * * * *`, a skipped hour has no occurrences, and a
+    /// repeated hour has them twice. If both day fields are set, either may match. The parser is
+    /// [croner](https://docs.rs/croner).
     #[cfg(feature = "cron")]
     pub fn cron(name: impl Into<String>, expression: &str, time_zone: &str) -> RecurringBuilder {
         let cron = cron::Cron::parse(expression, time_zone);

@@ -55,6 +55,8 @@ use crate::{
 /// **Timing.** Delivery is never early and up to about a second late, by the forwarding process's
 /// clock, so keep clocks synchronized. Messages due at about the same time are unordered.
 ///
+/// A message's age counts from its delivery. Each move between two delay queues costs one publish.
+///
 /// **At least once.** A crash while a message is being forwarded duplicates it with the same id,
 /// which an idempotent consumer deduplicates.
 ///

@@ -38,6 +38,13 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// step, compensation starts only when that step's [`lease`](crate::saga::DurableSagaBuilder::lease) and
     /// [`timeout`](crate::saga::DurableStepBuilder::timeout) have passed.
     ///
+    /// The instance records that its call began. The call is therefore undone even if a deploy has
+    /// since made that step transactional. If the new release has no `undo` for it, the instance waits
+    /// for a release that does.
+    ///
+    /// It is safe to repeat the transaction after a conflict, or after a commit with an unknown
+    /// outcome.
+    ///
     /// It locks the instance's row until the transaction ends. Call it after your own writes, so that
     /// it cannot deadlock with a transactional step.
     ///

@@ -38,6 +38,9 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// more than once. It does not extend the wait or shorten a retry delay. It resumes an instance
     /// that has halted at this step.
     ///
+    /// It is safe to repeat the transaction after a conflict, or after a commit with an unknown
+    /// outcome.
+    ///
     /// It locks the instance's row until the transaction ends. Call it after your own writes, so that
     /// it cannot deadlock with a transactional step.
     ///

@@ -243,6 +243,8 @@ impl<'s, S: SagaStore> SagaInstances<'s, S> {
     /// **If its [pivot](super::DurableStepBuilder::pivot) has happened, undo nothing**, and do not do
     /// the hook's work. Do the remaining steps yourself instead.
     ///
+    /// The result of `run` for an abandoned instance lists no step as compensated.
+    ///
     /// Returns [`GoesOn`](SagaResolution::GoesOn) while a process holds the instance or a cancelled
     /// call may still be running, and [`NotUnresolved`](SagaResolution::NotUnresolved) if it has finished.
     ///
