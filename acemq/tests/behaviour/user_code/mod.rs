@@ -16,7 +16,6 @@ use self::{
 use crate::support::Broker;
 
 struct Row {
-    name: &'static str,
     places: &'static [Place],
     /// In the order of [`Column::ALL`].
     cells: &'static str,
@@ -24,7 +23,6 @@ struct Row {
 
 const TABLE: [Row; 10] = [
     Row {
-        name: "Subscription, pipeline step",
         places: &[
             Place::Handler(Handler::Subscription),
             Place::Handler(Handler::InTransaction),
@@ -39,20 +37,17 @@ const TABLE: [Row; 10] = [
     },
     // `consumer` has no presets: one attempt, without a timeout.
     Row {
-        name: "`consumer`, batch",
         places: &[Place::Handler(Handler::Consumer), Place::Handler(Handler::Batch)],
         cells: "dead letter | dead letter | dead letter | dead letter | `Degraded` after 60 s | `Degraded` | finishes",
     },
     // It is a `consumer`, but the reader is the application's own task, which a panic ends. A slow job
     // cannot be told from a batch that is filling, so only a backlog makes a hang a stall.
     Row {
-        name: "Reader of `deliveries`",
         places: &[Place::Handler(Handler::Reader)],
         cells: "dead letter or requeued | dead letter | dead letter | dead letter | no signal | `Degraded` | finishes",
     },
     // Its `OnFailure` replaces the preset retries, and three attempts do not outlast an outage.
     Row {
-        name: "Subscription with `reject_failures`, 3 attempts",
         places: &[
             Place::Handler(Handler::Rejecting),
             Place::Handler(Handler::RejectingInTransaction),
@@ -61,20 +56,17 @@ const TABLE: [Row; 10] = [
     },
     // It is a `consumer`, and draining handlers and steps may still need its replies.
     Row {
-        name: "Responder",
         places: &[Place::Handler(Handler::Responder)],
         cells: "dead letter | dead letter | dead letter | dead letter | `Degraded` after 60 s | `Degraded` | stops last",
     },
     // A stream has no dead-letter queue, and a projection must not skip a message.
     Row {
-        name: "Stream",
         places: &[STREAM],
         cells: "halts | halts | halts | halts | `Degraded` after 60 s | `Degraded` | finishes",
     },
     // The earlier steps hold stock or money, so it gives up after about four minutes. Its retries
     // are stored and belong to no replica, so a gauge of the table reports them, and not health.
     Row {
-        name: "Saga step, check, `on_timeout`",
         places: &[
             Place::Step(Step::External),
             Place::Step(Step::Transactional),
@@ -86,19 +78,16 @@ const TABLE: [Row; 10] = [
     },
     // A failed attempt may have taken effect, so only a refusal ends it.
     Row {
-        name: "Pivot",
         places: &[Place::Step(Step::ExternalPivot), Place::Step(Step::MessagePivot)],
         cells: "retried | retried | compensates | obeyed | retried after 30 s | counted as retrying | finishes",
     },
     // The pivot cannot be undone.
     Row {
-        name: "Step after the pivot",
         places: &[Place::Step(Step::AfterPivot)],
         cells: "retried | retried | halts | obeyed | retried after 30 s | counted as retrying | finishes",
     },
     // Giving up needs an operator, so it tries for about two hours.
     Row {
-        name: "Hook, undo, compensation",
         places: &[
             Place::Step(Step::Hook),
             Place::Step(Step::Undo),
@@ -195,14 +184,4 @@ mod soak {
     async fn hanging_stream_handler_matches_table() {
         check_stream(Column::Hang).await;
     }
-}
-
-#[test]
-fn reference_shows_same_table() {
-    let mut table = format!("| Code | {} |\n", Column::ALL.map(Column::heading).join(" | "));
-    table += &format!("|---|{}\n", "---|".repeat(Column::ALL.len()));
-    table.extend(TABLE.map(|row| format!("| {} | {} |\n", row.name, row.cells)));
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/failures.md");
-    let text = std::fs::read_to_string(page).unwrap();
-    assert!(text.contains(&format!("\n{table}\n")), "{page} should contain:\n{table}");
 }

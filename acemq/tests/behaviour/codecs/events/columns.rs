@@ -57,18 +57,6 @@ impl Column {
         Self::Interceptors,
     ];
 
-    pub(super) fn heading(self) -> &'static str {
-        match self {
-            Self::Encrypted => "Encryption",
-            Self::OtherFormat => "Avro",
-            Self::ClaimCheck => "Claim check",
-            Self::MissingCodec => "`CUSTOM_CODEC` without `event_codec`",
-            Self::OrderingKey => "`ordering_key`",
-            Self::AllowUnroutable => "`ALLOW_UNROUTABLE`",
-            Self::Interceptors => "Publish interceptors",
-        }
-    }
-
     /// Returns the cell of `path` in this column.
     pub(super) async fn observe(self, path: Path, broker: &Broker) -> &'static str {
         match self {

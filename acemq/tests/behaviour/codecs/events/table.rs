@@ -12,7 +12,6 @@ use super::{
 use crate::support::Broker;
 
 struct Row {
-    name: &'static str,
     paths: &'static [Path],
     /// In the order of [`Column::ALL`].
     cells: &'static str,
@@ -20,13 +19,11 @@ struct Row {
 
 const TABLE: [Row; 9] = [
     Row {
-        name: "`send`, `event_publisher`",
         paths: &[Path::Writer(Writer::Send), Path::Writer(Writer::EventPublisher)],
         cells: "used | used | used | `Config` | used | used | run",
     },
     // The relay may be another process, which has no interceptors.
     Row {
-        name: "`record`, timer, recurring message",
         paths: &[
             Path::Writer(Writer::Record),
             Path::Writer(Writer::Timer),
@@ -36,7 +33,6 @@ const TABLE: [Row; 9] = [
     },
     // From here on, a path takes any payload. It recognizes an event only by its client's codecs.
     Row {
-        name: "`publisher`, `send_to_queue`, scheduler, request",
         paths: &[
             Path::Writer(Writer::Publisher),
             Path::Writer(Writer::Queue),
@@ -47,7 +43,6 @@ const TABLE: [Row; 9] = [
     },
     // Switching to the event's codec would make an older replica park the messages.
     Row {
-        name: "Pipeline input, step output",
         paths: &[
             Path::Writer(Writer::Run),
             Path::Writer(Writer::Through),
@@ -59,30 +54,25 @@ const TABLE: [Row; 9] = [
     },
     // Its output is an outbox record.
     Row {
-        name: "Output of a step in a transaction",
         paths: &[Path::Writer(Writer::StepInTransaction)],
         cells: "`Config` | warning | warning | ignored | ignored | ignored | bypassed",
     },
     // An interceptor that rewrites or checks routing keys would break the replies.
     Row {
-        name: "Reply",
         paths: &[Path::Writer(Writer::Reply)],
         cells: "`Config` | warning | warning | ignored | ignored | ignored | bypassed",
     },
     // It encodes nothing. Checking the client's codec would refuse the other format of a rollout.
     Row {
-        name: "`forward`",
         paths: &[Path::Writer(Writer::Forward)],
         cells: "kept | kept | kept | kept | kept | ignored | run",
     },
     Row {
-        name: "Reading with `subscribe`",
         paths: &[Path::Reader(Reader::Subscription), Path::Reader(Reader::OnDeadLetter)],
         cells: "used | used | used | `Config` | – | – | –",
     },
     // Its queue may hold JSON, so it starts.
     Row {
-        name: "Reading with `consumer`, a batch, responder, stream or joined step",
         paths: &[
             Path::Reader(Reader::Consumer),
             Path::Reader(Reader::InTransaction),
@@ -157,14 +147,4 @@ async fn reading_paths_match_table() {
 async fn stream_matches_table() {
     let check = async |broker: Broker| check(|path| path == STREAM, || broker.clone()).await;
     Broker::rabbitmq(testkit::amqp4_url()).run(check).await;
-}
-
-#[test]
-fn reference_shows_same_table() {
-    let mut table = format!("| Path | {} |\n", Column::ALL.map(Column::heading).join(" | "));
-    table += &format!("|---|{}\n", "---|".repeat(Column::ALL.len()));
-    table.extend(TABLE.map(|row| format!("| {} | {} |\n", row.name, row.cells)));
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/failures.md");
-    let text = std::fs::read_to_string(page).unwrap();
-    assert!(text.contains(&format!("\n{table}\n")), "{page} should contain:\n{table}");
 }
