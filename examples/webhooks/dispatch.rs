@@ -3,6 +3,19 @@
 //! Deliveries wait in their table. A message only says that an endpoint may have work, so a
 //! duplicate or late one does no harm. Every change to an endpoint happens between [`lock`] and
 //! [`commit`], which leaves a message or a timer for the endpoint's next call.
+//!
+//! - **The limit.** An endpoint's leases are counted under its row lock. A duplicate message therefore
+//!   finds the limit reached, or starts a call that was due anyway.
+//! - **A crash.** A lease lasts twice the call's timeout, because the endpoint may still be working on
+//!   the dead replica's call. A deploy lets calls finish, so it waits for no lease.
+//! - **A 429** sets the endpoint's `paused_until`, and counts as no failure. Every claim checks it, so
+//!   it also holds for messages that are queued already.
+//! - **Order.** An ordered endpoint has a limit of one, and only its oldest delivery is claimed. A retry
+//!   then holds up that endpoint, and no other.
+//! - **A dead endpoint** is disabled if it has accepted nothing during all the attempts of a delivery.
+//!   One bad event therefore does not disable a working endpoint, unless that is ordered and would have
+//!   to skip the event. A disabled endpoint still collects its events, and a redelivery enables it and
+//!   resets its failed rows.
 
 use std::time::Duration;
 

@@ -46,6 +46,20 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// The [`concurrency`](Self::concurrency) and [`handler_timeout`](Self::handler_timeout) apply
     /// to batches, and the [`rate_limit`](Self::rate_limit) counts messages. The
     /// [`prefetch`](Self::prefetch) defaults to `size × (concurrency + 1)`, and at least 20.
+    ///
+    /// Some messages leave their batch:
+    ///
+    /// - A duplicate is acknowledged without reaching the handler, and an undecodable message is parked.
+    /// - A message runs by itself if it is suspected of crashing the process, or if its idempotency key is
+    ///   in progress elsewhere or has expired.
+    /// - All messages run by themselves if the batch's keys cannot be claimed, its transaction deadlocks or
+    ///   the outcome of its commit is unknown. That uses no attempt.
+    /// - Once a batch has outlasted the broker's consumer timeout, that consumer handles every redelivered
+    ///   message by itself.
+    ///
+    /// After a crash, the batch is redelivered, and an inbox skips its messages if it had committed. A
+    /// graceful shutdown lets running batches finish. It requeues one that is still filling, or that fails
+    /// during the shutdown.
     pub fn batch(self, size: u16, wait: Duration) -> BatchBuilder<T, C> {
         BatchBuilder { builder: self, size, wait }
     }

@@ -1,4 +1,7 @@
 //! Warnings at the start about where a consumer's failed messages would go.
+//!
+//! If another client has declared the queue, its dead-letter exchange is checked only while `{queue}.dlq`
+//! does not exist. AMQP does not reveal an exchange that a policy sets, so that gets no warning.
 
 use super::settings::Settings;
 use crate::{

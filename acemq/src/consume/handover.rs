@@ -5,6 +5,7 @@
 //! holds a redelivered message. A balanced partition does hand such a message over, as long as moves
 //! between replicas explain its delivery count: see `Replicas::handover_limit`. Even if every replica
 //! is cut off, each message is requeued only once, or twice in a balanced partition.
+//! A replica that starts during the outage adds one more requeue.
 
 use std::{future::pending, sync::Arc};
 

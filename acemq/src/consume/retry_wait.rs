@@ -6,6 +6,11 @@
 //!
 //! A delay that the handler has requested can have any length, so it has no queue of its own. The message
 //! takes the longest delay queue that fits, returns early, and waits again for the rest.
+//!
+//! More than 20 failures in a row are taken for an outage. An overflowing retry then waits in the consumer
+//! for up to a second first. At the default prefetch, that allows about 20 attempts a second, and a healthy
+//! message waits about 5 seconds behind 100 failing ones. Snoozes never cause this, and a retry whose delay
+//! belongs in the broker anyway is not slowed down.
 
 use std::{
     sync::atomic::{AtomicU16, Ordering},

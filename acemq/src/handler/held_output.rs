@@ -1,4 +1,10 @@
 //! Holding a handler's output while its codec's store is unavailable.
+//!
+//! A pipeline step keeps its output until the store recovers, and other messages run until such outputs fill
+//! the prefetch. A step in a transaction is rolled back instead, and runs again with exponential backoff.
+//!
+//! A responder holds a reply until the request's deadline, and answers other requests meanwhile. Without a
+//! deadline, the attempt fails after 30 seconds, or at once if a quarter of the prefetch is waiting.
 
 use super::{
     job::Job,

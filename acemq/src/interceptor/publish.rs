@@ -21,7 +21,8 @@ pub struct PublishContext {
 /// Hooks that run around every publish. Each hook does nothing by default.
 ///
 /// Runs once per message, including in batches, before encoding. Outbox records are not
-/// intercepted. For a header on every message, use
+/// intercepted, including the output of a pipeline step in a transaction. Nor are replies, which an
+/// interceptor that checks or rewrites routing keys would break. For a header on every message, use
 /// [`Connect::required_header`](crate::Connect::required_header).
 pub trait PublishInterceptor: Send + Sync + 'static {
     /// The sort key. Lower values run first before a publish and last after it. Ties keep their

@@ -48,6 +48,8 @@ use crate::{
 /// Messages that the filter skips stay in the queue, as with a [`Peek`](super::Peek). They are held
 /// on about one channel per 1,024 messages, and on at most half of the connection's free channels.
 /// The pass fails if it holds them past the broker's consumer timeout (30 minutes by default).
+/// A replay or peek keeps about 16 MiB of bodies in memory, or up to 256 bodies if large ones suddenly
+/// follow small ones.
 ///
 /// The outcome is [`Failed`](super::ReplayReason::Failed) unless the broker took every ack. It
 /// is also `Failed` if the replay is [incomplete](super::Peek#completeness).

@@ -6,6 +6,9 @@
 //! A quorum queue delivers by priority, so a copy can overtake messages that are still unread. A pass
 //! therefore [marks](Mark) its copies.
 //!
+//! A full dead-letter queue may refuse a copy. The message is then requeued instead, until it has used half
+//! of its delivery limit, and after that the pass fails.
+//!
 //! A delay queue is different. Republishing restarts a message's wait, and messages expire only at
 //! the head, so any change of order makes some late. A quorum queue puts a nacked message behind those
 //! that were requeued earlier, or at its tail if it has no delivery limit. Only a closed channel's
