@@ -1,4 +1,4 @@
-//! An incident from discovery to resolution. The README and docs/operations/on-call.md quote the
+//! An incident from discovery to resolution. The README and the runbooks in docs/operations quote the
 //! output.
 
 use std::{
@@ -18,8 +18,11 @@ use sqlx::SqlitePool;
 use super::{PATIENCE, Site, finding};
 use crate::{checkout::no_undo, database::Database, times::rfc3339};
 
-const DOCUMENTS: [&str; 2] =
-    [include_str!("../../../../README.md"), include_str!("../../../../docs/operations/on-call.md")];
+const DOCUMENTS: [&str; 3] = [
+    include_str!("../../../../README.md"),
+    include_str!("../../../../docs/operations/on-call.md"),
+    include_str!("../../../../docs/operations/dlq.md"),
+];
 
 /// Publishes an order of a Python service. Orders are an hour apart, from the Unix time `first` on.
 fn send_order(site: &Site, python: &str, first: u64, number: u64, body: &str) {
