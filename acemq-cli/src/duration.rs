@@ -1,4 +1,7 @@
 //! Parsing durations such as 30s, 5m and 1h 30m, and points in time.
+//!
+//! A day has 24 hours, a month 30.44 days and a year 365.25 days. The last unit may have a fraction
+//! if it is hours or smaller.
 
 use std::time::{Duration, SystemTime};
 

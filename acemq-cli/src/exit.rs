@@ -1,4 +1,7 @@
 //! The exit codes of all commands.
+//!
+//! A closed output pipe and a stopped `--follow` are successes. A closed pipe does not stop
+//! `publish`, `topology` or `relay`.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,10 @@
 //! Refusing reads that could lose, miss or reorder messages.
+//!
+//! An auto-delete queue is detected only with the configure permission or the management API. A
+//! quorum work queue whose arguments cannot be read may be ordered, so it needs `--allow-reorder`
+//! too. Reading the arguments takes the management API, or the configure permission and a short
+//! ASCII name. The probes leave harmless errors in the broker's log: `invalid arg
+//! 'x-stream-offset'` and `inequivalent arg`.
 
 use std::{
     cell::RefCell,

@@ -1,4 +1,15 @@
 //! Reading files and standard input. Text is decoded by [`text_file`], as in the library.
+//!
+//! Text is UTF-8, or UTF-16 with a byte order mark, with LF or CRLF line endings. Other encodings
+//! are not guessed. A body may have 512 MiB, a line of `publish --lines` 192 MiB, and a config,
+//! topology, schema, secret or PEM file 32 MiB. A stream of JSON objects has no limit.
+//!
+//! - A `.json`, `.yaml`, `.toml` or `.txt` body, and JSON under any other name, is sent as UTF-8
+//!   without a byte order mark. JSON, YAML, TOML and XML must be well-formed. `--content-type`
+//!   sends the bytes unchanged, also those of `--lines`, which skips blank lines.
+//! - A schema is registered without its byte order mark, but with its whitespace and line endings.
+//! - A URL or password file has one line. Blank lines and trailing whitespace are ignored, and in a
+//!   PEM file so is indentation.
 
 mod objects;
 

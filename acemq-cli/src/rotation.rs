@@ -1,4 +1,8 @@
 //! Secret files whose credentials change while a command runs.
+//!
+//! New connections use the file's current user, password or token. If anything else in a URL has
+//! changed, the file is ignored until a restart. So is a list of broker URLs with different
+//! credentials.
 
 use std::{
     path::{Path, PathBuf},

@@ -3,6 +3,10 @@
 //! A command opens its table once, and makes every database call through the result. That bounds
 //! each call by `--timeout`, and remembers the flags that selected the table, so that a suggested
 //! command works on the same one.
+//!
+//! Connecting may take 10 seconds whatever the timeout, and a saga operation never gets more than
+//! 30 seconds. Long operations commit in batches, so an interrupted one can be run again. Its last
+//! statement may still have taken effect.
 
 mod batches;
 mod migration;

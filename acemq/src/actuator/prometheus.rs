@@ -35,6 +35,9 @@ const ATTEMPTS: &[f64] = &[1.0, 2.0, 3.0, 5.0, 10.0, 20.0, 50.0];
 /// acemq's metrics have descriptions and bucketed histograms, which can be aggregated across
 /// processes. Application metrics are recorded too, with histograms rendered as summaries.
 ///
+/// Durations have 19 buckets from 0.5 ms to an hour, and attempts have 7 from 1 to 50. No unit is
+/// appended to a metric's name.
+///
 /// A background thread aggregates samples every 2 seconds, so memory stays bounded without scrapes.
 /// It exits when the last clone is dropped. An installed recorder lives until the process exits.
 ///

@@ -1,4 +1,22 @@
 //! The gauge of the messages that wait in each consumed queue.
+//!
+//! With a recorder, a client samples each queue that it consumes every 15 seconds, also on standby
+//! and while paused. A sample is one passive declare, and the queues take turns. It uses a spare
+//! channel, so that a refusal does not affect the consumer. If several clients of a process consume
+//! one queue, the highest count is reported.
+//!
+//! The gauge is NaN in these cases:
+//!
+//! - The consumer is recovering or closed, or the queue does not answer.
+//! - The queue is empty and all its consumers are paused. The broker gives the same answer for a
+//!   queue without a leader.
+//! - A sample fails, for example without a permission or at `channel_max`. The next samples back
+//!   off, up to an hour.
+//! - A paused consumer's queue has `expires`, or only another client has declared it. A sample
+//!   could renew its expiry. An expiry that a policy sets is invisible to the client, and is
+//!   renewed.
+//! - A sample has met a user's or node's channel limit, for which the broker closes the connection.
+//!   The client then takes no more samples.
 
 use std::{collections::HashMap, mem, sync::Arc};
 

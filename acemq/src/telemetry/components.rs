@@ -1,4 +1,7 @@
 //! The gauge of components by health status.
+//!
+//! Each member of a consumer group counts separately. A lazy connection that was never used is not
+//! counted. Neither is a client that is closing or closed, unless its `close` was cancelled.
 
 use std::{collections::HashMap, mem};
 

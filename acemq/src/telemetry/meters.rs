@@ -1,4 +1,9 @@
 //! The meters of one client.
+//!
+//! A client labels its first 1,000 destinations, and reports the rest as `other`. It counts them
+//! separately for publishes, requests, outbox records, consumed queues and components. An outbox
+//! row that cannot be read is `other` too. A scheduled message counts as one publish, under its
+//! final destination.
 
 use std::sync::Arc;
 

@@ -46,6 +46,16 @@ pub(super) const SCHEDULE_LAG: &str = "acemq.schedule.lag";
 ///
 /// Logs a warning if it finds no recorder, as when that uses another version of `metrics`.
 ///
+/// Any recorder for `metrics` 0.25 works. Install it before you connect, or `acemq.connections`
+/// appears only when a connection changes its state. The actuator can serve its text through
+/// `metrics_with`.
+///
+/// - With `metrics-exporter-prometheus`, also call `run_upkeep()` every few seconds.
+/// - To export over OTLP, use protobuf. A gauge is NaN while its value is unknown, and with JSON
+///   one such gauge fails the whole export.
+/// - The outbox and saga gauges of a custom store are NaN, unless it implements
+///   `OutboxStore::counts` or `sample`, or `SagaStore::count`.
+///
 /// ```
 /// # let recorder = metrics::NoopRecorder;
 /// metrics::set_global_recorder(recorder)?;

@@ -2,6 +2,17 @@
 //!
 //! Nothing here allocates unless the `tracing-opentelemetry` layer is installed or a trace is
 //! active.
+//!
+//! The layer of another version of `tracing-opentelemetry` is invisible here. If acemq finds no
+//! layer, it logs that once at `INFO`, with the first message.
+//!
+//! Two things follow the other AceMQ libraries instead of OpenTelemetry's messaging conventions:
+//! the operation comes last in a span's name, and the destination is not `{exchange}:{routing
+//! key}`. `messaging.system` is `rabbitmq` on the in-memory broker too. A `create` span has neither
+//! an outcome nor a server. The instrumentation scope is that of the application's tracer.
+//!
+//! The short fields that logs show, such as `queue` and `message_id`, are exported too. They
+//! include `correlation_id` unless it equals the message id. Error texts are cut at 1,000 bytes.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},

@@ -2,6 +2,19 @@
 //!
 //! A recorder keeps a gauge's last value, which would pass for a current one. So a value that is
 //! unknown is NaN, and a gauge of its own reports whether the last sample succeeded.
+//!
+//! Each relay and saga worker samples its table at startup and then every 15 seconds, but only if a
+//! recorder is installed. Closing it has the effect of a failed sample. Sources that share a name
+//! report the lowest `store.up`, and the highest known value of each other gauge.
+//!
+//! A sample must stay cheap on a large table. It never reads published records, or completed or
+//! compensated instances. It reads at most the oldest 100,000 due records, 100,000 scheduled ones,
+//! and 100,000 instances of each status across all sagas. Waiting instances are counted per saga,
+//! with 15 seconds between the counts for each 1,000 of them.
+//!
+//! That limit does not cover the gauges of halted and retrying instances. They scan the running and
+//! compensating instances, and each fetches up to 1,000 matching rows. A sample therefore reads
+//! each running instance two or three times.
 
 use std::time::Duration;
 

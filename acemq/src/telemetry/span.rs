@@ -2,6 +2,15 @@
 //!
 //! It has few fields, because a log repeats them on every line. OpenTelemetry attributes are added
 //! only if its layer is installed.
+//!
+//! Each message has its own `publish` span, also in `send_all`, as a reply or as a pipeline step's
+//! output. A scheduled message's `publish` is its scheduling, and each move between delay queues is
+//! an `acemq.schedule.due process`. A `process` span covers decoding, the handler and settlement.
+//! In a batch, it begins after the message's idempotency key is claimed.
+//!
+//! A span whose parent comes from a message or an outbox row also links to that parent, and a
+//! `request` links to its reply's `publish`. If a filter drops these spans, sends still carry the
+//! caller's context.
 
 use std::time::Duration;
 

@@ -2,6 +2,14 @@
 //!
 //! OpenTelemetry's propagator for it is part of the SDK, on which a library should not depend, and
 //! the global propagator does nothing until the application sets it.
+//!
+//! Both headers are read as text or bytes. A malformed `tracestate` is dropped, and the trace
+//! continues. One of over 512 bytes loses whole entries from its end. The context of a trace that
+//! is not sampled is passed on too, and a delayed message's new trace gets its own sampling
+//! decision.
+//!
+//! If the application sets `traceparent` on a send, that is the parent when there is no current
+//! span. Otherwise it becomes a link, if it belongs to another trace.
 
 use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
 

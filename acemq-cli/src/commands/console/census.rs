@@ -1,5 +1,9 @@
 //! Counts the open saga instances of a table. The overview, the tabs and the badges all use it, so
 //! each instance is in the same single group everywhere.
+//!
+//! The groups are `unresolved`, `halted`, `stranded` and `retrying`, and otherwise the status. A
+//! corrupt instance counts as stranded if it is among the 200 least or most recently changed of its
+//! saga and status. The pages mark a count that a limit has cut short with `+`.
 
 use std::{collections::BTreeSet, iter::Sum};
 

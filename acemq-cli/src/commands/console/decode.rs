@@ -1,4 +1,7 @@
 //! A message's body and headers as text, for pages.
+//!
+//! Gzip is decompressed, and Avro is shown as JSON if a database has its registry. Encrypted and
+//! claim-check bodies are shown as bytes.
 
 use std::{borrow::Cow, io::Read as _};
 

@@ -1,4 +1,7 @@
 //! The actions of earlier runs, from the end of the audit log.
+//!
+//! Up to 100 actions are restored from the last 8 MiB, unless the log is a pipe. The default log is
+//! shared, so only the actions on this console's broker URL are taken from it.
 
 use std::{
     collections::BTreeMap,

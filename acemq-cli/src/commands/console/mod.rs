@@ -2,6 +2,13 @@
 //!
 //! Request handlers only read shared state and queue [`actions`]. The [`monitor`] and the [`worker`]
 //! talk to the broker, so a browser that disconnects cannot interrupt an operation.
+//!
+//! While a server is unavailable, the pages say so and the console reconnects. Only wrong broker
+//! credentials end it at startup, with exit code 4. A signal stops running actions and exits with
+//! 0, or with 6 if that takes over a minute.
+//!
+//! Named queues limit the dead-letter pages and the history of actions, but not the databases. A
+//! trace therefore still shows the depth of each queue that a record has reached.
 
 mod access;
 mod actions;

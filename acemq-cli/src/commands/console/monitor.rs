@@ -1,4 +1,7 @@
 //! Samples the broker and the database in the background, so that the overview never waits.
+//!
+//! Doctor's checks run at every sixth sample, and after each action. A depth counts only ready
+//! messages if the queue has a snapshot, if queues were named, or without the management API.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,13 @@
 //! Runs confirmed actions, between their two entries in the audit log.
+//!
+//! A replay or discard takes only the previewed messages, which it recognizes by a hash of the
+//! body, properties and headers. Messages that are identical in every byte cannot be told apart, so
+//! if two consoles each replay one of a pair, both are replayed. A rate-limited replay of a classic
+//! queue releases the skipped messages every 30 seconds, so that the broker's consumer timeout does
+//! not end it.
+//!
+//! An action on a saga instance that has changed since the preview is refused. Resuming all
+//! instances skips such ones, and fails with their number.
 
 mod tables;
 

@@ -1,4 +1,6 @@
 //! The file that keeps discarded messages.
+//!
+//! It is a new file in the export format, which only its owner can read.
 
 use std::{fs::File, io, path::Path};
 

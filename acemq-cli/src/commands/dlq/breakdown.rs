@@ -2,6 +2,9 @@
 //!
 //! Masking is a guess, so a preview shows what each group consists of. The bound is per group,
 //! because one cause with an id in each reason would otherwise fill the list.
+//!
+//! A preview has up to five reasons for each of the eight largest groups. Without a filter, a queue
+//! that is not safe to read is only counted.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

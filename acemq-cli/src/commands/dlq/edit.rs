@@ -1,4 +1,8 @@
 //! Replaying one dead letter with an edited body.
+//!
+//! The new body must be well-formed if the content type is JSON, YAML, TOML or XML. Text is sent as
+//! UTF-8, so it is refused if the content type or an XML declaration names a charset in which it
+//! would read differently. `--content-type` skips both checks.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,13 @@
 //! Selecting dead letters and waiting retries.
+//!
+//! A message must match every filter. If a given `--id` or `--position` is missing, the other
+//! messages are still processed, and the command exits with 5. Positions shift when messages leave
+//! or arrive with a higher priority, so they are refused on a quorum queue with several priorities.
+//!
+//! `--correlation-id`, `--type` and `--header` match the exact value, also of a reserved `x-acemq-`
+//! header. `--search` covers the first 16 MiB of a body. Compression or a claim-check store can
+//! hide the id that `--key-id` needs. A message of unknown age matches neither `--older-than` nor
+//! `--newer-than`.
 
 use std::{
     fmt,

@@ -1,4 +1,9 @@
 //! `acemq dlq list`: the messages of a queue, or the reasons of many.
+//!
+//! Without a queue, it counts the oldest 10,000 matches of each dead-letter queue by reason, and
+//! skips exclusive queues. `--search`, `--key-id` and `--correlation-id` list the matches instead.
+//! A queue that cannot be read is named, and the others are still searched. If no message records
+//! its time of failure, the tables show the age since the first publish.
 
 use std::{collections::BTreeSet, time::SystemTime};
 

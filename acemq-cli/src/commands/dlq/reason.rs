@@ -2,6 +2,11 @@
 //!
 //! A group can be discarded as a whole, so a word is masked only if it is clearly not part of the
 //! cause. Two groups for one cause are harmless; one group for two causes is not.
+//!
+//! The masked words are the message's own id, UUIDs and other random tokens, email and IPv4
+//! addresses, times and durations. A number is masked if it has six or more digits, or directly
+//! follows a word such as `order`. So `invoice: 422` is kept as a code, but `invoice 422` is
+//! masked.
 
 use std::net::Ipv4Addr;
 

@@ -1,4 +1,7 @@
 //! The results of checks, and their output.
+//!
+//! Suggested commands are quoted for a POSIX shell. They have `…` in place of a URL, and of a name
+//! with backticks, backslashes or control characters.
 
 use std::borrow::Cow;
 

@@ -3,6 +3,41 @@
 //! Each file has the checks for one subject. A check only reads, and returns findings with a status
 //! and advice. One that cannot run, for example without the management API, is reported as unknown
 //! and does not stop the others.
+//!
+//! # The checks
+//!
+//! - `broker`, `database`, `management`: a server that is unreachable or rejects the credentials is
+//!   a problem. RabbitMQ older than 3.10 is a warning.
+//! - `alarms`, `nodes`: a memory or disk alarm, and a node that is stopped or cut off, are
+//!   problems. `members` warns of a quorum queue's offline member.
+//! - `permissions`, `queues`: a named queue that is forbidden or missing is a problem. A user who
+//!   cannot read or publish is a warning, and so is having no queue to check.
+//! - `clock` warns if a server's clock is over 5 seconds off.
+//! - `consumers`: a queue without a consumer is a problem if it has messages, and otherwise a
+//!   warning.
+//! - `pipelines`: runs that wait for a removed or renamed step are a problem.
+//! - `dead letters`: messages in a `.dlq` or `.parked` queue are a problem, whether ready or
+//!   unacknowledged. In a cluster, a quorum queue with a classic `.dlq` is a warning.
+//! - `retries` warns if a quorum queue or the scheduler uses classic delay queues.
+//! - `routes`: a missing or unbound `.dlq` is a problem, and so are delayed messages without a
+//!   binding to return by. A missing exchange is a warning while its delay queues are empty.
+//! - `policies` and `ordering` are described in their modules.
+//! - `writes`: a read-only database is a problem.
+//! - `search path` warns if the outbox or saga table is in a later schema of the `search_path`.
+//! - `snapshot` warns of a snapshot that is five minutes old, and on PostgreSQL also 10,000
+//!   transactions.
+//! - `vacuum` warns if an outbox or saga table of 100,000 rows or more lacks the vacuum options.
+//! - `outbox`: stuck records, and a backlog without a publish for a minute, are problems. Failing
+//!   records and a lag of over a minute are warnings. A delayed record is late only from a minute
+//!   after its due time.
+//! - `sagas`: unresolved, halted and stranded instances are problems, and so are overdue ones with
+//!   an earlier list of steps. Retrying for 30 seconds, being due for a minute and making no
+//!   progress for an hour are warnings.
+//! - `inbox`, `outbox` and `sagas` also warn of rows that expired, were published or finished over
+//!   90 days ago.
+//!
+//! With the management API, a named queue includes its `.failures` queue. Without names, streams,
+//! exclusive queues and delay queues are skipped.
 
 mod broker;
 mod clock;

@@ -1,4 +1,7 @@
 //! The policy that `doctor` suggests for an ordered queue.
+//!
+//! Only one policy applies to a queue, so the suggested one repeats the current settings, at
+//! priority 1000.
 
 use acemq::management::QueueDetails;
 

@@ -1,4 +1,22 @@
 //! Settings and consumers that make an ordered queue skip, reorder or hold up messages.
+//!
+//! These are problems:
+//!
+//! - A full prefetch has had no acknowledgement for a minute, or no live consumer has got the
+//!   messages for a minute.
+//! - An ordered consumer shares a queue that has no single active consumer.
+//! - A delivery limit is combined with consumer priorities, or a partition's limit is below twice
+//!   its replicas.
+//!
+//! These are warnings:
+//!
+//! - A limit, TTL or delayed retry can skip or reorder messages.
+//! - The consumers have different prefetches, or some are not ordered.
+//! - The queue has no single active consumer.
+//! - On a cluster of RabbitMQ 4.3, the queue waits for disconnected consumers.
+//!
+//! The broker does not count the acknowledgements of an AMQP 1.0 consumer, so its progress is
+//! unknown.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

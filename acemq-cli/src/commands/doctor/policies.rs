@@ -1,4 +1,12 @@
 //! Policies and arguments that undo a guarantee of a delay, schedule, `.dlq` or `.parked` queue.
+//!
+//! A policy is a problem if it sets `expires`, a `message-ttl` or a length limit that drops
+//! messages. On a delay queue, a TTL matters only if it is shorter than the delay. A quorum delay
+//! queue also needs the `overflow` `reject-publish`.
+//!
+//! The same limits are only warnings as queue arguments, because those were chosen for this queue.
+//! A length limit that rejects, and a delivery limit on a quorum dead-letter queue, are warnings
+//! too. The result is unknown if statistics are disabled, or the queue is only seconds old.
 
 use acemq::management::QueueDetails;
 

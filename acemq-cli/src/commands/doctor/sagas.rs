@@ -2,6 +2,11 @@
 //!
 //! The database counts or filters before it limits, so healthy instances hide no others. The one
 //! exception is [`Saga::unmarked`], which reports what it leaves out.
+//!
+//! A row whose whole state is corrupt counts as stranded. The database cannot filter for those, so
+//! the check reads the 1,000 least recently changed instances of each saga and status. It cannot
+//! see which lists of steps the workers have, so a missing list shows only once an instance is
+//! overdue.
 
 use std::{collections::BTreeMap, time::Duration};
 

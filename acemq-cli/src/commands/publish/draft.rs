@@ -1,4 +1,10 @@
 //! A message read from the input.
+//!
+//! With `--envelopes`, a message keeps its ids, type, version, `x-acemq-claim`, reply address,
+//! headers, properties and body, including the digits of numbers. Integer headers are widened, and
+//! flags override these values. A warning names what is dropped: fields such as `attempt`, `error`,
+//! `failed_at`, `first_seen`, `origin`, `replayed` and `route`, and the property `user_id`. A dead
+//! letter is refused if its own destination would return it to its dead-letter queue.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -3,6 +3,10 @@
 //! It runs the library's relay once per outbox table, and has no relay logic of its own. `settings`
 //! merges the flags, the environment and the config file. `outbox` hides the kind of database, and
 //! `log` prints the events.
+//!
+//! Startup counts each backlog, so a large one slows it down. An incompatible table, an unsupported
+//! server setting or a port in use exits with 2. With `--once`, the records that remain are those
+//! that have failed, wait behind a failed one, or are held by another relay.
 
 mod log;
 mod outbox;

@@ -1,6 +1,10 @@
 //! `acemq retries`: the messages that wait in a queue's delay queues.
 //!
 //! `scope` finds those queues. Each command then reads them in turn, with the parts of `acemq dlq`.
+//!
+//! Listing needs no write permission. A message is missed while it is in its queue or its consumer,
+//! which includes the moment between two delay queues. If one delay queue cannot be read, the
+//! others still are, and the command exits with 1.
 
 mod list;
 mod pass;

@@ -1,4 +1,18 @@
 //! RabbitMQ's definitions format (`definitions.json`).
+//!
+//! A warning names everything that is skipped: other sections and virtual hosts, keys that RabbitMQ
+//! ignores too, exchanges of a plugin's type, and transient or server-named queues with their
+//! bindings. Settings that have no effect without a policy, such as a dead-letter routing key
+//! without an exchange, are accepted with a warning.
+//!
+//! RabbitMQ exports the bindings of an exclusive queue, but not the queue. In a file that RabbitMQ
+//! wrote, a binding's missing queue is therefore taken as exclusive if the broker also lacks it or
+//! refuses access. In any other file, it is an error.
+//!
+//! The text `undefined` has two special meanings. RabbitMQ's import uses it for a missing routing
+//! key, so on a fanout or headers exchange it counts as the empty key. RabbitMQ also reports a
+//! header that is matched by its presence as `undefined`, so a binding to that literal value can be
+//! neither compared nor exported.
 
 use std::collections::{BTreeMap, BTreeSet};
 

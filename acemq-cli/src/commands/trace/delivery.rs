@@ -1,4 +1,11 @@
 //! Decides the state of a message in one queue, from evidence only.
+//!
+//! A work queue is never read, so its counts stand in for it. They lag by a few seconds, so for its
+//! first 15 seconds a message is "not handled yet" even if they are zero. Queues are taken as they
+//! are bound now.
+//!
+//! A replica may lack the latest keys. A PostgreSQL standby is trusted if it has replayed a change
+//! of the last second, and a read-only MySQL never is.
 
 use std::time::Duration;
 

@@ -1,6 +1,35 @@
 //! `acemq trace`: the story of a message, from the outboxes, inboxes, sagas and the broker.
 //!
 //! The console uses the same [`Tracer`], with its snapshots in place of [`reading`].
+//!
+//! # What is searched
+//!
+//! Each statement uses an existing index and ends after `--timeout`. SQLite cannot cancel a
+//! statement, so there the command only stops waiting.
+//!
+//! - A record's id finds that record at any age, by its primary key, and the unpublished records
+//!   and unfinished sagas that contain the id. With `--since`, published and finished ones are
+//!   searched too.
+//! - Text is searched in the records that were published in the window, newest first, and in the
+//!   oldest 100,000 unpublished ones. An outbox with more makes the trace incomplete.
+//! - A bare saga id is tried with the sagas of the 1,000 newest instances per status. Text is
+//!   searched in unfinished and unresolved instances and in those that finished in the window, with
+//!   up to 200 candidates per status.
+//! - Follow-ups are searched in each outbox's oldest 100,000 unpublished records, and in the 5,000
+//!   that were published after their cause was published or handled.
+//! - Classic dead-letter queues are read unless they are exclusive. If the text leads only to
+//!   outbox records, delay queues are read only for the queues that are not known to have handled
+//!   them.
+//!
+//! # When a trace is incomplete
+//!
+//! It is incomplete if something that was not searched could change the answer. That includes an
+//! exchange whose type a plugin defines, and an Avro body whose registry is in none of the
+//! databases. An unread dead-letter or delay queue counts only in these cases:
+//!
+//! - A traced message may be in it, or it is unknown which queues a message has reached.
+//! - A saga is missing a reply.
+//! - Nothing has matched as a whole word.
 
 mod broker;
 mod coverage;

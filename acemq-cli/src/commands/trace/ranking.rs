@@ -1,4 +1,7 @@
 //! Selects the closest matches, and counts the others.
+//!
+//! Of the matches inside a word, only the newest is shown. If a saga instance has the text as its
+//! id, the headline is about that instance, and leaves out those that only contain the text.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
 

@@ -1,4 +1,7 @@
 //! Lays out entries as timelines, for the terminal and the console.
+//!
+//! A relay marks a record only after its confirm, so a record's first effect can be earlier than
+//! its mark. It is then shown as published at the time of that effect.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,8 @@
 //! One dead letter, and its editor.
+//!
+//! The editor sends exactly what it shows, in UTF-8 and uncompressed. It refuses text that the
+//! message's charset would change. A link to a message works for as long as the message is in the
+//! snapshot.
 
 use acemq::replay::QueuedMessage;
 use axum::{

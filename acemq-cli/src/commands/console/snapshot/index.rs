@@ -2,6 +2,9 @@
 //!
 //! A term may start inside a word, so the index holds every suffix of every word. SQLite's trigram
 //! tokenizer would do the same job, but no three digits are rare among 100,000 order numbers.
+//!
+//! The index is used if the term has a run of at least three letters or digits that occurs in at
+//! most 1,000 messages. Other searches scan the snapshot.
 
 use std::collections::HashSet;
 
