@@ -1,4 +1,8 @@
 // A cache in each replica, from which an event evicts an entry.
+//
+// The cache is cleared when an outage ends, because a price that is cached during it can change
+// unnoticed too. The broker user needs permissions on the queue's generated name, which begins with the
+// client's name.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 

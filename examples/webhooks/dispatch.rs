@@ -16,6 +16,17 @@
 //!   One bad event therefore does not disable a working endpoint, unless that is ordered and would have
 //!   to skip the event. A disabled endpoint still collects its events, and a redelivery enables it and
 //!   resets its failed rows.
+//!
+//! # Limits
+//!
+//! - A server that keeps working after the timeout can see more calls than its limit.
+//! - A pause does not recall calls that have been claimed already, and an endpoint that answers 429 for
+//!   ever is never disabled.
+//! - All endpoints share the handlers. Keep their number above the sum of the limits of the endpoints
+//!   that can hang at once.
+//! - One endpoint's transactions take turns on its row, which bounds its rate. Each call needs two, and
+//!   each request that adds events needs one. Beyond that rate they wait while holding the pool's
+//!   connections, which delays other customers. So add a burst of events in one request.
 
 use std::time::Duration;
 

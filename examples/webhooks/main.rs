@@ -17,6 +17,14 @@
 //! curl localhost:3000/endpoints/acme
 //! curl -X POST localhost:3000/endpoints/acme/redeliver
 //! ```
+//!
+//! # A simpler job queue
+//!
+//! To see and steer each job without a limit for each customer, run the call as a saga instead, with one
+//! `external_step` and an undo that does nothing. It starts in your transaction, and its id keeps a job
+//! from being added twice. The step takes `RetryPolicy::delays` and can return `snooze`, and
+//! `on_failure` runs after its last attempt. `acemq saga list --retrying` then shows each job's attempts
+//! and last error, and `acemq saga resume` tries it again at once.
 
 mod call;
 mod database;

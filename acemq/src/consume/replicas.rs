@@ -3,6 +3,9 @@
 //! A delivery count does not say whether moves or a store outage have raised it. But a replica that
 //! waits for its store stops counting, so an outage elsewhere shows as a replica that has left.
 //! Replicas leave in a deploy too. Then the others keep working, which shows as a shrinking backlog.
+//!
+//! If no other partition has a backlog, nothing corrects a deploy that was taken for a general outage.
+//! The replica then keeps its partitions until it is stopped or its store is back.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,9 @@
 //! Holding deliveries during a store outage, and reporting it in the consumer's state.
+//!
+//! The consumer is `Waiting` meanwhile, and tries a database that is down at least every 5 seconds. It
+//! also waits for a store that refuses logins, or lacks a grant or a table. A start fails at once for
+//! those causes, except that a consumer which lacks only the grant on its inbox does start, and is
+//! degraded by its first message.
 
 use std::{future::pending, sync::atomic::Ordering, time::Duration};
 

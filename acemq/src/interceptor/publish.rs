@@ -24,6 +24,8 @@ pub struct PublishContext {
 /// intercepted, including the output of a pipeline step in a transaction. Nor are replies, which an
 /// interceptor that checks or rewrites routing keys would break. For a header on every message, use
 /// [`Connect::required_header`](crate::Connect::required_header).
+///
+/// A scheduled message is intercepted once, when it is scheduled, with its final destination.
 pub trait PublishInterceptor: Send + Sync + 'static {
     /// The sort key. Lower values run first before a publish and last after it. Ties keep their
     /// registration order.

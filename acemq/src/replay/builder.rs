@@ -56,6 +56,11 @@ use crate::{
 ///
 /// Replay is at least once. A crash between confirm and ack leaves a message in both queues with
 /// the same id, which an idempotent consumer deduplicates.
+///
+/// A copy keeps its age, so a message that is older than the policy's
+/// [`give_up_after`](crate::RetryPolicy::give_up_after) gets only one attempt. A RabbitMQ shovel, unlike
+/// a replay, would keep the attempt number too. If the queue in which a message failed no longer exists,
+/// the replay fails, so choose another with [`into_queue`](Self::into_queue).
 #[must_use = "a replay does nothing until it is awaited or started"]
 pub struct ReplayBuilder {
     client: Client,

@@ -1,4 +1,19 @@
-//! Measures how much the other customers' backlog delays a healthy one, for `docs/how-to/webhooks.md`.
+//! Measures how much the other customers' backlog delays a healthy one.
+//!
+//! A healthy customer gets 200 events, ten a second, alone and beside three troubled endpoints. One of
+//! those has 500 calls of 2 s waiting, one has 500 and accepts five a second, and one has 2,000 and
+//! fails every call. This is the time from an event's planned request to the arrival of its call, over
+//! four rounds:
+//!
+//! | | Median | p99 |
+//! |---|---|---|
+//! | Alone | 20 to 27 ms | 30 to 52 ms |
+//! | Beside the backlog | 48 to 65 ms | 90 to 188 ms |
+//!
+//! That is an unoptimized build with three replicas, which share two cores with RabbitMQ 4.2 and
+//! PostgreSQL 15. A dead endpoint fails as fast as it is called, so its backlog costs CPU time, and the
+//! delay grows on a machine that has none to spare. To repeat it, run
+//! `cargo test -p acemq-examples --test examples webhooks::on_demand -- --ignored --nocapture`.
 
 use std::time::Instant;
 
