@@ -32,6 +32,11 @@
 //! For a payload that is not an event, call `.codec(…)` on its publisher, consumer or pipeline.
 //!
 //! Stored payloads are never deleted automatically; see [cleanup](ClaimCheck#cleanup).
+//!
+//! # With an outbox
+//!
+//! An outbox record holds the encoded body, so the relay needs neither the store nor any encryption
+//! keys.
 
 mod checksum;
 mod codec;

@@ -43,6 +43,17 @@ pub(super) const TAG_LEN: usize = 16;
 ///
 /// Keys are zeroized when the last clone is dropped, and `Debug` shows only their IDs. The caller
 /// must zeroize its own copy.
+///
+/// # When an old key is no longer needed
+///
+/// | Old messages can be in | They are gone when |
+/// |---|---|
+/// | Work and retry queues | The messages from before `use_key` have been handled |
+/// | Dead-letter and parking queues | `acemq dlq list --key-id ID` lists none and prints no warning |
+/// | Outbox records and timers | Those from before `use_key` are published, and purged if you may republish them |
+/// | Scheduled messages | The longest delay has passed |
+/// | Streams | The first message is newer than `use_key`. That can be long after `max_age`, because only whole segments expire (500 MB by default) |
+/// | Exports and backups | Their retention has passed |
 #[derive(Clone)]
 pub struct Keyring(Arc<RwLock<Keys>>);
 

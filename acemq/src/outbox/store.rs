@@ -22,6 +22,23 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # How the outbox differs from those of the other AceMQ libraries
+//!
+//! - A failed record waits before its next attempt, so that a brief fault does not use up its attempts.
+//!   A broker outage uses none.
+//! - The relay publishes a batch without waiting for each confirm. Unlike Java's, it shares the client's
+//!   channel, so sends can wait behind its batch.
+//! - A claim is renewed while its work runs. Except on SQLite, claims use `SKIP LOCKED`, so that
+//!   replicas do not wait for each other.
+//! - Adding a different message under a known id fails with `Conflict`, because ignoring it would lose
+//!   that message.
+//! - If the broker rejects a record, Ruby's `sweep` raises, whereas `drain_once` continues and counts it
+//!   as failed.
+//!
+//! On a shared outbox, their relays and those of older acemq releases keep no order, and retry an
+//! unroutable record even if it has `allow_unroutable`. A writer that stamps records with its own clock
+//! also breaks the order.
 
 use std::time::Duration;
 

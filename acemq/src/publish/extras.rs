@@ -82,6 +82,8 @@ macro_rules! property_options {
 
         /// Compresses the codec's output and labels the message accordingly. Encrypted bodies do
         /// not shrink.
+        ///
+        /// Make sure that every consumer can decompress before you turn this on.
         pub fn compress(self, compression: $crate::codec::Compression) -> Self {
             self.extras(|extras| extras.compression = Some(compression))
         }

@@ -38,6 +38,15 @@
 //! [`Client::event_publisher`](crate::Client::event_publisher) returns the one for an event. Use
 //! [`Client::publisher`](crate::Client::publisher) if the payload is not an event, or if its
 //! exchange or routing key is only known at run time.
+//!
+//! # Exchanges that need care
+//!
+//! A client's sends share one channel, and the broker closes it when a message goes to an exchange that
+//! has been deleted. That can duplicate other sends, so use a second client for exchanges that come and
+//! go.
+//!
+//! Sends are `mandatory` by default. The delayed-message plugin does not support that, so set
+//! `allow_unroutable` for its exchanges.
 
 mod batch;
 mod content;

@@ -27,6 +27,18 @@
 //! mq.close().await?;
 //! # Ok(()) }
 //! ```
+//!
+//! # Limits
+//!
+//! Responders in other languages ignore the deadline of `skip_abandoned`. For them, set the request's
+//! `expiration` to the timeout, so that the broker dead-letters most abandoned requests.
+//!
+//! Never set `overflow` to `reject-publish` on a reply queue, for example through a broad policy. A
+//! responder keeps trying to send a reply that the broker refuses, so one caller's full queue could stop
+//! it for all callers.
+//!
+//! A reply address must be a queue's name or a direct reply-to address. With Spring's form
+//! `exchange/routingKey`, the handler runs, and then the request is dead-lettered.
 
 mod builder;
 mod confidential;

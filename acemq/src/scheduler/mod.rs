@@ -21,6 +21,9 @@
 //! # mq.close().await
 //! # }
 //! ```
+//!
+//! Each move between the delay queues drops the broker's headers. A due message that is unroutable waits
+//! in the 10-second queue for its next attempt.
 
 mod builder;
 mod counters;

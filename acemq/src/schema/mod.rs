@@ -22,6 +22,15 @@
 //! assert_eq!(registry.by_id(id).await?.map(|found| found.version), Some(1));
 //! # Ok(()) }
 //! ```
+//!
+//! # Running a registry
+//!
+//! Lookups are cached, so an outage of the registry delays only messages with a new ID. Connect it to
+//! the primary database, because a replica may not have a new ID yet. On SQLite, a registration waits
+//! for any open transaction, so encode a sample event at startup or keep the registry in another file.
+//!
+//! IDs from AceMQ for Java and acemq 0.1 count from 1. They stay valid in their registry, but in another
+//! one the same ID can name another schema, and the message can be misread.
 
 mod cache;
 mod memory;

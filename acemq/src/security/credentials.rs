@@ -85,6 +85,8 @@ impl fmt::Debug for Credentials {
 /// If the broker refuses an expired token, the client reconnects, and is not ready until the provider
 /// returns a valid one.
 ///
+/// Use a provider for an OAuth 2 token, because a token in the URL cannot be renewed.
+///
 /// Pass it to [`Connect::credentials`](crate::Connect::credentials). If the provider fails,
 /// [`connect`](crate::connect()) returns the error. A reconnecting client calls the provider again
 /// on its next attempt.

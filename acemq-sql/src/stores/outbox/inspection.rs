@@ -6,6 +6,28 @@ use super::SqlOutbox;
 use crate::database::{DialectOf, Relaying, SqlDatabase};
 
 /// The result of [`SqlOutbox::inspect`].
+///
+/// # The outboxes of other AceMQ libraries
+///
+/// acemq can relay the tables of Java, .NET, Go and Python, but not in order. A row with the header
+/// `x-acemq-ordering-key` therefore fails, unless you set the relay's order to `RelayOrder::Relaxed`.
+///
+/// - Java and .NET store no content type or origin. Their payloads are published as `application/json`,
+///   with `created_at` as the first-seen time.
+/// - .NET stores no publish time, so a purge goes by `created_at`. The status counts a record in backoff
+///   as claimed.
+/// - Go and Python delete published rows, so the relay needs the `DELETE` privilege. Their tables have
+///   no leases, so one acemq relay works while any others wait, and it keeps its progress in memory. The
+///   status therefore counts records in flight as waiting, and a restart retries failing records at
+///   once.
+///
+/// On PostgreSQL, .NET's columns hold local time. acemq uses the `timezone` that is set on the relay's
+/// user, or else on the database. Without either, it guesses the one in the server's configuration files
+/// if its user may read them, and otherwise `log_timezone`.
+///
+/// On SQLite, Ruby's own SQL stores write a `T` between date and time where acemq writes a space, and
+/// SQLite compares times as text. On a shared table, Ruby would publish delayed records early and treat
+/// live claims as expired, and acemq could hold Ruby's records until midnight.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OutboxInspection {
