@@ -18,6 +18,8 @@ impl Client {
     /// including those started later. Running handlers continue, and retries that wait in a
     /// consumer move to the tail of their queue.
     ///
+    /// The process stays ready meanwhile.
+    ///
     /// Publishing, requesters, relays and saga workers keep working. See
     /// [`Consumer::pause`](crate::Consumer::pause) for the effects on the broker.
     ///

@@ -1,4 +1,9 @@
 //! The backoff between connection attempts.
+//!
+//! The client reconnects at once, unless its last connections each lasted under five seconds. It then
+//! backs off exponentially from 0.1 s, up to 3 s for a broker that is unreachable, and up to 30 s for
+//! one that refuses or drops the connection. Jitter shortens both by up to half. A separate thread sends
+//! the heartbeats, so a connection survives a blocked runtime.
 
 use std::time::Duration;
 

@@ -47,6 +47,12 @@
 //!
 //! Sends are `mandatory` by default. The delayed-message plugin does not support that, so set
 //! `allow_unroutable` for its exchanges.
+//!
+//! # Order
+//!
+//! The messages that one task sends stay in order for as long as the publishing channel lasts. If a
+//! missing or forbidden exchange closes it, the other unconfirmed messages are sent again, one by one
+//! and in order.
 
 mod batch;
 mod content;

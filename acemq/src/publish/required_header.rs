@@ -33,6 +33,9 @@ impl Connect {
     /// # mq.close().await
     /// # }
     /// ```
+    ///
+    /// Pipeline steps pass the header on. A saga's step sees its caller's task-local under `run`, but
+    /// not once a worker has taken the instance over, so keep the value in the saga's input.
     pub fn required_header<V: Into<HeaderValue>>(
         mut self,
         name: impl Into<String>,

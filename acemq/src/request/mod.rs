@@ -39,6 +39,21 @@
 //!
 //! A reply address must be a queue's name or a direct reply-to address. With Spring's form
 //! `exchange/routingKey`, the handler runs, and then the request is dead-lettered.
+//!
+//! # Failures
+//!
+//! | What happened | The caller sees | Was the work done? |
+//! |---|---|---|
+//! | It has no connection or no reply queue | `Timeout` or `Connect` | No |
+//! | The connection is lost before the request is confirmed | `Lost` | Maybe |
+//! | The connection is lost after that | The reply, or `Timeout`. It is `Lost` with direct reply-to, or if the broker still holds the old reply queue. | Maybe |
+//! | The responder is killed or disconnected | A delay, while the request is redelivered | Twice, unless the responder is idempotent |
+//! | The responder cannot reach the broker to reply | A delay, while the responder holds the reply | Once |
+//! | The broker has a memory or disk alarm | `Timeout` or `Blocked` | Maybe |
+//!
+//! If a reply needs a claim-check store or schema registry that is down, the responder holds it until
+//! the request's deadline. Without a deadline, the caller gets a `Responder` error within 30 seconds,
+//! and a retry repeats the work. So give requests a deadline, with `skip_abandoned`.
 
 mod builder;
 mod confidential;

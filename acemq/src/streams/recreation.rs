@@ -2,6 +2,9 @@
 //!
 //! The new stream has the same name and its offsets restart at 0. It shows as a different message
 //! at a known offset, or as an end before that offset.
+//!
+//! After a reconnect, a reader therefore reads one message again, to verify that the stream is the same
+//! one.
 
 use tokio::time::Instant;
 

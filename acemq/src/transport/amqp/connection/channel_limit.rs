@@ -3,6 +3,9 @@
 //! RabbitMQ does not announce `channel_max_per_node` or a user's `max-channels`. It closes the
 //! connection that exceeds them. Later connections therefore stay within what was open at that
 //! moment. Other clients share the limit and may free channels, so it is tested again with backoff.
+//!
+//! After a refusal, the client opens no more channels than it had for 5 to 10 seconds, and fails other
+//! calls itself. Each new refusal doubles that time, up to ten minutes.
 
 use std::time::Duration;
 
