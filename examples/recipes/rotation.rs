@@ -1,4 +1,7 @@
 // Follows a rotated database password without a restart.
+//
+// The pool gets new options only when the URL has changed, because each call of
+// `set_connect_options` resets acemq's count of the connections in use.
 
 use std::{
     path::{Path, PathBuf},

@@ -1,4 +1,6 @@
 //! `acemq request`: sending a request and printing its reply.
+//!
+//! The command exits with 1 if the responder returns an error.
 
 use std::{path::PathBuf, time::Duration};
 

@@ -1,4 +1,6 @@
 //! Formatting a message body as text and JSON.
+//!
+//! `consume` prints a body as it arrived, so a gzip body from `--body-only` needs `gunzip`.
 
 use std::fmt::Write as _;
 

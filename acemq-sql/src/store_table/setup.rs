@@ -2,6 +2,10 @@
 //!
 //! `IF NOT EXISTS` is not enough: a database takes the statement's lock before it looks, and every
 //! writer queues behind that request. So the catalog, which needs no lock, is read first.
+//!
+//! Adding an index waits only a few seconds for the table's lock, and on PostgreSQL the build is
+//! cancelled after 5 seconds. A user who may not create the index gets a warning. An interrupted
+//! concurrent build leaves an invalid index, for which the next call gives the `REINDEX` statement.
 
 use std::fmt;
 

@@ -4,6 +4,9 @@
 //! separately for publishes, requests, outbox records, consumed queues and components. An outbox
 //! row that cannot be read is `other` too. A scheduled message counts as one publish, under its
 //! final destination.
+//!
+//! Message types beyond a queue's first 100, or longer than 255 bytes, are `other` as well. Names
+//! that the broker has generated become `amq.gen-*` or `amq.rabbitmq.reply-to.*`.
 
 use std::sync::Arc;
 

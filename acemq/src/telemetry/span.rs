@@ -11,6 +11,12 @@
 //! A span whose parent comes from a message or an outbox row also links to that parent, and a
 //! `request` links to its reply's `publish`. If a filter drops these spans, sends still carry the
 //! caller's context.
+//!
+//! The parent of a `create`, `request` or direct `publish` is the current span, and that of a
+//! relay's `publish` is the record's `create`. A `process` has the message's `publish` as its
+//! parent, also for a retry or replay. A batch's span has no parent, and links to each message's
+//! `process`. In logs, the spans are named `create`, `publish`, `request`, `consume` and `batch`. A
+//! recurring message begins a new trace, as a timer does.
 
 use std::time::Duration;
 

@@ -10,6 +10,8 @@
 //!
 //! If the application sets `traceparent` on a send, that is the parent when there is no current
 //! span. Otherwise it becomes a link, if it belongs to another trace.
+//!
+//! A relay, pipeline step or scheduler that runs without tracing passes both headers on unchanged.
 
 use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
 

@@ -9,6 +9,9 @@
 //!
 //! Named queues limit the dead-letter pages and the history of actions, but not the databases. A
 //! trace therefore still shows the depth of each queue that a record has reached.
+//!
+//! If queues are named, all others are refused, so each partition and `.failures` queue must be
+//! named too.
 
 mod access;
 mod actions;

@@ -8,6 +8,9 @@
 //!
 //! An action on a saga instance that has changed since the preview is refused. Resuming all
 //! instances skips such ones, and fails with their number.
+//!
+//! An action runs once, even after a double click or if two operators confirm it. Its preview
+//! expires after 15 minutes. The files of discarded messages are never deleted.
 
 mod tables;
 

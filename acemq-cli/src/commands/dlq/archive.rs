@@ -1,6 +1,9 @@
 //! The file that keeps discarded messages.
 //!
 //! It is a new file in the export format, which only its owner can read.
+//!
+//! If the process is killed, the last line can be incomplete. That message was not deleted, and the
+//! line must be removed before an import.
 
 use std::{fs::File, io, path::Path};
 

@@ -3,6 +3,9 @@
 //! The new body must be well-formed if the content type is JSON, YAML, TOML or XML. Text is sent as
 //! UTF-8, so it is refused if the content type or an XML declaration names a charset in which it
 //! would read differently. `--content-type` skips both checks.
+//!
+//! The new body is supplied uncompressed. If the original is encrypted or a claim check,
+//! `--content-type` is required.
 
 use std::path::PathBuf;
 

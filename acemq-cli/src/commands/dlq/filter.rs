@@ -8,6 +8,9 @@
 //! header. `--search` covers the first 16 MiB of a body. Compression or a claim-check store can
 //! hide the id that `--key-id` needs. A message of unknown age matches neither `--older-than` nor
 //! `--newer-than`.
+//!
+//! `--search` cannot read a body that is binary, encrypted or in a claim-check store. A warning
+//! counts the messages that a filter could not judge.
 
 use std::{
     fmt,

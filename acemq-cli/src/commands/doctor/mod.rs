@@ -38,6 +38,11 @@
 //!
 //! With the management API, a named queue includes its `.failures` queue. Without names, streams,
 //! exclusive queues and delay queues are skipped.
+//!
+//! Without the tag `monitoring`, doctor publishes one unroutable message to see whether publishing
+//! is blocked. Without `administrator`, that message also shows whether the user can publish.
+//! Without the management API, it cannot see dead letters that another reader holds. The API's
+//! counts lag by up to 5 seconds.
 
 mod broker;
 mod clock;

@@ -2,6 +2,9 @@
 //!
 //! Only one policy applies to a queue, so the suggested one repeats the current settings, at
 //! priority 1000.
+//!
+//! The library leaves out the argument that ends the wait for disconnected consumers if a queue's
+//! name is over 64 bytes long and not ASCII, so such a queue needs the policy too.
 
 use acemq::management::QueueDetails;
 

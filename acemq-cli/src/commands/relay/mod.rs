@@ -7,6 +7,11 @@
 //! Startup counts each backlog, so a large one slows it down. An incompatible table, an unsupported
 //! server setting or a port in use exits with 2. With `--once`, the records that remain are those
 //! that have failed, wait behind a failed one, or are held by another relay.
+//!
+//! An entry of `[[relay.outbox]]` without a database uses the default one, and its `name`, which
+//! logs, health and metrics show, defaults to the table's. A database or table flag replaces the
+//! whole list, and so does `ACEMQ_RELAY_TABLES`, which takes table names separated by commas.
+//! Rails' database URLs, such as `mysql2:`, are accepted.
 
 mod log;
 mod outbox;

@@ -5,6 +5,15 @@
 //! Listing needs no write permission. A message is missed while it is in its queue or its consumer,
 //! which includes the moment between two delay queues. If one delay queue cannot be read, the
 //! others still are, and the command exits with 1.
+//!
+//! acemq 0.1 and the libraries for other languages record neither the last error nor the due time.
+//! When reads of a quorum delay queue reach its delivery limit, RabbitMQ 4 returns the message to
+//! its queue early. The consumer normally delays it again for the rest of its time. It runs early
+//! if its due time is unknown, or if acemq 0.1 or another library receives it.
+//!
+//! A quorum delay queue is read in one piece, which can need memory for all its bodies. With more
+//! than 65,535 messages it cannot be listed, and `now` and `discard` take it only as a whole,
+//! without a filter or limit.
 
 mod list;
 mod pass;

@@ -30,6 +30,10 @@
 //! - A traced message may be in it, or it is unknown which queues a message has reached.
 //! - A saga is missing a reply.
 //! - Nothing has matched as a whole word.
+//!
+//! Even a complete trace can miss a message that was sent without an outbox, and lies in a queue
+//! that was not read. `--show-searched` lists those queues. Up to 100,000 dead letters are read
+//! from each queue.
 
 mod broker;
 mod coverage;

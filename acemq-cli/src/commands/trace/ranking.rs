@@ -2,6 +2,10 @@
 //!
 //! Of the matches inside a word, only the newest is shown. If a saga instance has the text as its
 //! id, the headline is about that instance, and leaves out those that only contain the text.
+//!
+//! The closest match is a whole id, key, header value or JSON value. Then come a whole word, and
+//! part of a word. Case and the layout of JSON are ignored, so the term `"booking": 5000` tells a
+//! booking from an amount.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
 

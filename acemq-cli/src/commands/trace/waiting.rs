@@ -1,4 +1,6 @@
 //! Searches the delay queues. Their messages come and go, so the console has no snapshots of them.
+//!
+//! A delay queue with over 10,000 messages is skipped.
 
 use acemq::{Client, topology::names::delay_of};
 

@@ -2,6 +2,9 @@
 //!
 //! An insert cannot prevent that. To continue from the latest record, it would have to read past
 //! every timer, with privileges that writers lack and, on MySQL, with gap locks.
+//!
+//! An ordered relay warns of the step. One of less than half a second goes unnoticed, and so can
+//! one that happens while no relay runs.
 
 use std::time::{Duration, Instant, SystemTime};
 

@@ -12,6 +12,8 @@
 //! reasons without counts. It goes unnoticed if another tool replays messages that all fail again
 //! between two samples. Delay queues have no snapshots: each search reads them, and under
 //! `--read-only` only the classic ones.
+//!
+//! The file is in `TMPDIR`, and a search covers the first 64 KiB of each body.
 
 mod index;
 mod letter;
