@@ -79,6 +79,10 @@
 //! later schema has a table of that name, new connections find the new table, while open ones can keep
 //! writing to the old one. Set the store's `schema`, or restart the service after the migration.
 //!
+//! Until that DDL has run, the service uses the later schema's table, which may be another service's.
+//! `create_table_if_absent()` and the CLI's `schema --apply` warn about that. If the table is your own, name
+//! its schema on the store, which only ends the warning.
+//!
 //! # Server settings
 //!
 //! On MySQL and MariaDB, a store refuses `autocommit=0`, and every store but the schema registry
@@ -89,6 +93,58 @@
 //! Even two single inserts of one key can deadlock on those servers. After a deadlock or a
 //! serialization failure, a store reruns a statement on its own pool up to twice, and then returns a
 //! transient error. It cannot rerun one in your transaction, so run that transaction again.
+//!
+//! Under snapshot isolation, a transaction fails if it changes a row that another has changed since its first
+//! read. PostgreSQL does this above `READ COMMITTED`. MariaDB does it with `innodb_snapshot_isolation`, which
+//! is on by default from 11.6.2 (error 1020). A saga's `notify` and `cancel`, timers, and the `add` of a
+//! repeated id can then fail with a transient error. A relay sets its own isolation level, and your
+//! transactions keep the server's default.
+//!
+//! MySQL's default authentication, `caching_sha2_password`, needs TLS, which sqlx uses if the server offers it.
+//! With `ssl-mode=disabled`, enable sqlx's `mysql-rsa` feature. The CLI always needs TLS for this.
+//!
+//! # Grants
+//!
+//! The manual lists the privileges for each use. A writer reads four columns of the outbox to recognize a
+//! repeated record. If it may read only `id`, it ignores every record with a known id, and logs a warning. The
+//! relay, `acemq outbox status` and `acemq doctor` warn if row-level security applies to their user.
+//!
+//! # Proxies and clusters
+//!
+//! - Behind PgBouncer in transaction mode, the stores detect the pooler, prepare no named statements and leave
+//!   nothing in its sessions. The CLI needs no setting for `extra_float_digits`. `acemq relay --notify` refuses
+//!   to start there.
+//! - When a read-only server refuses a write, acemq closes that connection and the idle ones. It cannot close
+//!   the connection of a transaction that you began. There, `add` returns a transient error, so close that
+//!   connection yourself.
+//! - On Galera with several writing nodes, each node elects its own leader among ordered relays.
+//! - ProxySQL is untested. Each handler's transaction takes a named lock, which turns off multiplexing for its
+//!   connection.
+//! - YugabyteDB and CockroachDB lack `ctid`, and distributed tables on Citus refuse `FOR UPDATE SKIP LOCKED`,
+//!   so the stores do not work there.
+//!
+//! # Changing a table
+//!
+//! You can widen a column, or customize the outbox, without a restart. A store reads its table's layout again
+//! every 10 seconds, and until then a call that depends on the change can fail. If the new layout is
+//! incompatible, a running store warns and carries on, so a migration may take several steps. A store that
+//! starts meanwhile refuses the table.
+//!
+//! The outbox works with these changes:
+//!
+//! | Change | Effect |
+//! |---|---|
+//! | `id` is `uuid` (PostgreSQL) or `char(36)` (MySQL, MariaDB) | `add` rejects an id that is not a lower-case UUID. Named timers and recurring messages fail. |
+//! | `id` has a collation that ignores case, as after a Rails migration on MySQL | The outbox warns, and rejects an id that collides with another. acemq's own DDL uses `utf8mb4_0900_bin` on MySQL and `utf8mb4_nopad_bin` on MariaDB. |
+//! | `headers` is `json` or `jsonb` | None, except that `jsonb` rejects headers that contain U+0000. |
+//! | `body` is MySQL's `TEXT`, as after a Rails migration | `add` returns `TooLarge` above 65,535 bytes. |
+//! | Extra columns that are nullable, generated, or filled by a default or a PostgreSQL trigger | None. For a `bigserial`, grant its sequence to writers. An identity column needs no grant. |
+//! | Extra `NOT NULL` columns, such as a tenant, or shorter text columns | The relay and the CLI work, but your own code has to insert the rows. |
+//! | Another primary key | `id` needs a unique index. |
+//! | Partitioned by `created_at`, with the key (`id`, `created_at`) | `add` looks for the id before it inserts, so concurrent adds and `statement()` can store an id twice. A delayed record needs a partition for its due time. |
+//! | `created_at` without microseconds | Records with equal times are published by id. An ordered relay warns. |
+//! | `locked_until` without microseconds | `add` refuses a delayed record, which could be published early. |
+//! | `created_at` is nullable | The relay has to read past all delayed records. |
 
 #![cfg_attr(
     not(any(feature = "_mysql", feature = "_postgres", feature = "sqlite")),

@@ -1,4 +1,10 @@
 // An audit of every event that matches `order.#`.
+//
+// A router matches exact types. To see every event, including future ones, this binds a queue to a pattern and
+// reads raw bytes.
+//
+// The audit queue accepts all these events, so none of them is `Unroutable` any more. A subscriber that starts
+// late then misses events without an error, so deploy it before their publisher.
 
 use acemq::{Client, Consumer, Exchange, Message, Queue, Topology, codec::RawBytes};
 

@@ -1,4 +1,10 @@
 // A saga that begins a child saga for each parcel, and waits for their reports.
+//
+// Each parcel has steps of its own, and can fail alone. A child reports from its last step or from its failure
+// hook, so the parent hears of both outcomes.
+//
+// A child does not end with its parent. To stop an order, cancel its children. Those that have not shipped
+// report a failure, and the parent's next step refunds them.
 
 use std::{
     sync::{Arc, OnceLock},

@@ -1,4 +1,7 @@
 // Indexes a product once, 30 seconds after the last change of a burst.
+//
+// Each change locks the product's row and moves a timer. If the changes never pause, the timer never fires. If
+// that matters, store when the burst began, and stop moving the timer after a while.
 
 use std::time::Duration;
 

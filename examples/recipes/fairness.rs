@@ -1,4 +1,11 @@
 // Allows each tenant 20 jobs a second, across all replicas.
+//
+// A queue is first in, first out, so one tenant's large import would delay everybody else. Here each job takes
+// its tenant's next free time slot, and stays in the outbox until then. Choose a rate that your consumers can
+// sustain for several tenants at once.
+//
+// This limits the rate and not the concurrency, so spare capacity stays unused, and overdue jobs arrive
+// together after an outage. Taking a slot locks the tenant's row, so do it last in your transaction.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,4 +1,11 @@
 // A saga that sends a message for each page of a report, and waits for all of them.
+//
+// A saga runs one step at a time, so handlers do the parallel work. In any replica, they save a page in its own
+// row and call `notify`, and the next step waits until all rows exist. The rendered pages never pass through
+// the saga, which keeps its journal small.
+//
+// If a page cannot be rendered, its handler calls `cancel`, which takes effect at once. Failing from the check
+// would be slower, because each `notify` restarts the check.
 
 use std::time::Duration;
 

@@ -1,4 +1,13 @@
 // A saga that refunds after its pivot, because "no driver" is an output and not an error.
+//
+// A meal is paid for and cooked, and then no driver is found. The customer needs a refund, but after the pivot
+// a failure only halts the saga. So `on_timeout` returns `false`, and the next step refunds.
+//
+// The instance completes either way, so the failure hook does not run: set the order's status in that step. If
+// a driver accepts after the timeout, `notify` returns `TooLate`, and its caller must roll back.
+//
+// An optional step, such as loyalty points, works in the same way. Have it return `Ok` after a refusal, or pass
+// the refusal to `route_reply` as an `Ok`.
 
 use std::time::Duration;
 

@@ -1,4 +1,10 @@
 // Joining two events, on SQLite. Each event's handler calls `join`.
+//
+// The upsert locks the order's row, so the second event waits for the first, and then sees its flag. The same
+// statement runs on PostgreSQL. On MySQL and MariaDB, use three: an `INSERT … ON DUPLICATE KEY UPDATE` that
+// changes no flag, a `SELECT … FOR UPDATE`, and the `UPDATE`.
+//
+// Delete a complete row only when its events can no longer be sent again.
 
 use acemq::{Client, Event, Message};
 use acemq_sql::{SqliteOutbox, SqliteTx};

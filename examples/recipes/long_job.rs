@@ -1,4 +1,11 @@
 // A long export, one page for each message. Its row in `jobs` is its status.
+//
+// As one long handler, the export would be interrupted by every deploy, and lose an attempt each time. So it is
+// cut into slices of a few seconds. Each message does one slice, updates the job's row and records the next
+// message. An `UPDATE` of that row cancels the job.
+//
+// After a crash or a deploy, only the current slice runs again. A dead-lettered slice stops the job until you
+// replay it.
 
 use acemq::{Client, Event, Message};
 use acemq_sql::{PostgresOutbox, PostgresTx};

@@ -1,4 +1,10 @@
 // A queue for each region. Publishers add `.header("region", "eu")` to the send or record.
+//
+// A headers exchange behind the event's exchange routes by that header. Keep the region out of the routing key,
+// because other subscribers bind to the exact `TYPE`.
+//
+// An order with an unknown or missing region does not fail as `Unroutable` if any other queue accepts it. This
+// program therefore keeps such orders in `shipping.unassigned`. Alert on that queue's length.
 
 use acemq::{Client, Consumer, Event, Exchange, Message, Queue, Topology};
 use acemq::{consume::Router, topology::HeaderMatch};

@@ -1,4 +1,8 @@
 // A monthly charge: a loop of delayed records, which runs until `is_active` is cleared.
+//
+// A membership is no saga, because a saga runs each step once, and cancelling it would refund the past. So it
+// lives in a row of your own. The handler begins a short saga for each charge, and adds a delayed record for
+// the next month. Each month's saga needs an id of its own, because `begin` ignores a known id.
 
 use std::time::Duration;
 

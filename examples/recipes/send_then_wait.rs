@@ -1,4 +1,12 @@
 // A saga that asks for a review only sometimes, and waits as long as each order allows.
+//
+// A message step cannot do that, because it always waits for a reply, and has one timeout for all orders. So
+// this saga uses two steps. A transactional step adds the request to the outbox, together with a delayed "not
+// approved" as the fallback. A waiting step then looks for an answer. A handler stores whichever answer comes
+// first, and calls `notify`.
+//
+// To try a second supplier after a refusal, add another such pair of steps, which sends nothing if the first
+// has succeeded.
 
 use std::time::Duration;
 

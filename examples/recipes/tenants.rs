@@ -1,4 +1,49 @@
 // A database for each tenant. It also needs the crates `bytes` and `futures-util`.
+//
+// Call `connect` once, and keep what it returns. In every replica, call `sync` at the start and then every
+// minute. A changed database URL needs a restart. For each further event type, add a binding to the exchange
+// `billing.tenants`, and a route to the routers in both `connect` and `serve`.
+//
+// # Adding a tenant
+//
+// Create its database, run the migrations, and then add it to the list that you pass to `sync`. Run later
+// migrations from a deploy job, so that one unavailable database stops no replica from starting.
+//
+// The name must not contain a dot. Write a UUID without hyphens, or all tenants share one metric label, which
+// hides a single tenant's backlog.
+//
+// An event can arrive before its tenant's queue exists. It goes to `billing.unassigned`, whose handler keeps
+// trying to forward it, and later events can overtake it. It is dead-lettered after about 12.5 minutes, or at
+// once if it has no `tenant` header. Add the tenant, and run `acemq dlq replay billing.unassigned`.
+//
+// # Removing a tenant
+//
+// A tenant that leaves the list keeps its queue, and its events wait until it returns. To delete it for good:
+//
+// 1. Stop its publishers, and wait until its queue and its outbox are empty.
+// 2. Remove it from the list, and delete the queues `billing.tenant.NAME` and `billing.tenant.NAME.*`.
+// 3. Silence the alerts `AcemqOutboxUnreadable` and `AcemqRelayMissing` for that name until a day after the
+//    next deploy. To them, a closed relay looks like a failed one.
+//
+// # Monitoring
+//
+// While a tenant's database is down or refuses `outbox.add`, only that tenant's messages wait. Starting such a
+// tenant takes 10 seconds, and `sync` starts eight at a time.
+//
+// If its inbox table is missing, the tenant does not start, and its events wait until a later `sync` succeeds.
+// Health does not show that, so alert on the log line `cannot serve`.
+//
+// Each relay has its tenant's name in health and alerts. The workers of one saga share a name, and report their
+// worst values. The CLI works on one database at a time, so set `ACEMQ_DATABASE_URL` to the tenant's.
+//
+// # Cost
+//
+// One replica with 200 idle tenants and a metrics recorder uses 400 database connections, 804 quorum queues,
+// and 2 broker connections with 202 channels. It needs 22% of a core and 43 MiB of extra memory, and the broker
+// 62 MiB. Creating the queues at the first start, one tenant at a time, takes 147 s.
+//
+// These figures are for a debug build that shares two 2 GHz Xeon cores with RabbitMQ 4.2.5 and PostgreSQL 15.
+// To measure again, run `cargo test -p manual --test guide tenants::on_demand -- --ignored --nocapture`.
 
 use std::{collections::HashMap, time::Duration};
 

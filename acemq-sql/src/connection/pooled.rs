@@ -2,6 +2,9 @@
 //!
 //! sqlx pings a connection at both points. On acquire, each silent connection costs the whole
 //! acquire timeout. On release the ping has no timeout, so the pool loses that slot for good.
+//!
+//! A connection that goes silent is replaced after 5 s if it was idle, and after 30 s during one of acemq's own
+//! statements.
 
 use std::{
     ops::{Deref, DerefMut},

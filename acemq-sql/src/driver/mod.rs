@@ -11,6 +11,8 @@
 //! Pass your own transaction wherever an [`OpenTransaction`](crate::OpenTransaction) is expected,
 //! and call a store's `driver` method so that handlers and saga steps get your client's type.
 //!
+//! Both pools must lead to the same tables, which each store checks on first use.
+//!
 //! ```
 //! # #[cfg(feature = "deadpool-postgres-0_15")]
 //! # mod example {
@@ -32,6 +34,10 @@
 //! For another client, implement [`Execute`] and [`Driver`], and test them with the `conformance`
 //! feature. acemq supplies the SQL, decides whether to commit and classifies the errors. Run
 //! every `conformance::Case` against a real server.
+//!
+//! A client without a driver can still add records, by running the `INSERT` from
+//! [`SqlOutbox::statement`](crate::SqlOutbox::statement) in its transaction. acemq cannot check that it does.
+//! The values are all text, so with synchronous Diesel, use `sql_query` and one `bind::<Text, _>` for each.
 //!
 //! # Errors that use an attempt
 //!

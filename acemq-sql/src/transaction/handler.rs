@@ -94,6 +94,15 @@ use crate::{connection::link::Link, database::SqlDatabase};
 /// `on_dead_letter` router counts as one more handler. A handler that does not fit waits without using
 /// an attempt. Health is degraded once it has waited for 25 seconds, or for the pool's
 /// `acquire_timeout` if that is shorter.
+///
+/// If the database is far away, allow three connections for every two handlers, because of the round trips
+/// above.
+///
+/// Each replica also opens connections outside its pool: one for an ordered relay's leader lock, even while it
+/// stands by; one for a relay with `notify(true)`, and two while it connects; and briefly one for each pool, to
+/// end a cancelled handler's statement. Two replicas, each with a pool of 10 and an ordered relay, therefore
+/// need 2 × (10 + 1 + 1) = 24. With a server limit of 20, busy pools could take every connection, and no relay
+/// could become the leader.
 pub struct HandlerTransaction<DB: SqlDatabase>(pub(super) Claimed<Guarded<DB>>);
 
 impl<DB: SqlDatabase> HandlerTransaction<DB> {

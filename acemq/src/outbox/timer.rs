@@ -3,6 +3,9 @@
 //! Each setting of a timer is a delayed record with the id `{label}.{hash}.{number}{random}`. The
 //! settings of one name are adjacent in the primary key, newest last, so no further index is needed.
 //! Only decimal digits follow the hash, because they sort alike under every collation.
+//!
+//! The label is up to 16 characters of the name, and the hash is 20 hex digits of the name's SHA-256. A
+//! 10-digit number orders the settings, and 16 random digits follow it.
 
 use uuid::Uuid;
 

@@ -35,6 +35,13 @@
 //! }
 //! ```
 //!
+//! For values other than text and integers, [`Tx::call`] lends you the client itself. Any error aborts the
+//! transaction, even if you ignore it. If `commit` fails with `InDoubt`, it may have succeeded, so look for
+//! your rows before you repeat the work.
+//!
+//! There are no portable stores for sagas, stream checkpoints or schemas, and no shared transactions. Delayed
+//! records, `idempotent` and purging work as usual.
+//!
 //! # Writing a client
 //!
 //! Implement [`Connection`], and pass a function that connects to [`Database::new`]. Add
@@ -90,6 +97,9 @@
 //! Text is printable ASCII, with other bytes and `%'?\` escaped as `%xx`. An `id` keeps only digits,
 //! lower-case letters and `/.-_:`, so `Order-1` is stored as `%4frder-1`. A key that would exceed 255
 //! characters becomes `%h` and its SHA-256.
+//!
+//! The throwaway row with which a store tries its table has an `id` that starts with `rehearsal/`. A crash can
+//! leave that row behind, which is harmless.
 
 mod connection;
 mod database;

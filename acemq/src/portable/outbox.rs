@@ -109,6 +109,8 @@ impl<C: Connection> PortableOutbox<C> {
     /// Adds `record`, so that it is published if `tx` commits. A repeated record is ignored. The
     /// transaction must be on this outbox's database.
     ///
+    /// In a handler, any refusal by the database uses one of the message's attempts.
+    ///
     /// # Errors
     /// - [`ErrorKind::Conflict`] if another message has its id.
     /// - [`ErrorKind::Store`] if a statement fails, as when a concurrent transaction adds the same id.

@@ -57,6 +57,13 @@ use crate::{
 ///
 /// A message's age counts from its delivery. Each move between two delay queues costs one publish.
 ///
+/// All services in a virtual host share the queue `acemq.schedule.due`, so a backlog there delays them all. A
+/// message's destination is checked only when it is due.
+///
+/// Due messages wait while the broker blocks publishing. If `acemq.schedule.due` is a classic queue, nothing
+/// moves while its node is down. A deleted delay queue is declared again, but its messages are gone. The
+/// scheduler does not deliver in the order of ordering keys.
+///
 /// **At least once.** A crash while a message is being forwarded duplicates it with the same id,
 /// which an idempotent consumer deduplicates.
 ///

@@ -38,6 +38,9 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// more than once. It does not extend the wait or shorten a retry delay. It resumes an instance
     /// that has halted at this step.
     ///
+    /// It wakes only the step that it names. A worker in another process notices at its next poll, within about
+    /// a second.
+    ///
     /// It is safe to repeat the transaction after a conflict, or after a commit with an unknown
     /// outcome.
     ///

@@ -2,6 +2,11 @@
 //!
 //! A worker's `poller` claims due instances up to its concurrency, and gives each to the engine's runner.
 //! `gauges` and `lag` read the store now and then, for metrics and health.
+//!
+//! If the database answers, but keeps rejecting one instance's progress, that step runs again every minute, and
+//! occupies a slot for about five seconds. Health is degraded until 90 s after the last rejection. A step that
+//! merely fails does not affect health: it raises the gauge `acemq.saga.retrying`. A replica that has lost an
+//! instance's lease can no longer commit its step.
 
 mod gauges;
 mod lag;
