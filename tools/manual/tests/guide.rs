@@ -103,7 +103,7 @@ example!(dead_letters, "how_to_dead_letters", 1, |mq| {
     ensure!(replay_timeouts(&mq).await? == 1);
 });
 
-example!(partitions, "how_to_ordered_queues", 1, |mq| {
+example!(partitions, "how_to_partitions", 1, |mq| {
     let (pool, _) = database().await?;
     let inbox = SqliteIdempotency::new(pool);
     inbox.create_table_if_absent().await?;
@@ -204,7 +204,7 @@ example!(process_manager, manual::recipe!("join");, |mq| {
     ensure!(ready == [r#""o-1""#, r#""o-2""#], "{ready:?}");
 });
 
-example!(saga_replies, "how_to_saga_steps", 1, |mq| {
+example!(saga_replies, "how_to_saga_services", 1, |mq| {
     use acemq::outbox::OutboxStore;
     let (pool, outbox) = database().await?;
     let store = SqliteSagaStore::new(pool.clone());
@@ -232,7 +232,7 @@ example!(saga_replies, "how_to_saga_steps", 1, |mq| {
     ensure!(replies.counters().retried == 0);
 });
 
-example!(impatient_checkout, "how_to_saga_steps", 2, |mq| {
+example!(impatient_checkout, "how_to_saga_steps", 1, |mq| {
     use acemq::saga::{Saga, SagaStatus, StepContext};
     use acemq_sql::SqliteTx;
     async fn in_stock(_: (), _: StepContext, _: &mut SqliteTx) -> anyhow::Result<Option<()>> {
@@ -252,7 +252,7 @@ example!(impatient_checkout, "how_to_saga_steps", 2, |mq| {
     ensure!(instance.map(|instance| instance.status) == Some(SagaStatus::Compensated));
 });
 
-example!(changed_saga, "how_to_saga_steps", 3, |mq| {
+example!(changed_saga, "how_to_saga_changes", 1, |mq| {
     let (pool, _) = database().await?;
     let store = SqliteSagaStore::new(pool.clone());
     store.create_table_if_absent().await?;
@@ -274,7 +274,7 @@ example!(changed_saga, "how_to_saga_steps", 3, |mq| {
     for id in ["older", "renamed"] {
         let _ = renamed.start(id, &100).await?;
     }
-    let under_both_names = include_str!(concat!(env!("OUT_DIR"), "/how_to_saga_steps-1.sql"));
+    let under_both_names = include_str!(concat!(env!("OUT_DIR"), "/how_to_saga_changes-1.sql"));
     let repeated: Vec<String> = sqlx::query_scalar(under_both_names).fetch_all(&pool).await?;
     ensure!(repeated == ["older"], "{repeated:?}");
 });
@@ -303,7 +303,7 @@ example!(codecs, "how_to_codecs", 1, |mq| {
     ensure!(message.content_type() == Some("application/xml"));
 });
 
-example!(confidential_documents, "how_to_codecs", 3, |mq| {
+example!(confidential_documents, "how_to_large_payloads", 1, |mq| {
     let (broker, files) = (MemoryBroker::new(), tempfile::tempdir()?);
     let (pool, outbox) = database().await?;
     SqliteSchemaRegistry::new(pool.clone()).create_table_if_absent().await?;
@@ -359,7 +359,7 @@ example!(avro, "how_to_avro", 1, |mq| {
     acknowledges(&old_billing, 2).await;
 });
 
-example!(encryption, "how_to_codecs", 2, |mq| {
+example!(encryption, "how_to_encryption", 1, |mq| {
     let broker = MemoryBroker::new();
     let clinic = connect(&broker.url(), [7; 32]).await?;
     let message = round_trip(&clinic, &Diagnosed("flu".to_owned())).await?;
