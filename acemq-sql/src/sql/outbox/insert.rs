@@ -1,7 +1,6 @@
 //! Builds the `INSERT` statements for outbox records.
 
 use std::{
-    fmt::Write as _,
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
@@ -9,7 +8,10 @@ use std::{
 use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::store::Due};
 use uuid::Uuid;
 
-use super::rows::{KnownColumns, SettingColumns};
+use super::{
+    rows::{KnownColumns, SettingColumns},
+    template::Template,
+};
 use crate::sql::{
     body,
     layout::{ColumnKind, Layout},
@@ -24,52 +26,6 @@ const MAX_ROWS: usize = 1_000;
 const MAX_BYTES: u64 = 1 << 20;
 /// An upper bound on the size of a statement without its values.
 const STATEMENT_OVERHEAD: u64 = 4_096;
-
-/// A multi-row insert: `head`, then `row` for each record, then `tail`.
-#[derive(Debug)]
-pub(crate) struct Template {
-    head: String,
-    /// One row, with `?` for each value and `#` for the row's position.
-    ///
-    /// Unless its time is explicit, a row gets the statement's time plus its position in
-    /// microseconds. Inserting a row takes longer than that, so the next statement starts later.
-    row: String,
-    tail: String,
-    /// The complete statement for one row.
-    one: Arc<str>,
-}
-
-impl Template {
-    pub(crate) fn new(head: String, row: &str, tail: &str) -> Self {
-        let mut template =
-            Self { head, row: row.to_owned(), tail: tail.to_owned(), one: Arc::from("") };
-        template.one = template.rows(1);
-        template
-    }
-
-    fn statement(&self, rows: Vec<Values>) -> Statement {
-        let statement = match rows.len() {
-            1 => Statement::new(&self.one),
-            count => Statement::new(&self.rows(count)).uncached(),
-        };
-        rows.into_iter().flatten().fold(statement, Statement::text)
-    }
-
-    fn rows(&self, count: usize) -> Arc<str> {
-        let values = self.row.matches('?').count();
-        let row = |row: usize| {
-            let mut parts = self.row.split('?');
-            let mut text = String::new();
-            text.extend(parts.next());
-            for (part, number) in parts.zip(row * values + 1..) {
-                _ = write!(text, "${number}{part}");
-            }
-            text.replace('#', &row.to_string())
-        };
-        let rows: Vec<String> = (0..count).map(row).collect();
-        format!("{}{}{}", self.head, rows.join(", "), self.tail).into()
-    }
-}
 
 /// The statements that run in the writer's transaction.
 #[derive(Debug)]

@@ -81,6 +81,36 @@ async fn add_all_spans_multiple_statements() {
 }
 
 #[database::test]
+async fn add_all_stores_the_same_records_as_add() {
+    let bodies: [&[u8]; 8] = [
+        b"",
+        b"NULL",
+        b"{a,b}",
+        br#"{"a": "\"}"#,
+        b"it's ? # $1",
+        b" \n",
+        b"\xff\0",
+        "ü€".as_bytes(),
+    ];
+    let numbered = |(n, body)| record_with_body(&format!("{} ?#$'\"", 9 - n), body);
+    let mut records: Vec<_> = bodies.into_iter().enumerate().map(numbered).collect();
+    // A repeat within the call is ignored, even if its body differs.
+    records.insert(3, record_with_body(records[0].id(), b"again"));
+    let mut stored = Vec::new();
+    for per_call in [1, records.len()] {
+        let database = Database::create().await;
+        let outbox = database.outbox().await;
+        for records in records.chunks(per_call) {
+            add(&database, &outbox, records).await;
+        }
+        let claimed = claim(&outbox, 99).await;
+        stored.push(Vec::from_iter(claimed.iter().map(|claim| claim.content().unwrap().clone())));
+    }
+    records.remove(3);
+    assert_eq!(stored, [records.clone(), records]);
+}
+
+#[database::test]
 async fn exported_statement_inserts_same_row() {
     let database = Database::create().await;
     let outbox = database.outbox().await;
