@@ -195,7 +195,7 @@ impl SagaInstance {
                 self.steps.push(step);
             }
         }
-        self.input = journal.input;
+        self.input = journal.input.into();
     }
 
     /// The step that is running, waiting, halted or next to run. `None` once the instance has completed or
@@ -281,7 +281,7 @@ impl SagaStep {
             is_call: entry.is_call(),
             is_wait: entry.wait.is_some(),
             status,
-            made: entry.made,
+            made: entry.made.map(String::from),
             is_in_doubt: entry.action.in_doubt,
             attempts: StepAttempts::from_log(entry.action),
             compensation: StepAttempts::from_log(entry.undo),

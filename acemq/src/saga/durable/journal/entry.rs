@@ -4,6 +4,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
+use super::nested_json::NestedJson;
+
 /// The name by which users and operators know the failure hook.
 pub(crate) const HOOK: &str = "on_failure";
 
@@ -21,7 +23,7 @@ pub(crate) struct StepEntry {
     pub(crate) stage: Stage,
     /// The step's output.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) made: Option<String>,
+    pub(crate) made: Option<NestedJson>,
     #[serde(default, skip_serializing_if = "AttemptLog::is_empty")]
     pub(crate) action: AttemptLog,
     /// The attempts at the compensation or in-doubt handler.

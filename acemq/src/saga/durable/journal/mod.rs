@@ -11,6 +11,7 @@ pub(super) mod cause;
 pub(super) mod entry;
 pub(super) mod halt;
 pub(super) mod journal_json;
+pub(super) mod nested_json;
 pub(super) mod progress;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use self::{
     cause::{ABANDONED, FailureCause},
     entry::{AttemptLog, Stage, StepEntry, is_false},
+    nested_json::NestedJson,
 };
 use super::store::{SagaNext, SagaWrite, StoredSaga, status::SagaStatus};
 use crate::saga::failure::StepPhase;
@@ -30,7 +32,7 @@ pub(crate) struct Journal {
     /// field, to serve as a [`Mark`](journal_json::Mark).
     #[serde(default, skip_serializing_if = "is_false")]
     pub(crate) halted: bool,
-    pub(crate) input: String,
+    pub(crate) input: NestedJson,
     /// A failure hook is the compensation of a first entry, which is done from the insert.
     #[serde(skip_serializing, alias = "steps_with_pivot")]
     pub(crate) steps: Vec<StepEntry>,

@@ -134,7 +134,7 @@ impl Journal {
             entry.set_compensated(now);
         } else {
             entry.stage = Stage::Done;
-            entry.made = Some(output);
+            entry.made = Some(output.into());
             entry.action.end(now);
             self.end_halt();
         }
