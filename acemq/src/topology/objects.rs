@@ -8,15 +8,15 @@ use std::{
 use super::{
     DEAD_LETTER_EXCHANGE, DeadLetterType, Exchange, NO_DELIVERY_LIMIT, Queue, RETRY_EXCHANGE,
     Topology, dead_letter_queue,
-    existing::{declare_auxiliary, has_fallback},
+    existing::{accept_auxiliary, has_fallback},
     parking_queue,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
     retry::DelayQueue,
     transport::{
-        BindTarget, BindingSpec, ExchangeSpec, Link, QueueSpec, check_exchange_name,
-        check_queue_name,
+        BindTarget, BindingSpec, Declaration, DeclarationError, ExchangeSpec, Link, QueueSpec,
+        check_exchange_name, check_queue_name,
     },
 };
 
@@ -120,35 +120,30 @@ impl Objects {
     /// Declares auxiliary objects. A queue whose node is down is skipped, or that node would stop the
     /// consumers of a healthy quorum queue.
     pub(super) async fn declare(&self, link: &dyn Link) -> Result<()> {
-        for exchange in &self.exchanges {
-            link.declare_exchange(exchange).await?;
-        }
-        let mut skipped = Vec::new();
-        for queue in &self.queues {
-            match declare_auxiliary(link, queue).await {
-                Ok(()) => {}
+        let exchanges = self.exchanges.iter().map(Declaration::Exchange);
+        let queues = self.queues.iter().map(Declaration::Queue);
+        let bindings = self.bindings.iter().map(Declaration::Binding);
+        let mut rest: Vec<_> = exchanges.chain(queues).chain(bindings).collect();
+        while let Err(DeclarationError { position, error }) = link.declare_all(&rest).await {
+            let Declaration::Queue(queue) = rest[position] else { return Err(error) };
+            rest.drain(..=position);
+            match accept_auxiliary(link, queue, error).await {
+                Ok(()) => continue,
                 // Permissions or a queue limit may allow only the classic queue that exists.
                 Err(error)
                     if matches!(error.kind(), ErrorKind::Refused | ErrorKind::LimitReached)
-                        && has_fallback(link, &queue.name).await =>
-                {
-                    skipped.push(&queue.name);
-                }
-                Err(error) if error.queue_is_down() => {
-                    tracing::warn!(
-                        queue = %queue.name, %error,
-                        "a dead-letter, parking or delay queue is down; failed messages stay in \
-                         their source queue until it recovers"
-                    );
-                    skipped.push(&queue.name);
-                }
+                        && has_fallback(link, &queue.name).await => {}
+                Err(error) if error.queue_is_down() => tracing::warn!(
+                    queue = %queue.name, %error,
+                    "a dead-letter, parking or delay queue is down; failed messages stay in their \
+                     source queue until it recovers"
+                ),
                 Err(error) => return Err(error),
             }
-        }
-        for binding in &self.bindings {
-            if !skipped.iter().any(|queue| binding.target.is_queue(queue)) {
-                link.bind(binding).await?;
-            }
+            rest.retain(|declaration| match declaration {
+                Declaration::Binding(binding) => !binding.target.is_queue(&queue.name),
+                Declaration::Exchange(_) | Declaration::Queue(_) => true,
+            });
         }
         Ok(())
     }

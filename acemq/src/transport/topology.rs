@@ -4,6 +4,21 @@ use std::fmt;
 
 use crate::{envelope::Headers, error::Error};
 
+/// An object for [`Link::declare_all`](super::Link::declare_all).
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Declaration<'a> {
+    Exchange(&'a ExchangeSpec),
+    Queue(&'a QueueSpec),
+    Binding(&'a BindingSpec),
+}
+
+/// The first declaration of a list that failed. Those before it have succeeded.
+#[derive(Debug)]
+pub(crate) struct DeclarationError {
+    pub(crate) position: usize,
+    pub(crate) error: Error,
+}
+
 /// How an exchange routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -4,11 +4,12 @@ use super::{conformance, fixture::*};
 use crate::{
     envelope::HeaderValue,
     error::ErrorKind,
-    transport::{ConsumeEnd, ExchangeSpec, ExchangeType, QueueSpec},
+    transport::{ConsumeEnd, Declaration, ExchangeSpec, ExchangeType, QueueSpec},
 };
 
 conformance!(
     bind_names_missing_queue_or_exchange,
+    declare_all_keeps_order_and_stops_at_first_failure,
     empty_queue_name_gets_server_generated_name,
     invalid_declaration_is_rejected,
     queue_redeclare_conflict_names_argument,
@@ -133,6 +134,35 @@ async fn bind_names_missing_queue_or_exchange(fixture: Arc<Fixture>) {
     let error = fixture.link.bind(&binding(&missing, &exchange, "#")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotFound);
     assert_eq!(error.queue(), Some(missing.as_str()));
+}
+
+async fn declare_all_keeps_order_and_stops_at_first_failure(fixture: Arc<Fixture>) {
+    let link = &fixture.link;
+    let refused_by_broker = QueueSpec { auto_delete: true, ..queue(&fixture.queue().await) };
+    let refused_by_client = queue(&"q".repeat(256));
+    for refused in [refused_by_broker, refused_by_client] {
+        let orders = exchange(&fixture.exchange_name(), ExchangeType::Topic);
+        let (before, after) = (queue(&fixture.queue_name()), queue(&fixture.queue_name()));
+        let bound = binding(&before.name, &orders.name, "#");
+        let all = [
+            Declaration::Exchange(&orders),
+            Declaration::Queue(&before),
+            Declaration::Binding(&bound),
+            Declaration::Queue(&refused),
+            Declaration::Queue(&after),
+        ];
+        let failure = link.declare_all(&all).await.unwrap_err();
+        assert_eq!(failure.position, 3);
+        let alone = link.declare_queue(&refused).await.unwrap_err();
+        assert_eq!(failure.error.to_string(), alone.to_string());
+        assert_eq!((failure.error.kind(), failure.error.queue()), (alone.kind(), alone.queue()));
+        fixture.publish(message(&orders.name, "placed", "routed")).await.unwrap();
+        assert!(link.inspect_queue(&after.name).await.unwrap().is_none());
+
+        link.declare_all(&all[4..]).await.unwrap();
+        assert!(link.inspect_queue(&after.name).await.unwrap().is_some());
+    }
+    link.declare_all(&[]).await.unwrap();
 }
 
 async fn reserved_amq_prefix_cannot_be_declared(fixture: Arc<Fixture>) {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use super::{
     consume,
-    rpc::{Reply, call},
+    rpc::{Reply, call, call_all},
 };
 use crate::{
     envelope::Headers,
     error::{Error, ErrorKind, Result},
     transport::{
-        BindTarget, BindingSpec, ExchangeSpec, QueueInfo, QueueSpec, QueueType, STREAM_OFFSET,
-        Streams, Subscription,
+        BindTarget, BindingSpec, Declaration, DeclarationError, ExchangeSpec, QueueInfo, QueueSpec,
+        QueueType, STREAM_OFFSET, Streams, Subscription,
         amqp::{
             connection::handle::Connection,
             error::{of_exchange_declare, of_queue_declare, require_queue_name},
@@ -24,44 +24,90 @@ use crate::{
 };
 
 pub(crate) async fn exchange(connection: &Arc<Connection>, spec: &ExchangeSpec) -> Result<()> {
-    check_exchange(spec, connection.limits)?;
-    let action = format!("declare exchange {:?}", spec.name);
-    let reply = call(connection, action, Request::declare_exchange(spec)).await;
-    reply.map(drop).map_err(|error| of_exchange_declare(spec, error).with_exchange(&spec.name))
+    one(connection, Declaration::Exchange(spec)).await.map(drop)
 }
 
 pub(crate) async fn queue(connection: &Arc<Connection>, spec: &QueueSpec) -> Result<QueueInfo> {
-    check_queue(spec, connection.limits)?;
-    let action = format!("declare queue {:?}", spec.name);
-    let reply = call(connection, action, Request::declare_queue(spec)).await;
-    reply.and_then(info).map_err(|error| of_queue_declare(spec, error).with_queue(&spec.name))
+    one(connection, Declaration::Queue(spec)).await.and_then(info)
 }
 
 pub(crate) async fn bind(connection: &Arc<Connection>, spec: &BindingSpec) -> Result<()> {
-    check_binding("bind", spec, connection.limits)?;
-    call_on_binding(connection, spec, ("bind", "to"), Request::bind(spec)).await
+    one(connection, Declaration::Binding(spec)).await.map(drop)
+}
+
+async fn one(connection: &Arc<Connection>, declaration: Declaration<'_>) -> Result<Reply> {
+    let (action, request) = prepare(connection, declaration)?;
+    call(connection, action, request).await.map_err(|error| explain(declaration, error))
+}
+
+pub(crate) async fn all(
+    connection: &Arc<Connection>,
+    declarations: &[Declaration<'_>],
+) -> Result<(), DeclarationError> {
+    let mut requests = Vec::new();
+    let mut invalid = Ok(());
+    for (position, declaration) in declarations.iter().enumerate() {
+        match prepare(connection, *declaration) {
+            Ok(request) => requests.push(request),
+            Err(error) => {
+                invalid = Err(DeclarationError { position, error });
+                break;
+            }
+        }
+    }
+    call_all(connection, requests).await.map_err(|(position, error)| DeclarationError {
+        position,
+        error: explain(declarations[position], error),
+    })?;
+    invalid
+}
+
+/// Validates a declaration, and returns its action and its request.
+fn prepare(connection: &Connection, declaration: Declaration<'_>) -> Result<(String, Request)> {
+    Ok(match declaration {
+        Declaration::Exchange(spec) => {
+            check_exchange(spec, connection.limits)?;
+            (format!("declare exchange {:?}", spec.name), Request::declare_exchange(spec))
+        }
+        Declaration::Queue(spec) => {
+            check_queue(spec, connection.limits)?;
+            (format!("declare queue {:?}", spec.name), Request::declare_queue(spec))
+        }
+        Declaration::Binding(spec) => {
+            (binding_action(connection, spec, ("bind", "to"))?, Request::bind(spec))
+        }
+    })
+}
+
+fn explain(declaration: Declaration<'_>, error: Error) -> Error {
+    match declaration {
+        Declaration::Exchange(spec) => of_exchange_declare(spec, error).with_exchange(&spec.name),
+        Declaration::Queue(spec) => of_queue_declare(spec, error).with_queue(&spec.name),
+        Declaration::Binding(spec) => spec.annotate(error),
+    }
 }
 
 pub(crate) async fn unbind(connection: &Arc<Connection>, spec: &BindingSpec) -> Result<()> {
-    check_binding("unbind", spec, connection.limits)?;
-    call_on_binding(connection, spec, ("unbind", "from"), Request::unbind(spec)).await
+    let action = binding_action(connection, spec, ("unbind", "from"))?;
+    let reply = call(connection, action, Request::unbind(spec)).await;
+    reply.map(drop).map_err(|error| spec.annotate(error))
 }
 
-async fn call_on_binding(
-    connection: &Arc<Connection>,
+/// Validates a binding, and describes what is done with it.
+fn binding_action(
+    connection: &Connection,
     spec: &BindingSpec,
     (verb, preposition): (&str, &str),
-    request: Request,
-) -> Result<()> {
+) -> Result<String> {
+    check_binding(verb, spec, connection.limits)?;
     let BindingSpec { target, exchange, routing_key, .. } = spec;
     let action = format!(
         "{verb} {target} {preposition} exchange {exchange:?} with routing key {routing_key:?}"
     );
-    let reply = match target {
-        BindTarget::Queue(queue) => call_on_queue(connection, queue, action, request).await,
-        BindTarget::Exchange(_) => call(connection, action, request).await,
-    };
-    reply.map(drop).map_err(|error| spec.annotate(error))
+    if let BindTarget::Queue(queue) = target {
+        require_queue_name(&action, queue).map_err(|error| spec.annotate(error))?;
+    }
+    Ok(action)
 }
 
 async fn call_on_queue(

@@ -1,13 +1,20 @@
-//! Synchronous requests. Each has a channel to itself, because a refusal closes the channel.
+//! Synchronous requests. Each caller has a channel to itself, because a refusal closes the channel.
+//!
+//! A caller's requests are pipelined. RabbitMQ runs a channel's methods in order and ignores those
+//! after a refusal, so the result is that of waiting for each reply. Spreading the requests over
+//! channels instead could exceed the user's channel limit, which costs the connection.
 
-use std::sync::{Arc, MutexGuard};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, MutexGuard},
+};
 
 use bytes::BytesMut;
 use tokio::{sync::oneshot, time::timeout};
 
 use super::close_reason::CloseReason;
 use crate::{
-    error::Result,
+    error::{Error, Result},
     transport::{
         QueueInfo,
         amqp::{
@@ -36,6 +43,9 @@ pub(super) enum Reply {
     Purged(u64),
 }
 
+type ReplySender = oneshot::Sender<Result<Reply, CloseReason>>;
+type ReplyReceiver = oneshot::Receiver<Result<Reply, CloseReason>>;
+
 /// Sends one request and waits for its reply.
 pub(super) async fn call(
     connection: &Arc<Connection>,
@@ -47,10 +57,38 @@ pub(super) async fn call(
     connection
         .complete(action, async move {
             let id = owner.allocate_channel(Lifetime::Short, &what).await?;
-            let (_guard, reply) = CloseOnDrop::start(&owner, id, &request);
-            reply.await.unwrap_or(Err(CloseReason::Closed)).map_err(|reason| reason.error(&what))
+            let (sender, reply) = oneshot::channel();
+            let _guard = CloseOnDrop::start(&owner, id, [(request, sender)]);
+            receive(reply, what).await
         })
         .await
+}
+
+/// Sends the requests with their actions, and waits for the replies, each under the step timeout. An
+/// error comes with the position of its request.
+pub(super) async fn call_all(
+    connection: &Arc<Connection>,
+    requests: Vec<(String, Request)>,
+) -> Result<(), (usize, Error)> {
+    let Some((first, _)) = requests.first() else { return Ok(()) };
+    let id =
+        connection.allocate_channel(Lifetime::Short, first).await.map_err(|error| (0, error))?;
+    let with_reply = |(action, request)| {
+        let (sender, reply) = oneshot::channel();
+        ((request, sender), (action, reply))
+    };
+    let (requests, replies): (Vec<_>, Vec<(String, _)>) =
+        requests.into_iter().map(with_reply).unzip();
+    let _guard = CloseOnDrop::start(connection, id, requests);
+    for (position, (action, reply)) in replies.into_iter().enumerate() {
+        let received = connection.complete(action.clone(), receive(reply, action)).await;
+        received.map_err(|error| (position, error))?;
+    }
+    Ok(())
+}
+
+async fn receive(reply: ReplyReceiver, action: String) -> Result<Reply> {
+    reply.await.unwrap_or(Err(CloseReason::Closed)).map_err(|reason| reason.error(&action))
 }
 
 /// Closes a channel that was not reused in time.
@@ -64,7 +102,7 @@ async fn close_idle(connection: Arc<Connection>) {
     }
 }
 
-/// Closes the channel if the request times out.
+/// Closes the channel if its replies are no longer awaited.
 struct CloseOnDrop(Arc<RpcChannel>);
 
 struct RpcChannel {
@@ -80,7 +118,8 @@ struct State {
 }
 
 enum Stage {
-    Pending(oneshot::Sender<Result<Reply, CloseReason>>),
+    /// The unanswered requests, oldest first.
+    Pending(VecDeque<ReplySender>),
     /// `true` once the driver has taken the `channel.close`.
     Closing(bool),
     /// The number was released.
@@ -91,16 +130,18 @@ impl CloseOnDrop {
     fn start(
         connection: &Arc<Connection>,
         id: ChannelId,
-        request: &Request,
-    ) -> (Self, oneshot::Receiver<Result<Reply, CloseReason>>) {
-        let (sender, reply) = oneshot::channel();
+        requests: impl IntoIterator<Item = (Request, ReplySender)>,
+    ) -> Self {
         let mut out = BytesMut::new();
         if !id.is_open {
             encode::channel_open(&mut out, id.number());
         }
-        request.write(&mut out, id.number());
-        let state = State { out, stage: Stage::Pending(sender) };
-        (Self(RpcChannel::register(connection, id, state)), reply)
+        let mut senders = VecDeque::new();
+        for (request, sender) in requests {
+            request.write(&mut out, id.number());
+            senders.push_back(sender);
+        }
+        Self(RpcChannel::register(connection, id, State { out, stage: Stage::Pending(senders) }))
     }
 }
 
@@ -127,10 +168,17 @@ impl RpcChannel {
         channel
     }
 
-    /// Completes the request, unless it has timed out, and leaves the channel open for reuse.
+    /// Completes the oldest request, unless it has timed out. The last leaves the channel open for reuse.
     fn succeed(&self, reply: Reply) {
         let mut state = self.lock();
-        let Stage::Pending(_) = state.stage else { return };
+        let Stage::Pending(senders) = &mut state.stage else { return };
+        if senders.len() > 1
+            && let Some(sender) = senders.pop_front()
+        {
+            // The caller may have been cancelled.
+            let _ = sender.send(Ok(reply));
+            return;
+        }
         // Before waking the caller, whose next request would otherwise open a second channel.
         self.connection.registry.release_open(self.number);
         state.reply(Stage::Done, Ok(reply));
@@ -176,9 +224,11 @@ impl RpcChannel {
 }
 
 impl State {
-    /// Advances the stage and completes the request if it is pending.
+    /// Advances the stage and completes the oldest pending request.
     fn reply(&mut self, next: Stage, reply: Result<Reply, CloseReason>) {
-        if let Stage::Pending(sender) = std::mem::replace(&mut self.stage, next) {
+        if let Stage::Pending(mut senders) = std::mem::replace(&mut self.stage, next)
+            && let Some(sender) = senders.pop_front()
+        {
             // The caller may have been cancelled.
             let _ = sender.send(reply);
         }
