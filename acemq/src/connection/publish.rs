@@ -345,6 +345,11 @@ fn failure_error(failure: PublishFailure, message: &Outgoing) -> Error {
             ),
         )
         .maybe_published(written),
+        PublishFailure::Injected => {
+            let reason = "the memory broker injected a lost confirm".to_owned();
+            let lost = PublishFailure::Lost { written: true, reason };
+            return failure_error(lost, message).injected();
+        }
     };
     with_message_context(error, message)
 }

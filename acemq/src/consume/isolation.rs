@@ -148,7 +148,9 @@ async fn collect(
         (screening, delivery)
     };
     let mut arrived = Vec::from_iter(first.inspect(|(_, delivery)| note(delivery)));
-    let deadline = Instant::now() + COLLECT;
+    // The memory broker delivers a whole prefetch at once, and an injected crash leaves no suspect.
+    let is_injected = cx.client.memory_broker().is_some_and(|broker| broker.injects_crashes());
+    let deadline = Instant::now() + if is_injected { Duration::ZERO } else { COLLECT };
     while arrived.last().is_some_and(|(screening, _)| screening.is_clear()) {
         match timeout_at(deadline, poll_fn(|cx| subscribed.channel.poll_next(cx))).await {
             Ok(ConsumeEvent::Delivery(delivery)) => arrived.push(screen(delivery)),

@@ -47,7 +47,9 @@ pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward)
         ErrorKind::TooLarge => Verdict::Rejected(reason),
         ErrorKind::Closed => Verdict::Returned,
         // A broker or network outage uses no attempt.
-        _ if error.is_transient() => Verdict::ForwardFailed { target, reason },
+        _ if error.is_transient() => {
+            Verdict::ForwardFailed { target, reason, is_injected: error.is_injected() }
+        }
         _ => Verdict::failed(reason),
     }
 }

@@ -150,6 +150,7 @@ impl DueMover {
                     job.cx.pacing.succeeded(&target);
                     return moved;
                 }
+                Err(error) if error.is_injected() => continue,
                 Err(error) => {
                     tracing::warn!(
                         message_id = received.envelope.id(), %error,

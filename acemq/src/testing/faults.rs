@@ -40,7 +40,8 @@ const DEFAULT_PROBABILITY: f64 = 0.1;
 /// ```
 ///
 /// Probabilities are per message, from 0 to 1. Each fault strikes a message id at most once per
-/// queue, so a flow ends even if they are all 1.
+/// queue, so a flow ends even if they are all 1. acemq retries at once after an injected fault, without
+/// the backoff that it would use in production.
 #[derive(Clone, Debug)]
 #[must_use = "faults are injected only by `run`"]
 pub struct Faults {

@@ -116,6 +116,43 @@ async fn idempotent_flow_survives_all_faults() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn injected_faults_are_retried_without_backoff() {
+    // With tokio's clock paused, only sleeps take time. The shortest backoff is 500 ms.
+    let run = Faults::none().lost_confirms(1.0).seeds(0..1).run(async |broker| {
+        let (mq, outbox) = (acemq::connect(broker.url()).await?, MemoryOutboxStore::new());
+        broker.watch_outbox(outbox.clone());
+        let refuse = async |_: Message<u32>| Err::<(), _>(acemq::fatal("no such card"));
+        let _orders = mq.subscribe("orders", Router::new().on("orders", refuse)).await?;
+        outbox.add(&mq.publisher("", "orders").record(&7_u32).await?);
+        let started = Instant::now();
+        let _relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+        broker.wait_until_idle(HOUR).await?;
+        assert!(started.elapsed() < Duration::from_millis(50), "{:?}", started.elapsed());
+        // The relay and the consumer have each published again.
+        let dead_letters = broker.queue("orders.dlq").unwrap();
+        assert!(dead_letters.len() > 2, "{dead_letters:?}");
+        Ok(mq.close().await?)
+    });
+    run.await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn injected_crash_redelivers_without_delay() {
+    let run = Faults::none().crashes(1.0).seeds(0..1).run(async |broker| {
+        let mq = acemq::connect(broker.url()).await?;
+        let accept = async |_: Message<u32>| anyhow::Ok(());
+        let orders = mq.subscribe("orders", Router::new().on("orders", accept)).await?;
+        let started = Instant::now();
+        mq.send_to_queue("orders", &7).await?;
+        broker.wait_until_idle(HOUR).await?;
+        assert!(started.elapsed() < Duration::from_millis(50), "{:?}", started.elapsed());
+        assert_eq!(orders.counters().losses, 1);
+        Ok(mq.close().await?)
+    });
+    run.await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_duplicating_fault_catches_handler_that_is_not_idempotent() {
     let cases = [
         (Faults::none().duplicates(0.1), "duplicated message"),

@@ -38,7 +38,7 @@ pub(super) enum Fault {
 
 #[derive(Default)]
 pub(super) struct Injector {
-    rates: FaultRates,
+    pub(super) rates: FaultRates,
     seed: u64,
     /// One generator per fault and queue, so that the timing between queues changes no decision.
     generators: HashMap<(Fault, QueueName), Rng>,

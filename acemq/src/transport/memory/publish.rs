@@ -42,8 +42,7 @@ impl State {
         if let Some(queue) = queues.iter().min()
             && self.faults.strikes(Fault::LostConfirm, queue, &message)
         {
-            let reason = "the memory broker injected a lost confirm".to_owned();
-            return Err(PublishFailure::Lost { written: true, reason });
+            return Err(PublishFailure::Injected);
         }
         if is_taken { Ok(()) } else { Err(PublishFailure::Rejected) }
     }

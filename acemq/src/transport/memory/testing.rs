@@ -61,6 +61,10 @@ impl MemoryBroker {
         new
     }
 
+    pub(crate) fn injects_crashes(&self) -> bool {
+        self.broker.act(|state| state.faults.rates.crash > 0.0)
+    }
+
     pub(crate) fn injected_faults(&self) -> Vec<String> {
         self.broker.act(|state| state.faults.log.clone())
     }
