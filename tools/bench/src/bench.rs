@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use acemq::{Client, ErrorKind, Publisher, Queue, codec::RawBytes};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use sqlx::PgPool;
+use sqlx::{MySqlPool, PgPool};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -29,6 +29,7 @@ pub(crate) struct Bench {
     pub(crate) messages: usize,
     pub(crate) broker: String,
     pub(crate) postgres: String,
+    mariadb: String,
 }
 
 /// The two kinds of queue that applications use.
@@ -60,6 +61,7 @@ impl Bench {
             messages,
             broker: options.broker.clone(),
             postgres: options.postgres.clone(),
+            mariadb: options.mariadb.clone(),
         })
     }
 
@@ -72,6 +74,12 @@ impl Bench {
         PgPool::connect(&self.postgres)
             .await
             .context("connect to PostgreSQL; name a database with --postgres")
+    }
+
+    pub(crate) async fn mariadb_pool(&self) -> Result<MySqlPool> {
+        MySqlPool::connect(&self.mariadb)
+            .await
+            .context("connect to MariaDB; name a database with --mariadb")
     }
 
     /// Times publishing all messages to a new queue, and checks that it holds them.

@@ -14,15 +14,15 @@ use anyhow::{Context as _, Result};
 use tokio::net::TcpListener;
 use url::Url;
 
-/// Begins the description of a row that uses the proxies.
-pub(crate) const ABOUT: &str = "at 2 ms from the servers: ";
-/// Only replies are delayed, by the whole round trip. A client cannot tell the difference.
-const ROUND_TRIP: Duration = Duration::from_millis(2);
+/// Follows the delay in the description of a row that uses the proxies.
+pub(crate) const ABOUT: &str = "ms from the servers: ";
+/// The round trip to a server in another availability zone.
+pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(2);
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// Starts a proxy for the server at `url`, and returns its own URL. It listens until the runtime
-/// shuts down.
-pub(crate) async fn proxy(url: &str) -> Result<String> {
+/// shuts down. Only replies are delayed, by the whole round trip: a client cannot tell the difference.
+pub(crate) async fn proxy(url: &str, round_trip: Duration) -> Result<String> {
     let mut url = Url::parse(url)?;
     let server = url.socket_addrs(|| None).context("the proxy needs a URL with host and port")?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
@@ -34,13 +34,13 @@ pub(crate) async fn proxy(url: &str) -> Result<String> {
         while let Ok(client) = listener.accept().await.and_then(|(client, _)| client.into_std()) {
             let server = server.clone();
             // The client sees any failure as a closed connection.
-            thread::spawn(move || forward(&client, &server));
+            thread::spawn(move || forward(&client, &server, round_trip));
         }
     });
     Ok(url.into())
 }
 
-fn forward(mut client: &TcpStream, server: &[SocketAddr]) -> io::Result<()> {
+fn forward(mut client: &TcpStream, server: &[SocketAddr], round_trip: Duration) -> io::Result<()> {
     let mut server = &TcpStream::connect(server)?;
     client.set_nonblocking(false)?;
     client.set_nodelay(true)?;
@@ -56,7 +56,7 @@ fn forward(mut client: &TcpStream, server: &[SocketAddr]) -> io::Result<()> {
             read_each(server, |bytes| sender.send((Instant::now(), bytes.to_vec())).is_ok());
         });
         let written = replies.into_iter().try_for_each(|(arrived, bytes)| {
-            thread::sleep(ROUND_TRIP.saturating_sub(arrived.elapsed()));
+            thread::sleep(round_trip.saturating_sub(arrived.elapsed()));
             client.write_all(&bytes)
         });
         client.shutdown(Shutdown::Both).and(written)

@@ -42,6 +42,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "URL", env = "ACEMQ_TEST_POSTGRES_URL", hide_env_values = true)]
     #[arg(default_value = "postgres://acemq_test:acemq_test@127.0.0.1:5432/acemq_test")]
     pub(crate) postgres: String,
+    /// A MariaDB database in which the user may create tables
+    #[arg(long, value_name = "URL", env = "ACEMQ_TEST_MARIADB_URL", hide_env_values = true)]
+    #[arg(default_value = "mysql://acemq_test:acemq_test@127.0.0.1:3306/acemq_test")]
+    pub(crate) mariadb: String,
     /// The child process of `relay/memory`: drains a PostgreSQL table and prints its memory use.
     #[arg(long, value_name = "TABLE", hide = true)]
     pub(crate) drain: Option<String>,

@@ -92,14 +92,14 @@ pub(crate) async fn in_mysql<T>(
 }
 
 impl<DB: SqlDatabase> Outbox<DB> {
-    async fn create(pool: Pool<DB>) -> Result<Self> {
+    pub(crate) async fn create(pool: Pool<DB>) -> Result<Self> {
         let table = table_name();
         let store = SqlOutbox::new(pool.clone()).table(&table)?;
         store.create_table_if_absent().await?;
         Ok(Self { pool, table, store })
     }
 
-    fn drop_table(&self) -> AssertSqlSafe<String> {
+    pub(crate) fn drop_table(&self) -> AssertSqlSafe<String> {
         AssertSqlSafe(format!("DROP TABLE IF EXISTS {}", self.table))
     }
 

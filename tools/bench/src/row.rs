@@ -35,7 +35,8 @@ pub(crate) struct Row {
     pub(crate) messages: usize,
     /// Whether it runs at the same time as its neighbours that also overlap.
     pub(crate) overlaps: bool,
-    is_distant: bool,
+    /// The delay of the proxies to the servers, if the row has them.
+    round_trip: Option<Duration>,
     method: Box<Method>,
 }
 
@@ -52,7 +53,7 @@ impl Row {
             rounds: FEW_ROUNDS,
             messages: 0,
             overlaps: false,
-            is_distant: false,
+            round_trip: None,
             method: Box::new(move |bench| {
                 let method = Arc::clone(&method);
                 Box::pin(async move { method(bench).await })
@@ -83,8 +84,13 @@ impl Row {
 
     /// Reaches RabbitMQ and PostgreSQL through [proxies](distance).
     pub(crate) fn at_distance(self) -> Self {
-        let about = format!("{}{}", distance::ABOUT, self.about);
-        Self { about, is_distant: true, ..self }
+        self.at_round_trip(distance::ROUND_TRIP)
+    }
+
+    /// Like [`at_distance`](Self::at_distance), with another delay.
+    pub(crate) fn at_round_trip(self, round_trip: Duration) -> Self {
+        let about = format!("at {} {}{}", round_trip.as_millis(), distance::ABOUT, self.about);
+        Self { about, round_trip: Some(round_trip), ..self }
     }
 
     /// Only for rows that time nothing and measure a child process.
@@ -98,9 +104,9 @@ impl Row {
         let limit = ROUND_TIMEOUT * u32::from(rounds);
         let measure = async {
             let mut options = options.clone();
-            if self.is_distant {
-                options.broker = distance::proxy(&options.broker).await?;
-                options.postgres = distance::proxy(&options.postgres).await?;
+            if let Some(round_trip) = self.round_trip {
+                options.broker = distance::proxy(&options.broker, round_trip).await?;
+                options.postgres = distance::proxy(&options.postgres, round_trip).await?;
             }
             let bench = Bench::prepare(&options, rounds, messages).await?;
             let findings = timeout(limit, (self.method)(&bench)).await;

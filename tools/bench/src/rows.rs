@@ -1,14 +1,17 @@
 //! The rows that compare acemq with a reference.
 
 mod add;
+mod add_all;
 mod batch;
 mod claim;
 mod coalesced;
 mod commit_to_broker;
 mod consume;
 mod driver;
+mod faults;
 mod growth;
 mod idempotency;
+mod mariadb;
 mod ordered;
 mod ordered_latency;
 mod ordering_key;
@@ -24,9 +27,11 @@ mod request;
 mod retry;
 mod saga;
 mod saga_commits;
+mod saga_state;
 mod scheduler;
 mod sharing;
 mod slow_partitions;
+mod subscribe;
 mod timer;
 mod transactional;
 
@@ -41,6 +46,7 @@ pub(crate) fn all() -> Vec<Row> {
         publish_serial::rows(),
         publish_pipelined::rows(),
         consume::rows(),
+        subscribe::rows(),
         redelivered::rows(),
         ordered::rows(),
         partitions::rows(),
@@ -50,9 +56,11 @@ pub(crate) fn all() -> Vec<Row> {
         pipeline::rows(),
         scheduler::rows(),
         add::rows(),
+        add_all::rows(),
         timer::rows(),
         saga::rows(),
         saga_commits::rows(),
+        saga_state::rows(),
         relay::rows(),
         commit_to_broker::rows(),
         program_relay::rows(),
@@ -60,6 +68,7 @@ pub(crate) fn all() -> Vec<Row> {
         idempotency::rows(),
         coalesced::rows(),
         transactional::rows(),
+        mariadb::rows(),
         driver::rows(),
         portable::rows(),
         batch::rows(),
@@ -67,6 +76,7 @@ pub(crate) fn all() -> Vec<Row> {
         ordering_key::rows(),
         ordered_latency::rows(),
         growth::rows(),
+        faults::rows(),
     ];
     groups.into_iter().flatten().collect()
 }

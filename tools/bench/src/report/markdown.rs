@@ -145,7 +145,8 @@ fn origins(page: &mut Page, report: &Report) {
 
 /// Refers to the first row with the same workload, instead of repeating its description.
 fn description(report: &Report, entry: &Entry) -> String {
-    let workload = entry.about.trim_start_matches(distance::ABOUT);
+    let distant = entry.about.split_once(distance::ABOUT);
+    let workload = distant.map_or(&*entry.about, |(_, workload)| workload);
     match report.rows.iter().find(|other| other.about == workload) {
         Some(first) if first.row != entry.row => {
             entry.about.replace(workload, &format!("as `{}`", first.row))

@@ -75,7 +75,7 @@ fn command(arguments: impl Iterator<Item = String>) -> String {
     let mut secret = false;
     for argument in arguments {
         let (option, _) = argument.split_once('=').unwrap_or((&argument, ""));
-        let address = matches!(option, "--broker" | "--postgres");
+        let address = matches!(option, "--broker" | "--postgres" | "--mariadb");
         command.push(' ');
         command.push_str(match (secret, address) {
             (true, _) => "…",
