@@ -3,7 +3,7 @@
 use std::fmt;
 
 use anyhow::{Context as _, Result};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::{
     pairs::{Pair, Reading},
@@ -12,18 +12,17 @@ use crate::{
 };
 
 /// One result of a row. Each kind has its section in the report.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Finding {
     Comparison(Comparison),
-    Growth(Growth),
     Peers(Vec<PeerResult>),
     Figure(Absolute),
     Failure(String),
 }
 
 /// The quantity that a ratio compares, and its limit.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Measure {
     /// acemq's time divided by the reference's, with an upper limit.
@@ -33,7 +32,7 @@ pub(crate) enum Measure {
 }
 
 /// acemq against a reference.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Serialize)]
 pub(crate) struct Comparison {
     pub(crate) measure: Measure,
     /// acemq over the reference, pair by pair.
@@ -46,22 +45,14 @@ pub(crate) struct Comparison {
 }
 
 /// The medians of one side's readings.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Medians {
     pub(crate) messages_per_second: f64,
     pub(crate) cpu_ms_per_thousand: f64,
 }
 
-/// The same comparison at several sizes.
-#[derive(Debug, Deserialize, Serialize)]
-pub(crate) struct Growth {
-    /// The unit of the sizes.
-    pub(crate) axis: String,
-    pub(crate) points: Vec<(usize, Comparison)>,
-}
-
 /// A number that has a unit.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Serialize)]
 pub(crate) struct Absolute {
     pub(crate) name: String,
     pub(crate) unit: String,
@@ -72,7 +63,7 @@ pub(crate) struct Absolute {
 }
 
 /// Whether the limit is met.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verdict {
     /// The whole interval is within the limit.
@@ -90,7 +81,7 @@ impl Finding {
         match self {
             Self::Comparison(comparison) => Some(&comparison.verdict),
             Self::Figure(figure) => Some(&figure.verdict),
-            Self::Growth(_) | Self::Peers(_) | Self::Failure(_) => None,
+            Self::Peers(_) | Self::Failure(_) => None,
         }
     }
 

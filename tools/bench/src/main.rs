@@ -61,25 +61,21 @@ fn main() -> Result<()> {
         }
         return Ok(());
     }
-    measure(&options, &all, &selected)
+    measure(&options, &selected)
 }
 
-fn measure(options: &Options, all: &[Row], selected: &[&Row]) -> Result<()> {
+fn measure(options: &Options, selected: &[&Row]) -> Result<()> {
     let file = options.report_file();
-    let mut report = match file {
-        Some(file) if options.update => Report::read(file)?,
-        _ => Report::default(),
-    };
     let origin = Runtime::new()?.block_on(Origin::current(options))?;
-    let order: Vec<_> = all.iter().map(|row| row.name.as_str()).collect();
+    let mut report = Report { origin, rows: Vec::new() };
     let mut failed = Vec::new();
     for group in selected.chunk_by(|row, next| row.overlaps && next.overlaps) {
-        for entry in run_together(options, &origin, group)? {
+        for entry in run_together(options, group)? {
             if entry.findings.iter().any(Finding::fails_the_run) {
                 failed.push(entry.row.clone());
             }
             print!("{entry}");
-            report.put(entry, &order);
+            report.rows.push(entry);
         }
         // After every row, so that an interrupted run keeps its results.
         if let Some(file) = file {
@@ -90,18 +86,18 @@ fn measure(options: &Options, all: &[Row], selected: &[&Row]) -> Result<()> {
     Ok(())
 }
 
-fn run_together(options: &Options, origin: &Origin, rows: &[&Row]) -> Result<Vec<Entry>> {
+fn run_together(options: &Options, rows: &[&Row]) -> Result<Vec<Entry>> {
     thread::scope(|scope| {
         let mut threads = Vec::new();
         for row in rows {
             let thread = thread::Builder::new().stack_size(STACK_BYTES);
-            threads.push(thread.spawn_scoped(scope, || run(options, origin, row))?);
+            threads.push(thread.spawn_scoped(scope, || run(options, row))?);
         }
         threads.into_iter().map(|thread| thread.join().ok().context("a row panicked")).collect()
     })
 }
 
-fn run(options: &Options, origin: &Origin, row: &Row) -> Entry {
+fn run(options: &Options, row: &Row) -> Entry {
     let started = Instant::now();
     let (rounds, messages) = options.size_of(row);
     let findings =
@@ -112,7 +108,6 @@ fn run(options: &Options, origin: &Origin, row: &Row) -> Entry {
         rounds,
         messages,
         seconds: started.elapsed().as_secs_f64(),
-        origin: origin.clone(),
         findings,
     }
 }

@@ -12,7 +12,7 @@ const DEFAULT_REPORT: &str = "docs/benchmarks/report.md";
 /// Measures acemq against the raw clients and against peers, alternating within one run.
 ///
 /// A whole run writes docs/benchmarks/report.md, with its data. One with --only, --rounds
-/// or --messages just prints, unless it has --update or --report.
+/// or --messages just prints, unless it has --report.
 #[derive(Clone, Debug, Parser)]
 #[command(bin_name = "./bench")]
 pub(crate) struct Options {
@@ -22,9 +22,6 @@ pub(crate) struct Options {
     /// Lists the rows instead of measuring them.
     #[arg(long)]
     pub(crate) list: bool,
-    /// Replaces the measured rows in the report, and keeps its others.
-    #[arg(long)]
-    pub(crate) update: bool,
     /// Writes the report to this file, with its data next to it.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -109,9 +106,7 @@ impl Options {
 
     pub(crate) fn report_file(&self) -> Option<&Path> {
         let is_whole = self.only.is_empty() && self.rounds.is_none() && self.messages.is_none();
-        self.report
-            .as_deref()
-            .or_else(|| (is_whole || self.update).then(|| Path::new(DEFAULT_REPORT)))
+        self.report.as_deref().or_else(|| is_whole.then(|| Path::new(DEFAULT_REPORT)))
     }
 }
 
@@ -124,10 +119,8 @@ mod tests {
     }
 
     #[test]
-    fn only_full_run_or_update_writes_kept_report() {
-        for command in ["bench", "bench --only add --update"] {
-            assert_eq!(options(command).report_file(), Some(Path::new(DEFAULT_REPORT)));
-        }
+    fn only_full_run_writes_kept_report() {
+        assert_eq!(options("bench").report_file(), Some(Path::new(DEFAULT_REPORT)));
         for command in ["bench --only add", "bench --rounds 1", "bench --messages 1"] {
             assert_eq!(options(command).report_file(), None);
         }

@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use acemq::{
-    Client, OutboxRecord, Publisher,
-    codec::RawBytes,
+    Client, OutboxRecord,
     outbox::{OutboxRelayBuilder, OutboxStore as _},
 };
 use acemq_sql::{SqlDatabase, SqlOutbox};
-use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
-use sqlx::{AssertSqlSafe, MySql, MySqlPool, Pool, Postgres};
-use testkit::OwnMySql;
+use anyhow::{Result, ensure};
+use sqlx::{AssertSqlSafe, Pool, Postgres};
 
 use crate::bench::{Bench, body, publisher, table_name};
 
@@ -27,29 +24,6 @@ pub(crate) struct Outbox<DB: SqlDatabase> {
     pub(crate) pool: Pool<DB>,
     pub(crate) table: String,
     pub(crate) store: SqlOutbox<DB>,
-}
-
-/// The quickest way to put a backlog in a database.
-pub(crate) trait Fill: SqlDatabase {
-    async fn fill(
-        outbox: &Outbox<Self>,
-        to: Publisher<Bytes, RawBytes>,
-        records: usize,
-    ) -> Result<()> {
-        outbox.fill_with(records, async |_| to.record(&body()).await).await
-    }
-}
-
-impl Fill for MySql {}
-
-impl Fill for Postgres {
-    async fn fill(
-        outbox: &Outbox<Self>,
-        to: Publisher<Bytes, RawBytes>,
-        records: usize,
-    ) -> Result<()> {
-        outbox.fill_copies(&to.record(&body()).await?, records).await
-    }
 }
 
 /// Runs a relay until it has published `records` records.
@@ -75,22 +49,6 @@ pub(crate) async fn in_postgres<T>(
     measured
 }
 
-/// Measures on an outbox in MySQL: the one that is named, or a private one.
-pub(crate) async fn in_mysql<T>(
-    measure: impl AsyncFnOnce(&Outbox<MySql>) -> Result<T>,
-) -> Result<T> {
-    let named = std::env::var("ACEMQ_TEST_MYSQL_URL").ok().filter(|url| !url.is_empty());
-    let server = if named.is_none() { OwnMySql::start_durable() } else { None };
-    let url = named.or_else(|| server.as_ref().map(OwnMySql::url));
-    let url = url.context("find MySQL; run ./bench, or set ACEMQ_TEST_MYSQL_URL")?;
-    let pool = MySqlPool::connect(&url).await.context("connect to MySQL")?;
-    let outbox = Outbox::create(pool).await?;
-    let measured = measure(&outbox).await;
-    sqlx::query(outbox.drop_table()).execute(&outbox.pool).await?;
-    outbox.pool.close().await;
-    measured
-}
-
 impl<DB: SqlDatabase> Outbox<DB> {
     pub(crate) async fn create(pool: Pool<DB>) -> Result<Self> {
         let table = table_name();
@@ -103,15 +61,7 @@ impl<DB: SqlDatabase> Outbox<DB> {
         AssertSqlSafe(format!("DROP TABLE IF EXISTS {}", self.table))
     }
 
-    /// Adds `records` records for a queue, in one transaction.
-    pub(crate) async fn fill(&self, mq: &Client, queue: &str, records: usize) -> Result<()>
-    where
-        DB: Fill,
-    {
-        DB::fill(self, publisher(mq, queue.to_owned()), records).await
-    }
-
-    /// Like [`fill`](Self::fill), with each record built from its index.
+    /// Adds `records` records in one transaction, each built from its index.
     pub(crate) async fn fill_with(
         &self,
         records: usize,
@@ -135,6 +85,11 @@ impl<DB: SqlDatabase> Outbox<DB> {
 }
 
 impl Outbox<Postgres> {
+    /// Adds `records` records for a queue, in one transaction.
+    pub(crate) async fn fill(&self, mq: &Client, queue: &str, records: usize) -> Result<()> {
+        self.fill_copies(&publisher(mq, queue.to_owned()).record(&body()).await?, records).await
+    }
+
     /// Opens the same table without sharing the wake signal, as another process would.
     pub(crate) fn reopen(&self) -> Result<SqlOutbox<Postgres>> {
         Ok(SqlOutbox::new(self.pool.clone()).table(&self.table)?)
@@ -169,12 +124,6 @@ impl Outbox<Postgres> {
         self.generate(records, body().len(), "created_at", CREATED_AT).await
     }
 
-    /// Adds records that are older than all others and have used up their attempts.
-    pub(crate) async fn fill_exhausted(&self, records: usize) -> Result<()> {
-        self.generate(records, body().len(), "created_at, attempts", &format!("{CREATED_AT}, 10"))
-            .await
-    }
-
     /// Adds delayed records with empty bodies, as `after(…)` stores them. They are due tomorrow.
     pub(crate) async fn fill_scheduled(&self, records: usize) -> Result<()> {
         let due = "now() + INTERVAL '1 day' + n * INTERVAL '1 millisecond'";
@@ -207,16 +156,6 @@ impl Outbox<Postgres> {
         // One statement uses only one core.
         tokio::try_join!(insert(1, records / 2), insert(records / 2 + 1, records))?;
         self.vacuum().await
-    }
-
-    /// Deletes recently published records, so that the table keeps its size.
-    pub(crate) async fn remove_relayed(&self) -> Result<()> {
-        let table = &self.table;
-        let delete = format!("DELETE FROM {table} WHERE published_at > now() - INTERVAL '5 min'");
-        for sql in [delete, format!("VACUUM {table}")] {
-            sqlx::raw_sql(AssertSqlSafe(sql)).execute(&self.pool).await?;
-        }
-        Ok(())
     }
 
     /// Releases every claim, so that the next reading starts from the same state.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::usage::cpu_seconds;
@@ -19,14 +19,14 @@ pub(crate) enum Side {
 }
 
 /// The two readings of one round.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Pair {
     pub(crate) reference: Reading,
     pub(crate) acemq: Reading,
 }
 
 /// One side's measurement in one round.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Reading {
     pub(crate) seconds: f64,
     /// The client's CPU time.

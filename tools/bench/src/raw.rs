@@ -119,22 +119,6 @@ pub(crate) async fn publish_many(
     Ok(())
 }
 
-/// Consumes bodies of `size` bytes, and acknowledges all that have arrived with one unawaited frame.
-/// The broker has every ack when this returns.
-pub(crate) async fn consume_bodies(
-    channel: Channel,
-    queue: String,
-    messages: usize,
-    prefetch: u16,
-    size: usize,
-) -> Result<()> {
-    let check = |body: &[u8]| {
-        ensure!(body.len() == size, "a body of {} bytes", body.len());
-        Ok(())
-    };
-    consume_with(channel, queue, messages, prefetch, check).await
-}
-
 /// Like [`consume_bodies`], and passes each body to `read`.
 pub(crate) async fn consume_with(
     channel: Channel,

@@ -9,7 +9,6 @@ mod commit_to_broker;
 mod consume;
 mod driver;
 mod faults;
-mod growth;
 mod idempotency;
 mod mariadb;
 mod ordered;
@@ -28,7 +27,6 @@ mod retry;
 mod saga;
 mod saga_commits;
 mod saga_state;
-mod scheduler;
 mod sharing;
 mod slow_partitions;
 mod subscribe;
@@ -54,7 +52,6 @@ pub(crate) fn all() -> Vec<Row> {
         retry::rows(),
         request::rows(),
         pipeline::rows(),
-        scheduler::rows(),
         add::rows(),
         add_all::rows(),
         timer::rows(),
@@ -75,7 +72,6 @@ pub(crate) fn all() -> Vec<Row> {
         sharing::rows(),
         ordering_key::rows(),
         ordered_latency::rows(),
-        growth::rows(),
         faults::rows(),
     ];
     groups.into_iter().flatten().collect()

@@ -1,6 +1,6 @@
 //! The median and its confidence interval.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 /// The target confidence. Reaching it takes at least six readings.
 pub(crate) const CONFIDENCE: f64 = 0.95;
@@ -9,7 +9,7 @@ pub(crate) const CONFIDENCE: f64 = 0.95;
 ///
 /// The bounds are order statistics (an inverted sign test), so they assume no distribution and
 /// resist outliers.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Estimate {
     pub(crate) median: f64,
     pub(crate) low: f64,

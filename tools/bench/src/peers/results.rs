@@ -1,7 +1,7 @@
 //! A contestant's results.
 
 use anyhow::{Context as _, Result, anyhow};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{
     contestants::{ACEMQ, RAW},
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// One contestant in one row.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Serialize)]
 pub(crate) struct PeerResult {
     pub(super) name: String,
     pub(super) versions: String,
@@ -24,7 +24,7 @@ pub(crate) struct PeerResult {
     pub(super) score: Result<Score, String>,
 }
 
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Serialize)]
 pub(super) struct Score {
     pub(super) messages_per_second: Estimate,
     /// The ratios of its throughput to each baseline's, per round. Not every row has raw.
@@ -40,7 +40,7 @@ pub(super) struct Score {
 }
 
 /// A contestant's measurements in one round.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Sample {
     pub(super) seconds: f64,
     pub(super) cpu_seconds: f64,

@@ -14,10 +14,6 @@ pub(super) fn comparison(comparison: &Comparison) -> Vec<String> {
     first.into_iter().chain(medians(comparison)).collect()
 }
 
-pub(super) fn point((size, comparison): &(usize, Comparison)) -> Vec<String> {
-    [number(*size as f64), ratio(comparison)].into_iter().chain(medians(comparison)).collect()
-}
-
 pub(super) fn figure(figure: &Absolute) -> Vec<String> {
     let Estimate { median, low, high, .. } = figure.value;
     let with_unit = |value| format!("{} {}", number(value), figure.unit).trim_end().to_owned();

@@ -21,9 +21,8 @@ impl Page {
         failures(&mut page, report);
         comparisons(&mut page, report);
         peers::section(&mut page, report);
-        growth(&mut page, report);
         figures(&mut page, report);
-        origins(&mut page, report);
+        descriptions(&mut page, report);
         page
     }
 
@@ -45,10 +44,12 @@ impl Page {
 }
 
 fn summary(page: &mut Page, report: &Report) {
-    page.block(
-        "Written by `./bench`. [README.md](README.md) has the method. [The last section](#rows-and-runs) \
-         describes each row, with its command, commit and machine.",
-    );
+    let Origin { command, commit, at, machine, servers } = &report.origin;
+    page.block(&format!(
+        "Written by one run of `{command}`, at commit {commit}, starting at {at}. It ran on {machine}, \
+         beside {servers}. [README.md](README.md) explains the results, and [the last section](#rows) \
+         describes each row."
+    ));
     let verdicts = report.findings(Finding::verdict);
     let counts = [Verdict::Kept, Verdict::Unclear, Verdict::Broken].map(|verdict| {
         let rows = verdicts.iter().filter(|(_, found)| **found == verdict);
@@ -92,21 +93,6 @@ fn comparisons(page: &mut Page, report: &Report) {
     page.table(&format!("row | ratio | limit | {MEDIANS}"), rows);
 }
 
-fn growth(page: &mut Page, report: &Report) {
-    let found = report.findings(|finding| match finding {
-        Finding::Growth(growth) => Some(growth),
-        _ => None,
-    });
-    if !found.is_empty() {
-        page.block("## Growth");
-    }
-    for (row, growth) in found {
-        page.block(&format!("### {row}"));
-        let columns = format!("{} | ratio | {MEDIANS}", growth.axis);
-        page.table(&columns, growth.points.iter().map(cells::point));
-    }
-}
-
 fn figures(page: &mut Page, report: &Report) {
     let found = report.findings(|finding| match finding {
         Finding::Figure(figure) => Some(figure),
@@ -119,28 +105,18 @@ fn figures(page: &mut Page, report: &Report) {
     }
 }
 
-fn origins(page: &mut Page, report: &Report) {
-    let mut runs: Vec<&Origin> = report.rows.iter().map(|entry| &entry.origin).collect();
-    runs.sort_by_key(|run| (&run.at, &run.command));
-    runs.dedup();
-    let place = |run: &Origin| (runs.iter().take_while(|&&it| it != run).count() + 1).to_string();
-    page.block("## Rows and runs");
-    let rows = runs.iter().map(|&run| {
-        let Origin { command, commit, at, machine, servers } = run.clone();
-        vec![place(run), format!("`{command}`"), commit, at, machine, servers]
-    });
-    page.table("run | command | commit | started | machine | servers", rows);
+fn descriptions(page: &mut Page, report: &Report) {
+    page.block("## Rows");
     let rows = report.rows.iter().map(|entry| {
         vec![
             entry.row.clone(),
-            place(&entry.origin),
             entry.rounds.to_string(),
             number(entry.messages as f64),
             format!("{:.1}", entry.seconds),
             description(report, entry),
         ]
     });
-    page.table("row | run | rounds | messages | seconds | description", rows);
+    page.table("row | rounds | messages | seconds | description", rows);
 }
 
 /// Refers to the first row with the same workload, instead of repeating its description.

@@ -1,9 +1,9 @@
-//! The command, commit and machine behind a row's results.
+//! The command, commit and machine behind a report.
 
 use std::fs;
 
 use anyhow::Result;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use sqlx::{Connection as _, PgConnection};
 use time::{OffsetDateTime, macros::format_description};
 use tokio::process::Command;
@@ -13,7 +13,7 @@ use crate::Options;
 const UNKNOWN: &str = "unknown";
 
 /// One run of the command.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Origin {
     pub(super) command: String,
     pub(super) commit: String,

@@ -17,45 +17,22 @@ use crate::{
 
 const BACKLOG: &str =
     "claims of 500 records from a backlog of 1,000,000, against a backlog of 20,000";
-const EXHAUSTED: &str = "claims of 500 records from a backlog of 20,000 behind 200,000 exhausted \
-    records, against the backlog alone";
 
 const BATCH: usize = 500;
 const FEW: usize = 20_000;
 const MANY: usize = 1_000_000;
-const EXHAUSTED_RECORDS: usize = 200_000;
 const LEASE: Duration = Duration::from_secs(60);
 
 pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::time_at_most(1.20);
-    vec![
-        Row::compare("claim/backlog", BACKLOG, limit, backlog).rounds(25).messages(5_000),
-        Row::compare("claim/exhausted", EXHAUSTED, Measure::Time { at_most: None }, exhausted)
-            .rounds(9)
-            .messages(5_000),
-    ]
+    vec![Row::compare("claim/backlog", BACKLOG, limit, backlog).rounds(25).messages(5_000)]
 }
 
 async fn backlog(bench: &Bench) -> Result<Vec<Pair>> {
-    against_few(bench, async |outbox| outbox.fill_pending(MANY).await).await
-}
-
-async fn exhausted(bench: &Bench) -> Result<Vec<Pair>> {
-    against_few(bench, async |outbox| {
-        outbox.fill_exhausted(EXHAUSTED_RECORDS).await?;
-        outbox.fill_pending(FEW).await
-    })
-    .await
-}
-
-async fn against_few(
-    bench: &Bench,
-    fill: impl AsyncFnOnce(&Outbox<Postgres>) -> Result<()>,
-) -> Result<Vec<Pair>> {
     outbox::in_postgres(bench, async |few| {
         few.fill_pending(FEW).await?;
         outbox::in_postgres(bench, async |many| {
-            fill(many).await?;
+            many.fill_pending(MANY).await?;
             alternate(
                 bench.rounds,
                 async || reading(few, bench.messages).await,

@@ -36,7 +36,7 @@ use crate::{
 };
 
 const NOTIFY: &str = "median latency from a record's commit to its delivery, at 200 records a \
-    second, with a relay woken by `NOTIFY`, against the baseline of `relay/by-hand` woken the same \
+    second, with a relay woken by `NOTIFY`, against the baseline of `relay/defaults/by-hand` woken the same \
     way; CPU time includes the writer and the consumer";
 const WAKE: &str =
     "as `relay/notify`, with relays that the writer wakes inside the process after its commit";

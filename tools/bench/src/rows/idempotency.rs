@@ -17,29 +17,15 @@ use crate::{
 
 const ABOUT: &str = "8 tasks that claim a key and confirm it, against 8 tasks that run the same \
     two statements on sqlx; PostgreSQL, a pool of 8 connections";
-const SINGLE_TASK: &str = "one task that claims a key and confirms it, against one that runs the \
-    same two statements on sqlx; PostgreSQL";
 
-const MANY_TASKS: usize = 8;
-const ONE_TASK: usize = 1;
+const TASKS: usize = 8;
 
 pub(super) fn rows() -> Vec<Row> {
     let limit = Measure::throughput_at_least(0.90);
-    vec![
-        Row::compare("idempotency/8-tasks", ABOUT, limit, async |bench| {
-            run(bench, MANY_TASKS).await
-        })
-        .rounds(15)
-        .messages(400),
-        Row::compare("idempotency/1-task", SINGLE_TASK, Measure::FOR_INFORMATION, async |bench| {
-            run(bench, ONE_TASK).await
-        })
-        .rounds(15)
-        .messages(200),
-    ]
+    vec![Row::compare("idempotency/8-tasks", ABOUT, limit, run).rounds(15).messages(400)]
 }
 
-async fn run(bench: &Bench, tasks: usize) -> Result<Vec<Pair>> {
+async fn run(bench: &Bench) -> Result<Vec<Pair>> {
     let pool = PgPoolOptions::new()
         .max_connections(8)
         .connect(&bench.postgres)
@@ -54,12 +40,12 @@ async fn run(bench: &Bench, tasks: usize) -> Result<Vec<Pair>> {
         async || {
             let baseline = Arc::clone(&baseline);
             let handle = move |key| Arc::clone(&baseline).run(key);
-            reading(bench, &pool, &table, tasks, handle).await
+            reading(bench, &pool, &table, handle).await
         },
         async || {
             let store = store.clone();
             let handle = move |key| ours(store.clone(), key);
-            reading(bench, &pool, &table, tasks, handle).await
+            reading(bench, &pool, &table, handle).await
         },
     )
     .await;
@@ -73,7 +59,6 @@ async fn reading<W>(
     bench: &Bench,
     pool: &PgPool,
     table: &str,
-    tasks: usize,
     handle: impl Fn(String) -> W + Clone + Send + 'static,
 ) -> Result<Reading>
 where
@@ -83,10 +68,10 @@ where
     let messages = bench.messages;
     let took = timed(async move {
         let mut running = JoinSet::new();
-        for task in 0..tasks {
+        for task in 0..TASKS {
             let handle = handle.clone();
             running.spawn(async move {
-                for message in (task..messages).step_by(tasks) {
+                for message in (task..messages).step_by(TASKS) {
                     handle(format!("orders/message-{message}")).await?;
                 }
                 anyhow::Ok(())

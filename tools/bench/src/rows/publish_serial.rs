@@ -18,16 +18,13 @@ const ABOUT: &str = "serial `send().await`, against lapin awaiting each publish 
     persistent and mandatory";
 
 pub(super) fn rows() -> Vec<Row> {
-    let loopback = QueueKind::BOTH.map(|kind| {
+    let rows = QueueKind::BOTH.map(|kind| {
         let pairs = async move |bench: &Bench| run(bench, kind).await;
         Row::compare(format!("publish/serial/{kind}"), ABOUT, Measure::time_at_most(1.03), pairs)
             .rounds(15)
             .messages(200)
     });
-    let quorum = async |bench: &Bench| run(bench, QueueKind::Quorum).await;
-    let distant =
-        Row::compare("distance/publish/serial", ABOUT, Measure::Time { at_most: None }, quorum);
-    loopback.into_iter().chain([distant.messages(50).at_distance()]).collect()
+    rows.into()
 }
 
 async fn run(bench: &Bench, kind: QueueKind) -> Result<Vec<Pair>> {

@@ -36,16 +36,11 @@ const WAKE: &str = "the time from the commit of `notify` until the instance has 
 
 const ENDINGS: &str = "a saga of three steps with a failure hook and a pivot, against the same without \
     them; started and then run by a worker, PostgreSQL";
-const POLL: &str = "a saga worker that polls every 50 ms, and one that polls every second: the \
-    database's CPU time while it is idle, and the mean time from the commit of a `notify` that cannot \
-    wake it until the instance has completed; beside 100,000 waiting instances, PostgreSQL on this host";
 
 const WAITING: u64 = 100_000;
 /// It includes three searches for instances with other steps, and two samples of the gauges.
 const IDLE_PERIOD: Duration = Duration::from_secs(30);
 const WARM_UP: Duration = Duration::from_secs(5);
-const DEFAULT_POLL: Duration = Duration::from_secs(1);
-const FAST_POLL: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Lets the worker become idle between two calls.
 const REST: Duration = Duration::from_millis(50);
@@ -60,7 +55,6 @@ pub(super) fn rows() -> Vec<Row> {
         Row::compare("saga/pivot", ENDINGS, Measure::throughput_at_least(0.9), endings)
             .rounds(17)
             .messages(500),
-        Row::new("saga/poll", POLL, poll).messages(5),
     ]
 }
 
@@ -108,11 +102,11 @@ impl Table {
     }
 
     /// Starts a worker on one connection, and returns it with the server's process.
-    async fn idle_worker(&self, poll: Duration) -> Result<(SagaWorker, u32)> {
+    async fn idle_worker(&self) -> Result<(SagaWorker, u32)> {
         let pool = PgPoolOptions::new().max_connections(1).connect(&self.url).await?;
         let process: i32 = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&pool).await?;
         let saga = self.approval(PostgresSagaStore::new(pool).table(&self.name)?)?;
-        Ok((saga.worker().poll(poll).start(), process.unsigned_abs()))
+        Ok((saga.worker().start(), process.unsigned_abs()))
     }
 }
 
@@ -156,10 +150,9 @@ async fn with_empty_and_full<T>(
 
 /// Returns the database's CPU seconds for each worker in each round. The workers idle at the same time,
 /// so that background load affects them equally.
-async fn idle_times(workers: [(&Table, Duration); 2], rounds: usize) -> Result<Vec<[f64; 2]>> {
-    let [(one, one_poll), (other, other_poll)] = workers;
-    let (_one_worker, one) = one.idle_worker(one_poll).await?;
-    let (_other_worker, other) = other.idle_worker(other_poll).await?;
+async fn idle_times([one, other]: &[Table; 2], rounds: usize) -> Result<Vec<[f64; 2]>> {
+    let (_one_worker, one) = one.idle_worker().await?;
+    let (_other_worker, other) = other.idle_worker().await?;
     sleep(WARM_UP).await;
     let mut times = Vec::new();
     for _ in 0..rounds {
@@ -196,50 +189,12 @@ async fn idle(bench: &Bench) -> Result<Vec<Finding>> {
         let tables = [empty.clone(), full.clone()];
         let rounds = bench.rounds;
         let times = spawn_blocking(move || {
-            with_gauges(idle_times(tables.each_ref().map(|table| (table, DEFAULT_POLL)), rounds))
+            with_gauges(idle_times(&tables, rounds))
         });
         let ratios = times.await??.into_iter().map(|[empty, full]| full / empty).collect();
         Ok(vec![figure("database time", "", Some(2.0)).of(ratios)?])
     })
     .await
-}
-
-async fn poll(bench: &Bench) -> Result<Vec<Finding>> {
-    with_table(bench, WAITING, async |table| {
-        let times = idle_times([(table, DEFAULT_POLL), (table, FAST_POLL)], bench.rounds).await?;
-        let percent = |index: usize| {
-            times.iter().map(|spent| 100.0 * spent[index] / IDLE_PERIOD.as_secs_f64()).collect()
-        };
-        let slow = latencies(bench, table, DEFAULT_POLL).await?;
-        let fast = latencies(bench, table, FAST_POLL).await?;
-        Ok(vec![
-            figure("share of a database core, at 1 s", "%", None).of(percent(0))?,
-            figure("share of a database core, at 50 ms", "%", None).of(percent(1))?,
-            figure("latency, at 1 s", "ms", None).of(slow)?,
-            figure("latency, at 50 ms", "ms", None).of(fast)?,
-        ])
-    })
-    .await
-}
-
-/// Returns each round's mean, in milliseconds.
-async fn latencies(bench: &Bench, table: &Table, poll: Duration) -> Result<Vec<f64>> {
-    let worker = Arc::new(table.approval(table.store.clone())?.worker().poll(poll).start());
-    // Like another process, a second handle cannot wake the worker.
-    let saga = table.approval(table.store.clone())?;
-    let events = bench.messages as f64;
-    let mut means = Vec::new();
-    for _ in 0..bench.rounds {
-        let mut seconds = 0.0;
-        for event in 0..bench.messages {
-            // The events are spread evenly between two polls.
-            let rest = poll.mul_f64((event as f64 + 0.5) / events);
-            seconds += complete_one(table, &saga, &worker, Side::Acemq, rest).await?.seconds;
-        }
-        means.push(1e3 * seconds / events);
-    }
-    worker.close().await?;
-    Ok(means)
 }
 
 async fn throughput(bench: &Bench) -> Result<Vec<Pair>> {
@@ -307,7 +262,7 @@ async fn wake(bench: &Bench) -> Result<Vec<Pair>> {
         let pairs = alternate_sides(bench.rounds, async |side| {
             let mut total = Reading { seconds: 0.0, cpu_seconds: 0.0 };
             for _ in 0..bench.messages {
-                let took = complete_one(table, &saga, &worker, side, REST).await?;
+                let took = complete_one(table, &saga, &worker, side).await?;
                 total.seconds += took.seconds;
                 total.cpu_seconds += took.cpu_seconds;
             }
@@ -325,13 +280,12 @@ async fn complete_one(
     saga: &Approval,
     worker: &Arc<SagaWorker>,
     side: Side,
-    rest: Duration,
 ) -> Result<Reading> {
     let id = Uuid::new_v4().to_string();
     if side == Side::Acemq {
         start_waiting(saga, &id).await?;
     }
-    sleep(rest).await;
+    sleep(REST).await;
     table.approved.send_replace(id.clone());
     let completed = worker.counters().completed;
     let mut transaction = table.pool.begin().await?;

@@ -1,4 +1,4 @@
-//! Reference relays on lapin and sqlx, for the same table.
+//! The reference relay on lapin and sqlx, for the same table.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,9 +9,7 @@ use lapin::{
     types::{AMQPValue, FieldTable},
 };
 use serde_json::Value;
-use sqlx::{
-    AssertSqlSafe, Executor as _, FromRow as _, MySql, PgPool, Pool, Row as _, mysql::MySqlRow,
-};
+use sqlx::{AssertSqlSafe, Executor as _, FromRow as _, PgPool};
 
 use super::BATCH;
 use crate::raw::{PERSISTENT, send};
@@ -88,52 +86,6 @@ pub(crate) async fn drain(channel: &Channel, pool: &PgPool, table: &str) -> Resu
         Ok(())
     };
     pipelined(channel, claim_batch, mark_batch).await
-}
-
-/// The same for MySQL. A batch is read and leased in one transaction that skips locked rows.
-pub(super) async fn in_batches_on_mysql(
-    channel: Arc<Channel>,
-    pool: Pool<MySql>,
-    table: String,
-    records: usize,
-) -> Result<()> {
-    // The default level would lock gaps.
-    let level = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ";
-    let (pool, table) = (&pool, &table);
-    // The ids are UUIDs.
-    let update = |set: &str, ids: &[String]| {
-        format!(
-            "UPDATE {table} FORCE INDEX (PRIMARY) SET {set} WHERE id IN ('{}')",
-            ids.join("', '")
-        )
-    };
-    let claim_batch = || async {
-        let pick = format!(
-            "{level}START TRANSACTION; SELECT {COLUMNS} FROM {table} WHERE due_10 = 1 \
-             AND (locked_until IS NULL OR locked_until <= UTC_TIMESTAMP(6)) \
-             ORDER BY created_at, id LIMIT {BATCH} FOR UPDATE SKIP LOCKED"
-        );
-        let mut connection = pool.acquire().await?;
-        let rows = connection.fetch_all(sqlx::raw_sql(AssertSqlSafe(pick))).await?;
-        let record = |row: &MySqlRow| -> sqlx::Result<Record> {
-            let text = |column: usize| row.try_get_unchecked(column);
-            Ok((text(0)?, text(1)?, text(2)?, text(3)?, text(4)?))
-        };
-        let batch: Vec<Record> = rows.iter().map(record).collect::<sqlx::Result<_>>()?;
-        let ids: Vec<String> = batch.iter().map(|record| record.0.clone()).collect();
-        let lease = "locked_by = 'baseline', locked_until = UTC_TIMESTAMP(6) + INTERVAL 1 MINUTE";
-        let lease = format!("{}; COMMIT", update(lease, &ids));
-        connection.execute(sqlx::raw_sql(AssertSqlSafe(lease))).await?;
-        Ok(batch)
-    };
-    let mark_batch = |ids: Vec<String>| async move {
-        let set = "published_at = UTC_TIMESTAMP(6), locked_by = NULL, locked_until = NULL";
-        pool.execute(sqlx::raw_sql(AssertSqlSafe(format!("{level}{}", update(set, &ids))))).await?;
-        Ok(())
-    };
-    let marked = pipelined(&channel, claim_batch, mark_batch).await?;
-    ensure!(marked == records, "{marked} of {records} records were published");
-    Ok(())
 }
 
 /// Publishes a batch while it claims the next and marks the previous one. Counts the marked records.
