@@ -38,9 +38,14 @@ pub trait TransactionDialect<DB: sqlx::Database>: SharedTransactions<DB> {
     /// Locks a key's row, and returns its `KeyColumns`.
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement;
 
-    /// Advances the checkpoint of a stream and reader, if `offset` is higher. `sql` is
-    /// [`CheckpointsSql::advance`] or its fenced form.
-    fn advance_row(sql: &Arc<str>, reader: (&str, &str), offset: i64, wait: Duration) -> Statement;
+    /// Advances the checkpoint of a stream and reader, to the last of `offsets`, if it is below the
+    /// first. `sql` is [`CheckpointsSql::advance`] or its fenced form.
+    fn advance_row(
+        sql: &Arc<str>,
+        reader: (&str, &str),
+        offsets: (i64, i64),
+        wait: Duration,
+    ) -> Statement;
 
     /// Inserts a missing checkpoint, positioned before the first message.
     fn create_row(sql: &CheckpointsSql, reader: (&str, &str), wait: Duration) -> Statement;

@@ -30,13 +30,13 @@ pub(crate) struct Attempt<'a> {
 impl<'a> Attempt<'a> {
     pub(crate) fn begin(job: &'a Job<'a>, received: Arc<Received>) -> Self {
         count_attempt(job, &received);
-        let span = begin_span(job, &received, job.offset);
+        let span = begin_span(job, &received);
         Self { job, received, started: Instant::now(), span, intercepted: None }
     }
 
     /// Begins the attempt of a batch's member. It counts only if it is concluded.
     pub(super) fn in_batch(job: &'a Job<'a>, received: Arc<Received>, batch: &MessageSpan) -> Self {
-        let span = begin_span(job, &received, None);
+        let span = begin_span(job, &received);
         batch.span().follows_from(span.span());
         Self { job, received, started: Instant::now(), span, intercepted: None }
     }
@@ -148,10 +148,14 @@ fn count_attempt(job: &Job<'_>, received: &Received) {
 }
 
 /// Begins the span of a delivery. One from a stream has an offset.
-fn begin_span(job: &Job<'_>, received: &Received, offset: Option<u64>) -> MessageSpan {
+fn begin_span(job: &Job<'_>, received: &Received) -> MessageSpan {
     let Received { envelope, queue, exchange, routing_key, tag, .. } = received;
-    let operation =
-        Operation::Process { queue, attempt: envelope.attempt(), delivery_tag: *tag, offset };
+    let operation = Operation::Process {
+        queue,
+        attempt: envelope.attempt(),
+        delivery_tag: *tag,
+        offset: job.offset,
+    };
     MessageSpan::begin(operation, job.cx.client.server(), (exchange, routing_key), envelope)
 }
 

@@ -56,7 +56,7 @@ impl StreamConsumer {
         self.reader.progress.lock().handled()
     }
 
-    /// Why the consumer halted, if it did.
+    /// Why the consumer halted, if it did. It remains available after [`close`](Self::close).
     #[must_use]
     pub fn stopped_by(&self) -> Option<StreamStop> {
         self.reader.stop.get().cloned()
@@ -64,6 +64,10 @@ impl StreamConsumer {
 
     /// The most recent gap in the offsets. The consumer logs each gap and continues after it. One
     /// that retention does not explain also makes its health `Degraded` for ten minutes.
+    ///
+    /// Such a gap is harmless if clients of the stream protocol store their positions in the stream,
+    /// because each stored position uses an offset. The broker also uses single offsets itself, so
+    /// an unexplained gap of one is not reported.
     #[must_use]
     pub fn gap(&self) -> Option<StreamGap> {
         *self.reader.gap.lock()

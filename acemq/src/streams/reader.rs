@@ -8,6 +8,7 @@ use std::sync::{
 use tokio::time::Instant;
 
 use super::{
+    batch::Batches,
     checkpoint::CheckpointLoss,
     counters::Counters,
     fence::Fence,
@@ -28,6 +29,7 @@ use crate::{
 pub(super) struct Reader {
     pub(super) cx: HandlerContext,
     pub(super) processor: Arc<dyn Processor>,
+    pub(super) batches: Option<Batches>,
     pub(super) from: StreamOffset,
     pub(super) prefetch: u16,
     pub(super) concurrency: usize,

@@ -5,15 +5,17 @@ use std::{
     future::{pending, poll_fn},
     pin::pin,
     sync::Arc,
+    time::Duration,
 };
 
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::{sleep_until, timeout_at},
+    time::{sleep, sleep_until, timeout_at},
 };
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
+    batch,
     checkpoint::CheckpointLoss,
     progress::Delivered,
     reader::Reader,
@@ -111,8 +113,14 @@ impl Supervisor {
             let Some(fence) = reader.fence() else { return pending().await };
             fence.until_loss().await
         });
+        // The slot of a batch that is filling, and the end of its wait.
+        let mut filling = None;
+        let mut fill_wait = pin!(sleep(Duration::ZERO));
+        let batch_size = reader.batches.as_ref().map_or(1, |batches| batches.size.into());
         // The channel is read while all handlers are busy, so that its end is noticed at once.
         loop {
+            let can_start = !waiting.is_empty() && !is_paused;
+            let is_full = waiting.len() >= batch_size;
             tokio::select! {
                 biased;
                 () = cx.lifecycle.closing.cancelled() => return Ok(()),
@@ -122,9 +130,22 @@ impl Supervisor {
                     let state = if is_paused { ConsumerState::Paused } else { ConsumerState::Receiving };
                     cx.state.send_replace(state);
                 }
-                slot = Arc::clone(&self.slots).acquire_owned(), if !waiting.is_empty() && !is_paused => {
-                    if let (Ok(slot), Some((offset, delivery))) = (slot, waiting.pop_front()) {
+                slot = Arc::clone(&self.slots).acquire_owned(), if can_start && filling.is_none() => {
+                    // A handler may have halted the reader and freed this slot since the first branch
+                    // was polled. The next commit would move the checkpoint past its message.
+                    if cx.lifecycle.is_closing() {
+                        return Ok(());
+                    }
+                    if let Some(batches) = &reader.batches {
+                        fill_wait.set(sleep(batches.wait));
+                        filling = slot.ok();
+                    } else if let (Ok(slot), Some((offset, delivery))) = (slot, waiting.pop_front()) {
                         self.start(offset, delivery, slot);
+                    }
+                }
+                () = async { if !is_full { fill_wait.as_mut().await } }, if can_start && filling.is_some() => {
+                    if let Some(slot) = filling.take() {
+                        self.start_batch(waiting.drain(..batch_size.min(waiting.len())).collect(), slot);
                     }
                 }
                 event = poll_fn(|context| subscribed.channel.poll_next(context)) => match event {
@@ -190,7 +211,22 @@ impl Supervisor {
             progress.generation()
         };
         self.reader.cx.tasks.spawn(async move {
-            Position { reader: &reader, offset, generation }.process(delivery).await;
+            Position::new(&reader, offset, generation).process(delivery).await;
+            drop(slot);
+        });
+    }
+
+    fn start_batch(&self, deliveries: Vec<(u64, Delivery)>, slot: OwnedSemaphorePermit) {
+        let reader = Arc::clone(&self.reader);
+        let generation = {
+            let mut progress = reader.progress.lock();
+            for (offset, _) in &deliveries {
+                progress.begin(*offset);
+            }
+            progress.generation()
+        };
+        self.reader.cx.tasks.spawn(async move {
+            batch::process(&reader, deliveries, generation).await;
             drop(slot);
         });
     }

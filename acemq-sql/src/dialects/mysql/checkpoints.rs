@@ -35,10 +35,10 @@ impl CheckpointsSyntax for MySqlSyntax<'_> {
     // sqlx counts matched rows, not changed ones, so the condition must exclude later offsets.
     fn advance_checkpoint(&self, is_fenced: bool) -> String {
         let t = self.table();
-        let fence = if is_fenced { " AND last_offset >= $5" } else { "" };
+        let fence = if is_fenced { " AND last_offset >= $6" } else { "" };
         let update = format!(
             "UPDATE {t} SET last_offset = $3, saved_at = {NOW} \
-             WHERE {ROW} AND last_offset < $3{fence}"
+             WHERE {ROW} AND last_offset < $5{fence}"
         );
         with_lock_timeout(self.layout, "$4", &update)
     }

@@ -60,11 +60,11 @@ impl TransactionDialect<MySql> for MySqlDialect {
     fn advance_row(
         sql: &Arc<str>,
         (stream, reader): (&str, &str),
-        offset: i64,
+        (first, last): (i64, i64),
         wait: Duration,
     ) -> Statement {
         let statement = Statement::new(sql).text(stream).text(reader);
-        statement.integer(offset).integer(seconds(wait))
+        statement.integer(last).integer(seconds(wait)).integer(first)
     }
 
     fn create_row(

@@ -30,11 +30,11 @@ impl CheckpointsSyntax for PostgresSyntax<'_> {
 
     fn advance_checkpoint(&self, is_fenced: bool) -> String {
         let t = self.table();
-        let fence = if is_fenced { " AND c.last_offset >= $5::bigint" } else { "" };
+        let fence = if is_fenced { " AND c.last_offset >= $6::bigint" } else { "" };
         let now = self.written();
         let update = format!(
             "UPDATE {t} AS c SET last_offset = $4::bigint, saved_at = {now} FROM lock_wait \
-             WHERE c.stream_name = $1 AND c.reader_name = $3 AND c.last_offset < $4::bigint{fence} \
+             WHERE c.stream_name = $1 AND c.reader_name = $3 AND c.last_offset < $5::bigint{fence} \
              RETURNING 1"
         );
         with_lock_timeout(&update, "count(*)", "")

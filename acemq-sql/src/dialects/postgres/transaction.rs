@@ -45,11 +45,11 @@ impl TransactionDialect<Postgres> for PostgresDialect {
     fn advance_row(
         sql: &Arc<str>,
         (stream, reader): (&str, &str),
-        offset: i64,
+        (first, last): (i64, i64),
         wait: Duration,
     ) -> Statement {
         let statement = Statement::new(sql).text(stream).integer(milliseconds(wait));
-        statement.text(reader).integer(offset)
+        statement.text(reader).integer(last).integer(first)
     }
 
     fn create_row(

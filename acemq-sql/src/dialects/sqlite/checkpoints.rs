@@ -30,10 +30,10 @@ impl CheckpointsSyntax for SqliteSyntax<'_> {
 
     fn advance_checkpoint(&self, is_fenced: bool) -> String {
         let t = self.table();
-        let fence = if is_fenced { " AND last_offset >= $4" } else { "" };
+        let fence = if is_fenced { " AND last_offset >= $5" } else { "" };
         format!(
             "UPDATE {t} SET last_offset = $3, saved_at = {NOW} \
-             WHERE {ROW} AND last_offset < $3{fence}"
+             WHERE {ROW} AND last_offset < $4{fence}"
         )
     }
 

@@ -45,10 +45,10 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
     fn advance_row(
         sql: &Arc<str>,
         (stream, reader): (&str, &str),
-        offset: i64,
+        (first, last): (i64, i64),
         _: Duration,
     ) -> Statement {
-        Statement::new(sql).text(stream).text(reader).integer(offset)
+        Statement::new(sql).text(stream).text(reader).integer(last).integer(first)
     }
 
     fn create_row(sql: &CheckpointsSql, (stream, reader): (&str, &str), _: Duration) -> Statement {

@@ -32,7 +32,7 @@ async fn deferred_trigger_with_invalid_cast_fails_commit() {
     let database = Database::create().await;
     let store = database.checkpoints().await;
     let claim =
-        store.begin("log", "reader", None, 0, Duration::from_secs(1)).await.unwrap().unwrap();
+        store.begin("log", "reader", None, 0..=0, Duration::from_secs(1)).await.unwrap().unwrap();
     let TransactionClaim::Owned(mut transaction) = claim else { panic!("not claimed") };
     let write = "CREATE TABLE orders (id INT); \
         CREATE FUNCTION misread() RETURNS trigger LANGUAGE plpgsql \
@@ -55,7 +55,7 @@ async fn running_handler_does_not_delay_concurrent_index_build() {
     let store = database.checkpoints().await;
     database.execute("CREATE TABLE orders (id INT)").await;
     let claim =
-        store.begin("log", "reader", None, 0, Duration::from_secs(1)).await.unwrap().unwrap();
+        store.begin("log", "reader", None, 0..=0, Duration::from_secs(1)).await.unwrap().unwrap();
     let TransactionClaim::Owned(transaction) = claim else { panic!("not claimed") };
     database.execute("CREATE INDEX CONCURRENTLY ON orders (id)").await;
     store.commit(transaction).await.unwrap();
@@ -83,7 +83,7 @@ async fn handler_that_resets_or_restarts_commits_under_its_own_settings() {
             format!("COMMIT; BEGIN; INSERT INTO orders VALUES (7); {setting}"),
         ] {
             let claim = store
-                .begin("log", "reader", None, offset, Duration::from_secs(1))
+                .begin("log", "reader", None, offset..=offset, Duration::from_secs(1))
                 .await
                 .unwrap()
                 .unwrap();

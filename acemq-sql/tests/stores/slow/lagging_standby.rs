@@ -2,7 +2,12 @@
 
 use std::{ops::Range, time::Duration};
 
-use acemq::{HandlerError, Message, health::HealthStatus, streams::StreamOffset, topology::Stream};
+use acemq::{
+    HandlerError, Message,
+    health::HealthStatus,
+    streams::{StartStreamConsumer, StreamConsumerBuilder, StreamOffset},
+    topology::Stream,
+};
 use acemq_sql::{PostgresStreamCheckpoints, PostgresTx};
 use sqlx::PgPool;
 use testkit::{OwnPostgres, Proxy, eventually, unique};
@@ -17,6 +22,13 @@ async fn project(number: Message<i64>, tx: &mut PostgresTx) -> Result<(), Handle
     Ok(())
 }
 
+async fn project_all(numbers: Vec<Message<i64>>, tx: &mut PostgresTx) -> Result<(), HandlerError> {
+    for number in numbers {
+        project(number, tx).await?;
+    }
+    Ok(())
+}
+
 async fn effects(pool: &PgPool) -> Vec<i64> {
     sqlx::query_scalar("SELECT number FROM effects ORDER BY 1").fetch_all(pool).await.unwrap()
 }
@@ -25,6 +37,22 @@ async fn effects(pool: &PgPool) -> Vec<i64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs PostgreSQL and RabbitMQ"]
 async fn projection_skips_nothing_after_lagging_standby_is_promoted() {
+    promote_lagging_standby(|reader, store| reader.start_in_transaction(store, project)).await;
+}
+
+// promise: BX-8
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL and RabbitMQ"]
+async fn batches_skip_nothing_after_lagging_standby_is_promoted() {
+    promote_lagging_standby(|reader, store| {
+        reader.batch(20, Duration::from_millis(20)).start_in_transaction(store, project_all)
+    })
+    .await;
+}
+
+async fn promote_lagging_standby(
+    start: impl FnOnce(StreamConsumerBuilder<i64>, PostgresStreamCheckpoints) -> StartStreamConsumer,
+) {
     let mut primary = OwnPostgres::start().await;
     let address = Proxy::in_front_of(&primary.url()).await;
     let pool = PgPool::connect(&address.url_for(&primary.url())).await.unwrap();
@@ -35,7 +63,7 @@ async fn projection_skips_nothing_after_lagging_standby_is_promoted() {
     let (mq, stream) = (acemq::connect(testkit::amqp4_url()).await.unwrap(), unique("ledger"));
     mq.declare_stream(&Stream::new(&*stream).max_length_bytes(100_000_000)).await.unwrap();
     let reader = mq.stream_consumer::<i64>(&*stream).from(StreamOffset::First).reader("turnover");
-    let consumer = reader.start_in_transaction(checkpoints, project).await.unwrap();
+    let consumer = start(reader, checkpoints).await.unwrap();
     let handle = async |numbers: Range<i64>| {
         let last = u64::try_from(numbers.end - 1).ok();
         mq.publisher::<i64>("", &*stream).send_all(&Vec::from_iter(numbers)).await.unwrap();

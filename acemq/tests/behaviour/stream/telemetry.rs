@@ -2,6 +2,7 @@
 
 use std::{
     num::NonZeroU64,
+    ops::RangeInclusive,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -110,7 +111,7 @@ impl TransactionalCheckpointStore for Database {
         _: &str,
         _: &str,
         _: Option<NonZeroU64>,
-        _: u64,
+        _: RangeInclusive<u64>,
         _: Duration,
     ) -> Result<Result<TransactionClaim<()>, CheckpointLoss>> {
         match self.0.load(Ordering::SeqCst) {

@@ -1,8 +1,9 @@
 //! The writes that require the checkpoint to have reached a floor.
 
-use std::num::NonZeroU64;
+use std::{num::NonZeroU64, ops::RangeInclusive};
 
 use acemq::{
+    ErrorKind,
     consume::TransactionClaim,
     streams::{CheckpointLoss, StreamCheckpointStore as _, TransactionalCheckpointStore as _},
 };
@@ -21,7 +22,15 @@ async fn handle(
     floor: Option<NonZeroU64>,
     offset: u64,
 ) -> Result<bool, CheckpointLoss> {
-    let claim = store.begin("s", READER, floor, offset, MOMENT).await.unwrap()?;
+    handle_all(store, floor, offset..=offset).await
+}
+
+async fn handle_all(
+    store: &Checkpoints,
+    floor: Option<NonZeroU64>,
+    offsets: RangeInclusive<u64>,
+) -> Result<bool, CheckpointLoss> {
+    let claim = store.begin("s", READER, floor, offsets, MOMENT).await.unwrap()?;
     let TransactionClaim::Owned(transaction) = claim else { return Ok(false) };
     store.commit(transaction).await.unwrap();
     Ok(true)
@@ -64,6 +73,31 @@ async fn fenced_writes_change_nothing_below_their_floor() {
         assert_eq!(save(&store, Some(FLOOR), 13).await, claimed.map(drop), "{stored:?}");
         assert_eq!(store.load("s", READER).await.unwrap(), after);
     }
+}
+
+#[database::test]
+async fn range_is_claimed_only_if_its_first_offset_is_new() {
+    let database = Database::create().await;
+    let store = database.checkpoints().await;
+    for (floor, stored, claimed, after) in [
+        (None, None, Ok(true), Some(20)),
+        (None, Some(12), Ok(true), Some(20)),
+        (None, Some(13), Ok(false), Some(13)),
+        (Some(FLOOR), None, Err(CheckpointLoss::Missing), None),
+        (Some(FLOOR), Some(9), Err(CheckpointLoss::WentBack(9)), Some(9)),
+        (Some(FLOOR), Some(12), Ok(true), Some(20)),
+        (Some(FLOOR), Some(13), Ok(false), Some(13)),
+        (Some(FLOOR), Some(21), Ok(false), Some(21)),
+    ] {
+        store.forget("s", READER).await.unwrap();
+        if let Some(next) = stored {
+            store.save("s", READER, next).await.unwrap();
+        }
+        assert_eq!(handle_all(&store, floor, 12..=19).await, claimed, "{floor:?} {stored:?}");
+        assert_eq!(store.load("s", READER).await.unwrap(), after);
+    }
+    let reversed = store.begin("s", READER, None, RangeInclusive::new(30, 5), MOMENT).await;
+    assert_eq!(reversed.unwrap_err().kind(), ErrorKind::Config);
 }
 
 #[database::server_test]

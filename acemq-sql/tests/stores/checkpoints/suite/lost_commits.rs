@@ -14,7 +14,7 @@ use super::{
 
 impl Ledger {
     /// Takes back the checkpoint and the effects, so that offset 4 is the last one handled.
-    async fn rewind(&self) {
+    pub(super) async fn rewind(&self) {
         let mut transaction = self.database.pool.begin().await.unwrap();
         for sql in [
             "UPDATE acemq_stream_checkpoint SET last_offset = 4",
@@ -26,12 +26,12 @@ impl Ledger {
     }
 
     /// Writes a message that no transaction is begun for.
-    async fn write_undecodable(&self) {
+    pub(super) async fn write_undecodable(&self) {
         self.mq.publisher::<bool>("", &*self.stream).send(&true).await.unwrap();
     }
 
     /// Writes the even numbers with the filter value `even`, and the others with `odd`.
-    async fn write_with_parity(&self, numbers: std::ops::Range<u64>) {
+    pub(super) async fn write_with_parity(&self, numbers: std::ops::Range<u64>) {
         for number in numbers {
             let parity = if number.is_multiple_of(2) { "even" } else { "odd" };
             let send = self.mq.send_to_queue(&self.stream, &number);
@@ -49,7 +49,7 @@ impl Ledger {
     }
 
     /// Waits for this checkpoint, and asserts that `effects` messages took effect once each.
-    async fn assert_reaches(&self, checkpoint: u64, effects: u64) {
+    pub(super) async fn assert_reaches(&self, checkpoint: u64, effects: u64) {
         let what = format!("the checkpoint is {checkpoint}");
         eventually(&what, SOON, async || self.place().await == Some(checkpoint)).await;
         assert_eq!(self.effects().await, (effects, effects));

@@ -1,5 +1,6 @@
 //! Checkpoint tests that apply to every database.
 
+mod batches;
 mod fencing;
 mod ledger;
 mod lost_commits;

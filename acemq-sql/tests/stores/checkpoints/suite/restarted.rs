@@ -43,7 +43,7 @@ async fn restarted_transaction_commits_with_its_checkpoint() {
 async fn rollback_without_begin_moves_no_checkpoint() {
     let database = Database::create().await;
     let store = database.checkpoints().await;
-    let claim = store.begin("s", READER, None, 0, MOMENT).await.unwrap().unwrap();
+    let claim = store.begin("s", READER, None, 0..=0, MOMENT).await.unwrap().unwrap();
     let TransactionClaim::Owned(mut transaction) = claim else { panic!("not claimed") };
     sqlx::raw_sql("ROLLBACK").execute(&mut *transaction).await.unwrap();
     let outcome = store.commit(transaction).await;

@@ -156,7 +156,7 @@ pub(super) async fn restarted_stream_transaction_commits_under_tenant_role<C: Cl
     let own = driver::connect(url).await.unwrap();
     let store = PostgresStreamCheckpoints::new(own.clone()).driver(C::connect(url).await.unwrap());
     store.create_table_if_absent().await.unwrap();
-    let claim = store.begin("log", "reader", None, 0, SOON).await.unwrap().unwrap();
+    let claim = store.begin("log", "reader", None, 0..=0, SOON).await.unwrap().unwrap();
     let TransactionClaim::Owned(mut transaction) = claim else { panic!("not claimed") };
     let handler = "ROLLBACK; BEGIN; CREATE TABLE orders (id INT); SET LOCAL ROLE pg_database_owner";
     transaction.run_script(handler).await.unwrap();

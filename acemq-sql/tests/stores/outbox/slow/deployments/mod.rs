@@ -92,7 +92,7 @@ async fn exercise<DB: SqlDatabase>(store: &str, pool: &Pool<DB>) -> Result<()> {
         }
         "Checkpoints" => {
             let store = SqlStreamCheckpoints::new(pool);
-            let claim = store.begin("log", &key, None, 0, SOON).await?.unwrap();
+            let claim = store.begin("log", &key, None, 0..=0, SOON).await?.unwrap();
             let TransactionClaim::Owned(transaction) = claim else { unreachable!() };
             store.commit(transaction).await.unwrap();
             store.save("log", &key, 7).await?;
