@@ -29,6 +29,7 @@ mod saga_commits;
 mod saga_state;
 mod sharing;
 mod slow_partitions;
+mod stream;
 mod subscribe;
 mod timer;
 mod transactional;
@@ -69,6 +70,7 @@ pub(crate) fn all() -> Vec<Row> {
         driver::rows(),
         portable::rows(),
         batch::rows(),
+        stream::rows(),
         sharing::rows(),
         ordering_key::rows(),
         ordered_latency::rows(),
