@@ -60,6 +60,13 @@ impl<T, C> ConsumerBuilder<T, C> {
     /// After a crash, the batch is redelivered, and an inbox skips its messages if it had committed. A
     /// graceful shutdown lets running batches finish. It requeues one that is still filling, or that fails
     /// during the shutdown.
+    ///
+    /// The circuit breaker, the counters and the `acemq.consume.*` metrics count messages, not batches.
+    /// Interceptors also run for each message. If its batch fails, `after_handle` sees `Returned`, and the hooks
+    /// run again when the message is handled by itself.
+    ///
+    /// Without ordering keys, a batch is in queue order. With them, it starts early if as many messages wait
+    /// behind its keys as it has collected.
     pub fn batch(self, size: u16, wait: Duration) -> BatchBuilder<T, C> {
         BatchBuilder { builder: self, size, wait }
     }

@@ -58,17 +58,8 @@ impl OwnMySql {
     /// When it does not start, or is not installed.
     pub fn start() -> Self {
         root()
-            .map(|root| Self::run(&root, false))
+            .map(|root| Self::run(&root))
             .unwrap_or_else(|| missing("an installed MySQL", "set ACEMQ_TEST_MYSQL_ROOT"))
-    }
-
-    /// Starts a server that syncs every commit, as MySQL does by default, if one is installed.
-    ///
-    /// # Panics
-    ///
-    /// When it does not start.
-    pub fn start_durable() -> Option<Self> {
-        root().map(|root| Self::run(&root, true))
     }
 
     /// Starts the system's MariaDB instead of MySQL. Blocks for a few seconds.
@@ -97,7 +88,7 @@ impl OwnMySql {
         format!("mysql://root@127.0.0.1:{}/acemq_test", self.port.number())
     }
 
-    fn run(root: &Path, is_durable: bool) -> Self {
+    fn run(root: &Path) -> Self {
         let process = Process::new();
         let home = process.home().to_owned();
         succeed(Command::new("cp").arg("-R").arg(initial_data(root)).arg(home.join("data")));
@@ -105,13 +96,11 @@ impl OwnMySql {
         // Oracle's default, which conda-forge's build changes.
         command.args(["--character-set-server=utf8mb4", "--collation-server=utf8mb4_0900_ai_ci"]);
         command.arg("--mysqlx=OFF");
-        if !is_durable {
-            // The data need not survive the machine.
-            command.args(["--sync-binlog=0", "--innodb-flush-method=nosync"]);
-            command.arg("--innodb-redo-log-capacity=32M");
-            // As on MariaDB: a test fills a packet.
-            command.arg("--max-allowed-packet=16M");
-        }
+        // The data need not survive the machine.
+        command.args(["--sync-binlog=0", "--innodb-flush-method=nosync"]);
+        command.arg("--innodb-redo-log-capacity=32M");
+        // As on MariaDB: a test fills a packet.
+        command.arg("--max-allowed-packet=16M");
         Self::serve(process, command)
     }
 
