@@ -6,7 +6,7 @@ use crate::sql::statement::{Statement, Value, fill};
 pub(super) fn with_values(statement: &Statement) -> String {
     fill(&statement.sql, |number, sql| match statement.values.get(number.wrapping_sub(1)) {
         Some(Value::Text(name)) if sql.ends_with('`') => sql.push_str(&name.replace('`', "``")),
-        Some(Value::Text(text)) => sql.push_str(&literal(text)),
+        Some(Value::Text(text)) => put(sql, text),
         Some(Value::Integer(integer)) => sql.push_str(&integer.to_string()),
         Some(Value::List(list)) => {
             sql.push_str(&list.iter().map(|text| literal(text)).collect::<Vec<_>>().join(", "));
@@ -27,18 +27,24 @@ const LITERAL: usize = "_utf8mb4 x''".len();
 /// Quotes text safely in every SQL mode and character set: plain text as is, anything else in
 /// hexadecimal.
 pub(super) fn literal(text: &str) -> String {
+    let mut literal = String::new();
+    put(&mut literal, text);
+    literal
+}
+
+/// Appends a [`literal`].
+fn put(sql: &mut String, text: &str) {
     if is_plain(text) {
-        return format!("'{text}'");
+        return sql.extend(["'", text, "'"]);
     }
-    let mut literal = String::with_capacity(2 * text.len() + LITERAL);
-    literal.push_str("_utf8mb4 x'");
+    sql.reserve(2 * text.len() + LITERAL);
+    sql.push_str("_utf8mb4 x'");
     for byte in text.bytes() {
         for half in [byte >> 4, byte & 0xf] {
-            literal.push(char::from(b"0123456789abcdef"[usize::from(half)]));
+            sql.push(char::from(b"0123456789abcdef"[usize::from(half)]));
         }
     }
-    literal.push('\'');
-    literal
+    sql.push('\'');
 }
 
 /// An upper bound on the size of [`literal`].
@@ -48,8 +54,10 @@ pub(super) fn literal_size(text: &str) -> usize {
 
 /// Whether the text needs no escaping under any settings.
 fn is_plain(text: &str) -> bool {
-    let stands_for_itself = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
-    text.bytes().all(|byte| stands_for_itself(byte) && byte != b'\'' && byte != b'\\')
+    let is_printable = |byte: u8| byte.is_ascii_graphic() | byte.is_ascii_whitespace();
+    let is_plain = |byte: u8| is_printable(byte) & (byte != b'\'') & (byte != b'\\');
+    // Without an early exit, the compiler checks many bytes at once.
+    text.bytes().fold(true, |all, byte| all & is_plain(byte))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::{fmt::Write as _, sync::Arc};
 
 use crate::sql::statement::Statement;
 
-/// An insert of any number of rows.
+/// An insert of any number of rows. The text of a row has `?` for each value and `#` for its position.
 ///
 /// Unless its time is explicit, a row gets the statement's time plus its position in microseconds.
 /// Inserting a row takes longer than that, so the next statement starts later.
@@ -18,32 +18,37 @@ pub(crate) struct Template {
 /// How a statement takes the values of several rows.
 #[derive(Debug)]
 enum Many {
-    /// Each row has its own placeholders, so the text varies and is not worth caching.
-    #[cfg(any(feature = "_mysql", feature = "sqlite"))]
-    Rows { head: String, row: String, tail: String, is_numbered: bool },
+    /// A list of rows, whose values the dialect inlines. `untimed` replaces `row` if the last value, the
+    /// explicit time, is empty: the server would otherwise convert the time of each row to text and back.
+    #[cfg(feature = "_mysql")]
+    Inlined { head: String, row: String, untimed: String },
+    /// A list of rows with anonymous parameters. SQLite finds each numbered one by a linear search.
+    #[cfg(feature = "sqlite")]
+    Anonymous { head: String, row: String, tail: String },
     /// One array for each column, so that one prepared statement serves any number of rows.
     #[cfg(feature = "_postgres")]
     Arrays(Arc<str>),
 }
 
 impl Template {
-    /// `head`, then `row` for each record, then `tail`. A row has `?` for each value and `#` for its
-    /// position.
-    ///
-    /// Several rows get placeholders `$1`, `$2`, … only if `is_numbered`. SQLite finds each of those
-    /// by a linear search.
-    #[cfg(any(feature = "_mysql", feature = "sqlite"))]
-    pub(crate) fn of_rows(head: String, row: &str, tail: &str, is_numbered: bool) -> Self {
-        let one = format!("{head}{}{tail}", numbered(&row.replace('#', "0"), "$", 1)).into();
-        let (row, tail) = (row.to_owned(), tail.to_owned());
-        Self { one, many: Many::Rows { head, row, tail, is_numbered } }
+    /// `head`, then `row` or `untimed` for each record.
+    #[cfg(feature = "_mysql")]
+    pub(crate) fn inlined(head: String, row: String, untimed: String) -> Self {
+        let one = format!("{head}{}", first_row(&row)).into();
+        Self { one, many: Many::Inlined { head, row, untimed } }
     }
 
-    /// `head`, then the `columns` of each record, then `tail`. The columns have `?` for each value and
-    /// `#` for the row's position.
+    /// `head`, then `row` for each record, then `tail`.
+    #[cfg(feature = "sqlite")]
+    pub(crate) fn anonymous(head: String, row: &str, tail: &str) -> Self {
+        let one = format!("{head}{}{tail}", first_row(row)).into();
+        Self { one, many: Many::Anonymous { head, row: row.to_owned(), tail: tail.to_owned() } }
+    }
+
+    /// `head`, then the `columns` of each record, then `tail`.
     #[cfg(feature = "_postgres")]
-    pub(crate) fn of_arrays(head: &str, columns: &str, tail: &str) -> Self {
-        let one = numbered(&columns.replace('#', "0"), "$", 1);
+    pub(crate) fn arrays(head: &str, columns: &str, tail: &str) -> Self {
+        let one = first_row(columns);
         let each = numbered(&columns.replace('#', "(position - 1)"), "value", 1);
         let list = vec!["?"; columns.matches('?').count()].join(", ");
         let (arrays, names) = (numbered(&list, "$", 1), numbered(&list, "value", 1));
@@ -57,22 +62,30 @@ impl Template {
     /// `rows` has the values of at least one row.
     pub(super) fn statement(&self, rows: Vec<Vec<String>>) -> Statement {
         if rows.len() == 1 {
-            return rows.into_iter().flatten().fold(Statement::new(&self.one), Statement::text);
+            return with_values(Statement::new(&self.one), rows);
         }
         match &self.many {
-            #[cfg(any(feature = "_mysql", feature = "sqlite"))]
-            Many::Rows { head, row, tail, is_numbered } => {
+            #[cfg(feature = "_mysql")]
+            Many::Inlined { head, row, untimed } => {
                 let at = |(position, values): (usize, &Vec<String>)| {
-                    let row = row.replace('#', &position.to_string());
-                    if *is_numbered {
-                        numbered(&row, "$", position * values.len() + 1)
-                    } else {
-                        row
-                    }
+                    let row =
+                        if values.last().is_some_and(String::is_empty) { untimed } else { row };
+                    numbered(
+                        &row.replace('#', &position.to_string()),
+                        "$",
+                        position * values.len() + 1,
+                    )
                 };
                 let list: Vec<String> = rows.iter().enumerate().map(at).collect();
-                let statement = Statement::new(&format!("{head}{}{tail}", list.join(", ")).into());
-                rows.into_iter().flatten().fold(statement.uncached(), Statement::text)
+                with_values(Statement::new(&format!("{head}{}", list.join(", ")).into()), rows)
+            }
+            #[cfg(feature = "sqlite")]
+            Many::Anonymous { head, row, tail } => {
+                let at = |position: usize| row.replace('#', &position.to_string());
+                let list: Vec<String> = (0..rows.len()).map(at).collect();
+                let sql = format!("{head}{}{tail}", list.join(", ")).into();
+                // The text varies with the number of rows, so it would only evict other statements.
+                with_values(Statement::new(&sql).uncached(), rows)
             }
             #[cfg(feature = "_postgres")]
             Many::Arrays(sql) => {
@@ -84,6 +97,14 @@ impl Template {
             }
         }
     }
+}
+
+fn with_values(statement: Statement, rows: Vec<Vec<String>>) -> Statement {
+    rows.into_iter().flatten().fold(statement, Statement::text)
+}
+
+fn first_row(row: &str) -> String {
+    numbered(&row.replace('#', "0"), "$", 1)
 }
 
 /// Replaces each `?` with `prefix` and a number, counting from `first`.
