@@ -33,7 +33,7 @@ pub fn mysql_url() -> String {
     let start = |root: PathBuf| {
         let mut shared = SharedServer::lock("mysql");
         shared.address().unwrap_or_else(|| {
-            let server = OwnMySql::run(&root, false);
+            let server = OwnMySql::run(&root);
             let url = server.url();
             shared.keep(server.process, url)
         })
