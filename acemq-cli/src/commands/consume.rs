@@ -7,13 +7,13 @@ use std::{
     time::Duration,
 };
 
-use acemq::{Client, Consumer, HandlerError, Message, codec::Decode};
+use acemq::{Client, HandlerError, Message, codec::Decode};
 use bytes::Bytes;
 use clap::Args;
 use tokio::{
     sync::{mpsc, oneshot},
     task::block_in_place,
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{sleep, timeout},
 };
 
 use crate::{
@@ -26,8 +26,10 @@ use crate::{
     output::{MessageView, Output},
 };
 
-/// The idle time after which the queue is checked for being empty.
-const QUIET: Duration = Duration::from_millis(200);
+/// The default of --prefetch.
+const PREFETCH: u16 = 1_000;
+/// The same with --follow, which keeps its prefetch whatever the size of the bodies.
+const FOLLOW_PREFETCH: u16 = 20;
 /// How long a stop waits for the next message of an ordered queue.
 const IN_TRANSIT: Duration = Duration::from_secs(1);
 /// The default of --count with --peek.
@@ -65,9 +67,10 @@ pub(crate) struct Consume {
     /// Print only the bodies: text with a trailing newline, binary data unchanged
     #[arg(long, conflicts_with = "json")]
     body_only: bool,
-    /// Maximum unacknowledged messages; 1 with --count and on an ordered queue
-    #[arg(long, value_name = "NUMBER", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
-    prefetch: u16,
+    /// Maximum unacknowledged messages; 1 on an ordered queue, and with --follow and --count
+    /// [default: 1000; 20 with --follow]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
+    prefetch: Option<u16>,
     #[command(flatten)]
     broker: BrokerArguments,
     #[command(flatten)]
@@ -101,10 +104,13 @@ impl Show {
 /// A message to print, and the sender that reports it as printed.
 type Arrival = (Message<Bytes>, oneshot::Sender<()>);
 
+/// Prints a message, and returns whether --count is reached.
+type Print<'a> = &'a mut dyn FnMut(&Message<Bytes>) -> Result<bool>;
+
 /// Why consuming ended.
 enum End {
-    Counted,
-    Empty,
+    /// The queue is empty, or --count is reached.
+    Done,
     Interrupted,
     TimedOut,
 }
@@ -137,7 +143,7 @@ impl Consume {
         if !self.guard(mq, context).must_keep_order(&self.queue).await? {
             return Ok(false);
         }
-        if self.prefetch > 1 && self.count.is_none() {
+        if self.prefetch != Some(1) && self.count.is_none() {
             context
                 .output
                 .note("using --prefetch 1 to keep the queue's order; see --allow-reorder");
@@ -183,55 +189,21 @@ impl Consume {
 
     async fn consume(&self, mq: &Client, context: &Context) -> Result {
         let is_ordered = self.must_keep_order(mq, context).await?;
-        let (sender, mut arrivals) = mpsc::channel(1);
-        let consumer = mq
-            .consumer::<Bytes>(&*self.queue)
-            .codec(AnyBody)
-            // With a count, prefetch no extra message: a quorum queue counts its requeue as a
-            // delivery.
-            .prefetch(if self.count.is_some() || is_ordered { 1 } else { self.prefetch })
-            // Reading a queue must not create it.
-            .declare(false)
-            // Printing crashes nothing, so redelivered messages are neither moved nor delayed.
-            .crash_limit(u32::MAX)
-            .start(move |message| send_to_printer(message, sender.clone()))
-            .await?;
         let mut printed = 0;
-        // A failure drops the consumer, which requeues the unprinted message.
-        let end = self.print_all(mq, &consumer, &mut arrivals, &mut printed, context).await;
-        if is_ordered && end.is_err() {
-            context
-                .output
-                .warn("a message that was not printed returns to the queue, perhaps out of order");
-        }
-        let end = end?;
-        // The last ack has let the broker send another message, which closing would return.
-        if is_ordered
-            && matches!(end, End::Interrupted | End::TimedOut)
-            && let Ok(Some((message, done))) = timeout(IN_TRANSIT, arrivals.recv()).await
-        {
-            self.print(&message, context)?;
+        let mut print = |message: &Message<Bytes>| {
+            // A terminal or a pipe may take its time, and the connection must not wait for it.
+            block_in_place(|| Show::new(self.body_only).print(message.into(), &context.output))
+                .inspect_err(|_| warn_if_ordered(is_ordered, context))?;
             printed += 1;
-            consumer.pause().await?;
-            done.send(()).ok();
-        }
-        // Closing waits for the message in flight, so it must still be printed.
-        let mut closing = pin!(consumer.close());
-        loop {
-            tokio::select! {
-                biased;
-                closed = &mut closing => break closed?,
-                Some((message, done)) = arrivals.recv(), if self.count != Some(printed) => {
-                    self.print(&message, context)?;
-                    printed += 1;
-                    done.send(()).ok();
-                }
-            }
-        }
+            Ok(self.count == Some(printed))
+        };
+        let end = match self.follow {
+            true => self.follow(mq, is_ordered, &mut print, context).await?,
+            false => self.drain(mq, is_ordered, &mut print, context).await?,
+        };
         match end {
-            End::Counted => Ok(()),
             _ if self.count == Some(printed) => Ok(()),
-            End::Empty => {
+            End::Done => {
                 if printed == 0 {
                     context.output.note("the queue is empty");
                 }
@@ -249,72 +221,108 @@ impl Consume {
         }
     }
 
-    /// Prints messages until consuming ends.
-    async fn print_all(
+    /// Prints the messages that are ready.
+    async fn drain(
         &self,
         mq: &Client,
-        consumer: &Consumer,
-        arrivals: &mut mpsc::Receiver<Arrival>,
-        printed: &mut u64,
+        is_ordered: bool,
+        print: Print<'_>,
         context: &Context,
     ) -> Result<End> {
-        let interrupted = context.interrupt.requested();
-        tokio::pin!(interrupted);
-        let deadline = self.timeout.map(|timeout| Instant::now() + timeout);
-        let mut was_empty = false;
-        loop {
+        let prefetch = if is_ordered { 1 } else { self.prefetch.unwrap_or(PREFETCH) };
+        let mut end = End::Done;
+        let mut failure = None;
+        let stop = async { end = self.stopped(context).await };
+        let take = |message| print(&message).map_err(|failed| failure = Some(failed)).is_ok();
+        let limit = self.count.unwrap_or(u64::MAX);
+        // A lost ack matters more than a closed pipe, which exits with 0.
+        mq.drain_queue(&self.queue, limit, prefetch, stop, take).await?;
+        failure.map_or(Ok(end), Err)
+    }
+
+    /// Prints messages as they arrive. Unlike a drain, a consumer outlasts any outage.
+    async fn follow(
+        &self,
+        mq: &Client,
+        is_ordered: bool,
+        print: Print<'_>,
+        context: &Context,
+    ) -> Result<End> {
+        // With a count, prefetch no extra message: a quorum queue counts its requeue as a delivery.
+        let prefetch = match self.count.is_some() || is_ordered {
+            true => 1,
+            false => self.prefetch.unwrap_or(FOLLOW_PREFETCH),
+        };
+        let (sender, mut arrivals) = mpsc::channel(1);
+        let consumer = mq
+            .consumer::<Bytes>(&*self.queue)
+            .codec(AnyBody)
+            .prefetch(prefetch)
+            // Reading a queue must not create it.
+            .declare(false)
+            // Printing crashes nothing, so redelivered messages are neither moved nor delayed.
+            .crash_limit(u32::MAX)
+            .start(move |message| send_to_printer(message, sender.clone()))
+            .await?;
+        let mut stopped = pin!(self.stopped(context));
+        let mut is_counted = false;
+        // A failure drops the consumer, which requeues the unprinted message.
+        let end = loop {
             let (message, done) = tokio::select! {
                 biased;
-                () = &mut interrupted => return Ok(End::Interrupted),
-                () = until(deadline) => return Ok(End::TimedOut),
-                arrival = arrivals.recv() => match arrival {
-                    Some(arrival) => arrival,
-                    None => return Err(Failure::new(Exit::Unreachable, "the consumer stopped")),
-                },
-                () = sleep(QUIET), if !self.follow => {
-                    // Checked twice, because a delivery may still be in transit.
-                    let is_empty = self.is_empty(mq).await?;
-                    if is_empty && was_empty {
-                        return Ok(End::Empty);
-                    }
-                    was_empty = is_empty;
-                    continue;
+                end = &mut stopped => break end,
+                arrival = arrivals.recv() => {
+                    arrival.ok_or_else(|| Failure::new(Exit::Unreachable, "the consumer stopped"))?
                 }
             };
-            was_empty = false;
-            self.print(&message, context)?;
-            *printed += 1;
-            let is_last = self.count == Some(*printed);
-            if is_last {
+            is_counted = print(&message)?;
+            if is_counted {
                 // Pause before the last ack, which would free prefetch for another delivery.
                 consumer.pause().await?;
             }
             done.send(()).ok();
-            if is_last {
-                return Ok(End::Counted);
+            if is_counted {
+                break End::Done;
+            }
+        };
+        // The last ack has let the broker send another message, which closing would return.
+        if is_ordered
+            && !is_counted
+            && let Ok(Some((message, done))) = timeout(IN_TRANSIT, arrivals.recv()).await
+        {
+            is_counted = print(&message)?;
+            consumer.pause().await?;
+            done.send(()).ok();
+        }
+        // Closing waits for the message in flight, so it must still be printed.
+        let mut closing = pin!(consumer.close());
+        loop {
+            tokio::select! {
+                biased;
+                closed = &mut closing => return Ok(closed.map(|()| end)?),
+                Some((message, done)) = arrivals.recv(), if !is_counted => {
+                    is_counted = print(&message)?;
+                    done.send(()).ok();
+                }
             }
         }
     }
 
-    fn print(&self, message: &Message<Bytes>, context: &Context) -> Result {
-        // A terminal or a pipe may take its time, and the connection must not wait for it.
-        block_in_place(|| Show::new(self.body_only).print(message.into(), &context.output))
-    }
-
-    async fn is_empty(&self, mq: &Client) -> Result<bool> {
-        let queue = mq.inspect_queue(&self.queue).await?;
-        let queue = queue.ok_or_else(|| {
-            Failure::new(Exit::NotFound, format!("the queue \"{}\" was deleted", self.queue))
-        })?;
-        Ok(queue.messages == 0)
+    /// Completes on a signal, or after --timeout.
+    async fn stopped(&self, context: &Context) -> End {
+        tokio::select! {
+            biased;
+            () = context.interrupt.requested() => End::Interrupted,
+            () = sleep(self.timeout.unwrap_or_default()), if self.timeout.is_some() => End::TimedOut,
+        }
     }
 }
 
-/// Sleeps until the deadline, or forever.
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => pending().await,
+fn warn_if_ordered(is_ordered: bool, context: &Context) {
+    if is_ordered {
+        context
+            .output
+            .warn("a message that was not printed returns to the queue, perhaps out of order");
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Map, Value, json, value::RawValue};
 
-use super::{Body, Line, Output, counted, timestamp};
+use super::{Body, Line, Output, counted, escape, timestamp};
 use crate::{failure::Result, input};
 
 /// The column in which field values start.
@@ -167,12 +167,15 @@ impl<'a> MessageView<'a> {
     fn print_block(&self, output: &Output) -> Result {
         let envelope = self.envelope;
         let again = if self.redelivered { ", redelivered" } else { "" };
-        output.line(
-            Line::new()
-                .strong(envelope.id())
-                .text(format!("  {} v{}", envelope.message_type(), envelope.version()))
-                .faint(format!("  attempt {}{again}", envelope.attempt())),
-        )?;
+        let mut block = String::new();
+        let mut add = |line: Line| {
+            block.push_str(&line.render(output.colours));
+            block.push('\n');
+        };
+        add(Line::new()
+            .strong(envelope.id())
+            .text(format!("  {} v{}", envelope.message_type(), envelope.version()))
+            .faint(format!("  attempt {}{again}", envelope.attempt())));
         let route = envelope.route().map(|route| {
             let at = route.position.saturating_add(1);
             format!("step {at} of {}: {}", route.steps.len(), route.steps.join(", "))
@@ -202,9 +205,7 @@ impl<'a> MessageView<'a> {
         ];
         for (name, value) in fields {
             if let Some(value) = value {
-                output.line(
-                    Line::new().faint(format!("  {name:<width$}", width = INDENT - 2)).text(value),
-                )?;
+                add(Line::new().faint(format!("  {name:<width$}", width = INDENT - 2)).text(value));
             }
         }
         let properties = self
@@ -219,20 +220,19 @@ impl<'a> MessageView<'a> {
                 Value::String(text) => text,
                 value => value.to_string(),
             };
-            output.line(
-                Line::new()
-                    .faint(format!("  {kind:<width$}", width = INDENT - 2))
-                    .text(format!("{name}={value}")),
-            )?;
+            add(Line::new()
+                .faint(format!("  {kind:<width$}", width = INDENT - 2))
+                .text(format!("{name}={value}")));
         }
-        output.line(
-            Line::new()
-                .faint(format!("  {:<width$}", "body", width = INDENT - 2))
-                .text(self.body.summary()),
-        )?;
+        add(Line::new()
+            .faint(format!("  {:<width$}", "body", width = INDENT - 2))
+            .text(self.body.summary()));
         let decoded = self.decoded.map(|json| Body::new(Some(input::JSON), json.as_bytes()));
-        output.body(&decoded.unwrap_or(self.body))?;
-        output.line("")
+        let body = decoded.unwrap_or(self.body).within(output.width).shown();
+        block.push_str(&escape::lines(&body));
+        block.push_str(if body.ends_with('\n') { "\n" } else { "\n\n" });
+        // One system call instead of one for each line.
+        output.write(block.as_bytes(), false)
     }
 
     /// The properties that the block does not already show or imply.

@@ -7,6 +7,7 @@ mod broker;
 mod checkout;
 mod console;
 mod database;
+mod draining;
 mod environment;
 mod files;
 mod help;

@@ -71,7 +71,7 @@ use crate::{
     error::Result,
     interceptor::{ConsumeInterceptor, PublishInterceptor},
     telemetry::Meters,
-    transport::{Link, Transport},
+    transport::{Link, LinkState, Transport},
     util::{
         SmallString,
         clock::Clock,
@@ -237,6 +237,16 @@ impl Client {
 
     pub(crate) async fn consuming_link(&self) -> Result<Arc<dyn Link>> {
         self.link_of(&self.0.consuming).await
+    }
+
+    /// Like [`consuming_link`](Self::consuming_link), but not `old` if that has ended.
+    pub(crate) async fn consuming_link_after(&self, old: &Arc<dyn Link>) -> Result<Arc<dyn Link>> {
+        let has_ended = matches!(*old.state().borrow(), LinkState::Ended(_));
+        if has_ended {
+            let deadline = Instant::now() + self.options().connect_timeout;
+            self.0.consuming.wait_for_replacement(old, deadline).await;
+        }
+        self.consuming_link().await
     }
 
     pub(crate) async fn publishing_link(&self) -> Result<Arc<dyn Link>> {

@@ -36,6 +36,7 @@
 
 mod builder;
 mod coverage;
+mod drain;
 mod export;
 mod handle;
 mod hazard;

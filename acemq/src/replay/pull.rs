@@ -30,13 +30,13 @@ pub(super) const WINDOW: u16 = 256;
 const FIRST_WINDOW: u16 = 8;
 
 /// The size of the bodies in a window, if they are no larger than recent ones.
-const WINDOW_BYTES: usize = 16 * 1024 * 1024;
+pub(super) const WINDOW_BYTES: usize = 16 * 1024 * 1024;
 
 /// How many messages a channel holds, if the connection has enough channels.
 const HELD_PER_CHANNEL: u64 = 1_024;
 
 /// The backoff for asking the broker whether a silent queue is empty.
-const FIRST_QUIET: Duration = Duration::from_millis(200);
+pub(super) const FIRST_QUIET: Duration = Duration::from_millis(200);
 const MAX_QUIET: Duration = Duration::from_secs(2);
 
 /// How long a queue that has messages may deliver none, on top of the publishing timeouts.
@@ -352,6 +352,6 @@ async fn wait_until_released(
     Ok(None)
 }
 
-fn window(bound: u64, max: u16) -> u16 {
+pub(super) fn window(bound: u64, max: u16) -> u16 {
     u16::try_from(bound).map_or(max, |bound| bound.clamp(1, max))
 }
