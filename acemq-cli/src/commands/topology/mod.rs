@@ -157,7 +157,8 @@ impl FileArguments {
             match operation {
                 Operation::Plan => {}
                 Operation::Apply => {
-                    client.apply(&topology).await.map_err(partly_applied)?;
+                    // `apply` would plan again.
+                    client.declare(&topology).await.map_err(partly_applied)?;
                     let made = plan.changes().count();
                     context.output.note(Line::new().good(format!("{made} created or bound")));
                 }
