@@ -4,7 +4,7 @@ use acemq::outbox::OutboxStore as _;
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
 use clap::Args;
 
-use super::records::checked;
+use super::records::{ENTRIES_PER_READ, checked};
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
@@ -13,6 +13,8 @@ use crate::{
 };
 
 const DISCARDED: Change = Change { done: "discarded", noun: "unpublished record" };
+/// How many stuck records one statement deletes.
+const BATCH: usize = 1_000;
 
 /// Delete records without publishing them
 ///
@@ -57,29 +59,40 @@ impl Discard {
         if !self.yes && wanted > 0 {
             return Err(unconfirmed(&format!("delete {}", counted(wanted, DISCARDED.noun))));
         }
+        let ids = Vec::from_iter(ids.iter().map(String::as_str));
         let mut missed = Vec::new();
         let discarding = store.in_batches(DISCARDED, wanted, async |report| {
             let mut discarded = 0;
-            for id in &ids {
-                // A record that was retried since the listing must be kept.
-                let is_removed = if self.all_stuck {
-                    outbox.discard_stuck(id).await?
-                } else {
-                    outbox.discard(id).await? == acemq::outbox::Discard::Removed
-                };
-                if is_removed {
-                    discarded += 1;
-                } else {
-                    missed.push(id.as_str());
+            if self.all_stuck {
+                for ids in ids.chunks(BATCH) {
+                    // A record that was retried since the listing must be kept.
+                    let removed = outbox.discard_stuck(ids).await?;
+                    discarded += removed;
+                    report(discarded);
+                    if removed < ids.len() as u64 {
+                        for ids in ids.chunks(ENTRIES_PER_READ) {
+                            missed.extend(outbox.entries(ids).await?.into_iter().map(|it| it.id));
+                        }
+                    }
                 }
-                report(discarded);
+            } else {
+                for &id in &ids {
+                    match outbox.discard(id).await? {
+                        acemq::outbox::Discard::Removed => discarded += 1,
+                        _ => missed.push(id.to_owned()),
+                    }
+                    report(discarded);
+                }
             }
             Ok(discarded)
         });
-        discarding.await?;
-        if missed.is_empty() {
+        let left = wanted - discarding.await?;
+        if left == 0 {
             return Ok(());
         }
+        // A relay or another operator has deleted these, so their ids are unknown.
+        let gone = left.saturating_sub(missed.len() as u64);
+        missed.extend((gone > 0).then(|| format!("{} no longer there", counted(gone, "record"))));
         let text = format!("not discarded, changed by another process: {}", missed.join(", "));
         Err(Failure::new(Exit::Failed, text)
             .help("they may have been retried or published; pass their ids to delete them anyway"))

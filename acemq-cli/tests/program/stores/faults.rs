@@ -272,7 +272,8 @@ async fn interrupted_add_suggests_repeat_with_id() {
 async fn discard_all_stuck_spares_retried_record() {
     let database = Database::sqlite();
     database.with_table().await;
-    database.add("orders", 2).await;
+    // One more than a statement deletes.
+    database.add("orders", 1_001).await;
     let meanwhile = "UPDATE acemq_outbox SET attempts = 10; CREATE TRIGGER retry AFTER DELETE ON \
         acemq_outbox BEGIN UPDATE acemq_outbox SET attempts = 0; END";
     database.run(meanwhile).await;

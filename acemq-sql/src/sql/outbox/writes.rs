@@ -43,7 +43,9 @@ impl<S: OutboxSyntax> Builder<'_, S> {
     }
 
     pub(super) fn discard_stuck(&self) -> Arc<str> {
-        format!("{} AND {}", self.discard(), self.exhausted).into()
+        let Self { syntax, write, still_unpublished, claimed, exhausted, .. } = self;
+        let rows = format!("{} AND {still_unpublished} AND {exhausted}", syntax.id_in_list());
+        format!("{write}{} WHERE {rows} AND {claimed} IS NOT TRUE", syntax.delete_by_id()).into()
     }
 
     pub(super) fn purge(&self) -> Option<Batch> {

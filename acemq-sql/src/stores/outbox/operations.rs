@@ -134,17 +134,21 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         Ok(retried)
     }
 
-    /// Atomically deletes a record if it is exhausted, and returns whether it did. Unlike
+    /// Deletes those of these records that are exhausted, in one statement, and returns their number. Unlike
     /// [`discard`](acemq::outbox::OutboxStore::discard), this keeps a record that was retried concurrently.
     ///
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     #[doc(hidden)]
-    pub async fn discard_stuck(&self, id: &str) -> Result<bool> {
-        let context = || self.table.context(&format!("discard record {id}"));
-        let (mut session, sql) = self.table.prepared("discard a record").await?;
-        let discard = Statement::new(&sql.discard_stuck).inlined().text(id);
-        Ok(sql.may_hold(id) && session.run(discard).await.map_err(failed(context))? > 0)
+    pub async fn discard_stuck(&self, ids: &[&str]) -> Result<u64> {
+        let context = || self.table.context("discard exhausted records");
+        let (mut session, sql) = self.table.prepared("discard exhausted records").await?;
+        let ids: Vec<_> = ids.iter().filter(|id| sql.may_hold(id)).map(|&id| id.into()).collect();
+        if ids.is_empty() {
+            return Ok(0);
+        }
+        let discard = Statement::new(&sql.discard_stuck).inlined().list(ids);
+        session.run(discard).await.map_err(failed(context))
     }
 
     /// Runs a query, if the table has the columns for it.

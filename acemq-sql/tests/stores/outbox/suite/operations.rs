@@ -112,17 +112,17 @@ async fn discard_removes_record_unless_claimed() {
 async fn discard_stuck_spares_record_being_retried() {
     let database = Database::create().await;
     let outbox = database.outbox().await;
-    add(&database, &outbox, &["stuck", "retried"].map(record)).await;
+    add(&database, &outbox, &["stuck", "too", "retried"].map(record)).await;
     database.execute("UPDATE acemq_outbox SET attempts = 10").await;
-    assert!(outbox.discard_stuck("stuck").await.unwrap());
+    assert_eq!(outbox.discard_stuck(&["stuck", "unknown", "too"]).await.unwrap(), 2);
 
     let mut retrying = database.pool.begin().await.unwrap();
     sqlx::query("UPDATE acemq_outbox SET attempts = 0").execute(&mut *retrying).await.unwrap();
-    let mut discarding = std::pin::pin!(outbox.discard_stuck("retried"));
+    let mut discarding = std::pin::pin!(outbox.discard_stuck(&["retried"]));
     let early = tokio::time::timeout(Duration::from_millis(300), &mut discarding).await;
     assert!(early.is_err(), "it did not wait for the retry: {early:?}");
     retrying.commit().await.unwrap();
 
-    assert!(!discarding.await.unwrap());
+    assert_eq!(discarding.await.unwrap(), 0);
     assert_eq!(ids(&claim(&outbox, 10).await), ["retried"]);
 }
