@@ -38,10 +38,6 @@ use crate::{
 /// A rate-limited replay collects its confirms during a wait of this length, to report progress.
 const LONG_WAIT: Duration = Duration::from_millis(20);
 
-/// The window of a pass that publishes nothing. It waits for no confirms, so small windows cost
-/// little, and they limit the memory that a sudden run of large bodies takes.
-const READ_ONLY_WINDOW: u16 = 32;
-
 /// Receives the messages of a peek. Closing it stops the selection.
 type Viewer = mpsc::Sender<QueuedMessage>;
 
@@ -149,7 +145,6 @@ async fn open(
     let bound = if keep == Keep::Rotate || is_one_window { total } else { bound };
     let max_window = match &settings.rate_limit {
         Some(rate_limit) => RateLimit::max_prefetch(rate_limit).min(WINDOW),
-        None if !mode.removes() && keep == Keep::Requeue => READ_ONLY_WINDOW,
         None => WINDOW,
     };
     // A rotation that holds its own copies also acknowledges originals.
