@@ -52,6 +52,23 @@ impl Management {
         self.outgoing(exchange).await
     }
 
+    /// Like [`bindings_from`](Self::bindings_from), without the bindings of other exchanges.
+    ///
+    /// # Errors
+    /// See [`Management`].
+    #[doc(hidden)]
+    pub async fn queue_bindings_from(&self, exchange: &str) -> Result<Vec<Binding>> {
+        let all = self.outgoing::<Outgoing>(exchange).await?;
+        let of_queues = all.into_iter().filter(|it| it.destination_type == "queue");
+        let binding = |Outgoing { destination, routing_key, arguments, .. }| Binding {
+            exchange: exchange.to_owned(),
+            queue: destination,
+            routing_key,
+            arguments,
+        };
+        Ok(of_queues.map(binding).collect())
+    }
+
     async fn outgoing<T: DeserializeOwned>(&self, exchange: &str) -> Result<Vec<T>> {
         let operation = format!("read the bindings of exchange \"{exchange}\"");
         let path = ["exchanges", &self.vhost, exchange, "bindings", "source"];

@@ -42,6 +42,7 @@ fn client() {
     spawn_methods! {
         Client { close(), closing(), pause(), drain(), resume(), health(), is_ready_without_broker() }
         Client { plan(any()), apply(any()), validate(any()), import("", any()) }
+        Client { drain_queue("", 1, 1, async {}, |_| true) }
         Client { plan_with(any(), any()), validate_with(any(), any()) }
         Client { declare(any()), declare_queue(any()), declare_stream(any()) }
         Client { inspect_queue(""), exchange_exists(""), purge_queue("") }
@@ -53,7 +54,7 @@ fn client() {
         management::Management { queues(), queue_totals(), queue(""), exchanges(), exchange("") }
         management::Management { bindings_of(""), exchange_bindings_of(""), bindings_from("") }
         management::Management { is_stalled("", any()), routes_of("", "", any()) }
-        management::Management { lacks_live_consumer("", any()) }
+        management::Management { lacks_live_consumer("", any()), queue_bindings_from("") }
     }
 }
 
@@ -121,7 +122,7 @@ fn stores<C: portable::Connection, D: driver::Driver>() {
         PostgresOutbox {
             create_table_if_absent(), add(tx(), any()), add_all(tx(), any()), statement(any()),
             entries(any()), inspect(None),
-            state_of(""), since_last_published(), published_count(any()), discard_stuck(""),
+            state_of(""), since_last_published(), published_count(any()), discard_stuck(any()),
             published_count_up_to(any(), 1), purge_published_with(any(), drop), retry_all_with(drop),
             records(tx()), fast_forward(any()), set_timer(tx(), "", any()), cancel_timer(tx(), ""),
             waiting_timers(None, 1)
