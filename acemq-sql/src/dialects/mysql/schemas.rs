@@ -37,4 +37,8 @@ impl SchemasSyntax for MySqlSyntax<'_> {
     fn same_subject(&self, one: &str, other: &str) -> String {
         format!("{one} = {other} AND {} = {}", cast(one), cast(other))
     }
+
+    fn exact_subject(&self, subject: &str) -> String {
+        cast(subject)
+    }
 }
