@@ -1,5 +1,7 @@
 //! Tables that fit the terminal.
 
+use std::iter::{once, repeat_n};
+
 use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, presets};
 use unicode_width::UnicodeWidthStr as _;
 
@@ -86,7 +88,8 @@ impl Table {
         };
         match width {
             Some(width) if natural > width + GAP && least > width => self.as_list(width),
-            _ => self.as_table(width),
+            Some(width) => self.as_table(width),
+            None => self.as_lines(),
         }
     }
 
@@ -95,16 +98,29 @@ impl Table {
         cells.chain([self.headings[column].width()]).max().unwrap_or_default()
     }
 
-    fn as_table(&self, width: Option<usize>) -> String {
+    /// One line for each row. A pipe may take very many, and the layout engine is slow for those.
+    fn as_lines(&self) -> String {
+        let widths = Vec::from_iter((0..self.headings.len()).map(|column| self.width_of(column)));
+        let headings = Vec::from_iter(self.headings.iter().map(|&heading| heading.to_owned()));
+        let mut text = String::new();
+        for row in once(&headings).chain(&self.rows) {
+            for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
+                let spare = width - cell.width();
+                let before = if self.numbers.contains(&column) { spare } else { 0 };
+                text.extend(repeat_n(' ', before));
+                text.push_str(cell);
+                text.extend(repeat_n(' ', spare - before + GAP));
+            }
+            text.push('\n');
+        }
+        trimmed(&text)
+    }
+
+    fn as_table(&self, width: usize) -> String {
         let mut table = comfy_table::Table::new();
         table.load_style(presets::NOTHING).set_header(&self.headings).add_rows(&self.rows);
-        match width {
-            Some(width) => {
-                table.set_content_arrangement(ContentArrangement::Dynamic);
-                table.set_width(width.try_into().unwrap_or(u16::MAX));
-            }
-            None => _ = table.set_content_arrangement(ContentArrangement::Disabled),
-        }
+        table.set_content_arrangement(ContentArrangement::Dynamic);
+        table.set_width(width.try_into().unwrap_or(u16::MAX));
         for (index, column) in table.column_iter_mut().enumerate() {
             column.set_padding((0, GAP as u16));
             if index == 0 && self.form == Form::Keyed {
@@ -169,6 +185,14 @@ mod tests {
              orders 漢字.dlq        12  no such customer\n\
              a\\x1b[31m               3  the card was refused\\nby the bank"
         );
+    }
+
+    #[test]
+    fn unbounded_table_equals_table_on_wide_terminal() {
+        let mut table = table();
+        table.row([String::new(), "1234567890".to_owned(), String::new()]);
+        table.row([" e\u{301} 👍".to_owned(), String::new(), "last ".to_owned()]);
+        assert_eq!(table.render(None), table.render(Some(1_000)));
     }
 
     #[test]
