@@ -169,7 +169,12 @@ impl Definitions {
         };
         let mut exchanges = management.exchanges().await?;
         exchanges.sort_by(|one, other| one.name.cmp(&other.name));
+        // A request for each exchange, because there are usually far more queues.
+        let mut by_queue = BTreeMap::<_, Vec<_>>::new();
         for exchange in exchanges.into_iter().filter(|exchange| !exchange.name.is_empty()) {
+            for it in management.queue_bindings_from(&exchange.name).await? {
+                by_queue.entry(it.queue.clone()).or_default().push(it);
+            }
             for it in management.exchange_bindings_of(&exchange.name).await? {
                 bind(
                     it.source,
@@ -191,7 +196,7 @@ impl Definitions {
             }));
         }
         for mut queue in management.queues().await?.into_iter().filter(|queue| !queue.exclusive) {
-            for it in management.bindings_of(&queue.name).await? {
+            for it in by_queue.remove(&queue.name).unwrap_or_default() {
                 bind(it.exchange, it.queue, Destination::Queue, it.routing_key, it.arguments);
             }
             // Another virtual host may have another default type.
