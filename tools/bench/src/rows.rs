@@ -17,6 +17,7 @@ mod ordering_key;
 mod partitions;
 mod pipeline;
 mod portable;
+mod program_commands;
 mod program_relay;
 mod publish_pipelined;
 mod publish_serial;
@@ -62,6 +63,7 @@ pub(crate) fn all() -> Vec<Row> {
         relay::rows(),
         commit_to_broker::rows(),
         program_relay::rows(),
+        program_commands::rows(),
         claim::rows(),
         idempotency::rows(),
         coalesced::rows(),

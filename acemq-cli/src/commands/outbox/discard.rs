@@ -4,7 +4,7 @@ use acemq::outbox::OutboxStore as _;
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
 use clap::Args;
 
-use super::records::{ENTRIES_PER_READ, checked};
+use super::records::{BATCH, checked};
 use crate::{
     exit::Exit,
     failure::{Failure, Result},
@@ -13,8 +13,6 @@ use crate::{
 };
 
 const DISCARDED: Change = Change { done: "discarded", noun: "unpublished record" };
-/// How many stuck records one statement deletes.
-const BATCH: usize = 1_000;
 
 /// Delete records without publishing them
 ///
@@ -63,25 +61,17 @@ impl Discard {
         let mut missed = Vec::new();
         let discarding = store.in_batches(DISCARDED, wanted, async |report| {
             let mut discarded = 0;
-            if self.all_stuck {
-                for ids in ids.chunks(BATCH) {
+            for ids in ids.chunks(BATCH) {
+                let removed = match self.all_stuck {
                     // A record that was retried since the listing must be kept.
-                    let removed = outbox.discard_stuck(ids).await?;
-                    discarded += removed;
-                    report(discarded);
-                    if removed < ids.len() as u64 {
-                        for ids in ids.chunks(ENTRIES_PER_READ) {
-                            missed.extend(outbox.entries(ids).await?.into_iter().map(|it| it.id));
-                        }
-                    }
-                }
-            } else {
-                for &id in &ids {
-                    match outbox.discard(id).await? {
-                        acemq::outbox::Discard::Removed => discarded += 1,
-                        _ => missed.push(id.to_owned()),
-                    }
-                    report(discarded);
+                    true => outbox.discard_stuck(ids).await?,
+                    false => outbox.discard_each(ids).await?,
+                };
+                discarded += removed;
+                report(discarded);
+                if removed < ids.len() as u64 {
+                    let kept = outbox.entries_without_bodies(ids).await?;
+                    missed.extend(kept.into_iter().map(|entry| entry.id));
                 }
             }
             Ok(discarded)

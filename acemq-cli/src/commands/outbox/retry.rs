@@ -6,7 +6,7 @@ use acemq::outbox::OutboxStore as _;
 use acemq_sql::{RecordState, SqlDatabase, SqlOutbox};
 use clap::Args;
 
-use super::records::{ENTRIES_PER_READ, checked, warn_if_forgotten};
+use super::records::{BATCH, checked, warn_if_forgotten};
 use crate::{
     failure::Result,
     store::{Change, Store},
@@ -50,11 +50,12 @@ impl Retry {
                 .await?
         } else {
             let ids = checked(self.ids, &[RecordState::Exhausted], outbox, store).await?;
+            let ids = Vec::from_iter(ids.iter().map(String::as_str));
             warn_if_forgotten(oldest(&ids, outbox, store).await?, store);
             let retrying = store.in_batches(RETRIED, ids.len() as u64, async |report| {
                 let mut retried = 0;
-                for id in &ids {
-                    retried += u64::from(outbox.retry(id).await?);
+                for ids in ids.chunks(BATCH) {
+                    retried += outbox.retry_each(ids).await?;
                     report(retried);
                 }
                 Ok(retried)
@@ -71,14 +72,13 @@ impl Retry {
 
 /// When the oldest of these records was added.
 async fn oldest(
-    ids: &[String],
+    ids: &[&str],
     outbox: &SqlOutbox<impl SqlDatabase>,
     store: &Store<'_>,
 ) -> Result<Option<SystemTime>> {
-    let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
     let mut times = Vec::new();
-    for ids in ids.chunks(ENTRIES_PER_READ) {
-        let entries = store.bounded_call(outbox.entries(ids)).await?;
+    for ids in ids.chunks(BATCH) {
+        let entries = store.bounded_call(outbox.entries_without_bodies(ids)).await?;
         times.extend(
             entries.into_iter().flat_map(|entry| entry.record).map(|record| record.created_at()),
         );

@@ -1,13 +1,13 @@
 //! `acemq outbox timers`: delayed records that no relay has claimed.
 
-use std::num::NonZeroUsize;
+use std::{collections::HashMap, num::NonZeroUsize};
 
 use acemq::OutboxRecord;
 use acemq_sql::{SqlDatabase, SqlOutbox};
 use clap::Args;
 use serde_json::json;
 
-use super::records::{ENTRIES_PER_READ, destination};
+use super::records::{BATCH, destination};
 use crate::{
     failure::Result,
     output::{Table, elapsed, timestamp},
@@ -46,10 +46,11 @@ impl Timers {
         let ids: Vec<&str> = waiting.iter().take(limit).map(String::as_str).collect();
 
         let mut table = Table::new(["id", "name", "to", "due"]).keyed();
-        for ids in ids.chunks(ENTRIES_PER_READ) {
-            let mut entries = store.bounded_call(outbox.entries(ids)).await?;
-            entries.sort_by_key(|entry| ids.iter().position(|id| *id == entry.id));
-            for entry in entries {
+        for ids in ids.chunks(BATCH) {
+            let entries = store.bounded_call(outbox.entries_without_bodies(ids)).await?;
+            let mut by_id: HashMap<_, _> =
+                entries.into_iter().map(|entry| (entry.id.clone(), entry)).collect();
+            for entry in ids.iter().filter_map(|&id| by_id.remove(id)) {
                 match entry.record {
                     Ok(record) if output.is_json() => output.object(&json!({
                         "id": record.id(),

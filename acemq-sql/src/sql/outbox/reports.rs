@@ -55,9 +55,9 @@ impl<S: OutboxSyntax> Builder<'_, S> {
         format!("{scan}SELECT {columns} FROM {table} WHERE {rows} {oldest_first} LIMIT $1").into()
     }
 
-    pub(super) fn entries(&self) -> Arc<str> {
-        let Self { syntax, terms, table, prelude, .. } = self;
-        format!("{prelude}SELECT {} FROM {table} WHERE {}", terms.entry, syntax.id_in_list()).into()
+    pub(super) fn entries(&self, columns: &str) -> Arc<str> {
+        let Self { syntax, table, prelude, .. } = self;
+        format!("{prelude}SELECT {columns} FROM {table} WHERE {}", syntax.id_in_list()).into()
     }
 
     pub(super) fn exhausted_ids(&self) -> Arc<str> {
@@ -73,7 +73,7 @@ impl<S: OutboxSyntax> Builder<'_, S> {
             "CASE WHEN NOT ({unpublished}) THEN 0 WHEN {exhausted} THEN 1 \
              WHEN {claimed} THEN 2 WHEN {scheduled} THEN 4 ELSE 3 END"
         ));
-        format!("{prelude}SELECT {state} FROM {table} WHERE {}", syntax.id_is()).into()
+        format!("{prelude}SELECT {state} FROM {table} WHERE {}", syntax.id_in_list()).into()
     }
 
     pub(super) fn last_published(&self) -> Option<Arc<str>> {

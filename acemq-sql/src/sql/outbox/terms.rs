@@ -32,6 +32,8 @@ pub struct Terms {
     pub(crate) record: String,
     /// The [`EntryColumns`].
     pub(crate) entry: String,
+    /// The same, with an empty body.
+    pub(crate) entry_without_body: String,
 }
 
 impl Terms {
@@ -63,7 +65,12 @@ impl Terms {
             )
         });
         let range = |operator| end.as_ref().map(|end| format!(" AND created_at {operator} {end}"));
-        let record = record(syntax, variant, layout);
+        let (body, encoding) = syntax.body(variant.body);
+        let without_body = record(syntax, variant, layout, (&syntax.text("''"), encoding));
+        let record = record(syntax, variant, layout, (&body, encoding));
+        let entry = |record: &str| {
+            EntryColumns { record, last_error: &syntax.text("last_error") }.to_string()
+        };
         Self {
             scheduled,
             horizon: range("<=").unwrap_or_default(),
@@ -79,8 +86,8 @@ impl Terms {
             oldest_first: format!("ORDER BY {leading}created_at, id"),
             size: format!("COALESCE(octet_length({}), 0)", variant.body),
             record: record.trim_end_matches(", NULL").to_owned(),
-            entry: EntryColumns { record: &record, last_error: &syntax.text("last_error") }
-                .to_string(),
+            entry: entry(&record),
+            entry_without_body: entry(&without_body),
         }
     }
 
@@ -119,9 +126,13 @@ pub(super) fn created_at(syntax: &impl Syntax, layout: &Layout) -> String {
     }
 }
 
-fn record(syntax: &impl Syntax, variant: &Variant, layout: &Layout) -> String {
+fn record(
+    syntax: &impl Syntax,
+    variant: &Variant,
+    layout: &Layout,
+    (body, encoding): (&str, &str),
+) -> String {
     let text = |column: &str| syntax.text(column);
-    let (body, encoding) = syntax.body(variant.body);
     let encoding =
         variant.language.map_or_else(|| "body_encoding".to_owned(), |_| format!("'{encoding}'"));
     let envelope =
@@ -130,7 +141,7 @@ fn record(syntax: &impl Syntax, variant: &Variant, layout: &Layout) -> String {
         id: &text("id"),
         exchange: &text(variant.exchange),
         routing_key: &text("routing_key"),
-        body: &body,
+        body,
         body_encoding: &text(&encoding),
         // Java and .NET store no content type, and default to JSON.
         content_type: &text(variant.message_type.map_or("content_type", |_| "'application/json'")),

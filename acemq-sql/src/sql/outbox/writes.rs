@@ -37,15 +37,13 @@ impl<S: OutboxSyntax> Builder<'_, S> {
     }
 
     pub(super) fn discard(&self) -> Arc<str> {
-        let Self { table, write, still_unpublished, claimed, .. } = self;
-        let row = format!("{} AND {still_unpublished}", self.syntax.id_is());
-        format!("{write}DELETE FROM {table} WHERE {row} AND {claimed} IS NOT TRUE").into()
+        let Self { syntax, write, still_unpublished, claimed, .. } = self;
+        let rows = format!("{} AND {still_unpublished}", syntax.id_in_list());
+        format!("{write}{} WHERE {rows} AND {claimed} IS NOT TRUE", syntax.delete_by_id()).into()
     }
 
     pub(super) fn discard_stuck(&self) -> Arc<str> {
-        let Self { syntax, write, still_unpublished, claimed, exhausted, .. } = self;
-        let rows = format!("{} AND {still_unpublished} AND {exhausted}", syntax.id_in_list());
-        format!("{write}{} WHERE {rows} AND {claimed} IS NOT TRUE", syntax.delete_by_id()).into()
+        format!("{} AND {}", self.discard(), self.exhausted).into()
     }
 
     pub(super) fn purge(&self) -> Option<Batch> {

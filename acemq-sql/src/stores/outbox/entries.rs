@@ -1,17 +1,16 @@
 //! Reads records with their content, without claiming them.
 
+use std::sync::Arc;
+
 use acemq::{OutboxRecord, Result};
 
-use super::{SqlOutbox, row};
+use super::{SqlOutbox, operations::by_ids, row};
 use crate::{
     connection::{failure::failed_needing, rows::RowRef},
     database::SqlDatabase,
-    sql::{
-        outbox::{
-            OutboxSql,
-            rows::{EntryColumns, RecordColumns},
-        },
-        statement::Statement,
+    sql::outbox::{
+        OutboxSql,
+        rows::{EntryColumns, RecordColumns},
     },
 };
 
@@ -61,12 +60,26 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn entries(&self, ids: &[&str]) -> Result<Vec<OutboxEntry>> {
+        self.read_entries(|sql| &sql.entries, ids).await
+    }
+
+    /// Like [`entries`](Self::entries), but each record has an empty body.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn entries_without_bodies(&self, ids: &[&str]) -> Result<Vec<OutboxEntry>> {
+        self.read_entries(|sql| &sql.entries_without_bodies, ids).await
+    }
+
+    async fn read_entries(
+        &self,
+        query: fn(&OutboxSql) -> &Arc<str>,
+        ids: &[&str],
+    ) -> Result<Vec<OutboxEntry>> {
         let (mut session, sql) = self.table.prepared("read records").await?;
-        let ids: Vec<_> = ids.iter().filter(|id| sql.may_hold(id)).map(|&id| id.into()).collect();
-        if ids.is_empty() {
-            return Ok(Vec::new());
-        }
-        let rows = session.fetch(Statement::new(&sql.entries).inlined().list(ids)).await;
+        let Some(query) = by_ids(&sql, query(&sql), ids) else { return Ok(Vec::new()) };
+        let rows = session.fetch(query.inlined()).await;
         let rows = rows.map_err(failed_needing("SELECT", || self.table.context("read records")))?;
         Ok(rows.iter().map(|row| OutboxEntry::read(&sql, row)).collect())
     }

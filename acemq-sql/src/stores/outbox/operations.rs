@@ -1,6 +1,6 @@
 //! Administration of the outbox: record states, retries and purging.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use acemq::Result;
 
@@ -45,14 +45,28 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.
     pub async fn state_of(&self, id: &str) -> Result<Option<RecordState>> {
-        let state = |sql: &OutboxSql| sql.may_hold(id).then(|| Statement::new(&sql.state).text(id));
-        Ok(self.select("look up a record", state).await?.integer().map(|state| match state {
+        Ok(self.select_states("look up a record", &[id]).await?.pop())
+    }
+
+    /// Returns the states of those of these records that exist, in no particular order.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn states_of(&self, ids: &[&str]) -> Result<Vec<RecordState>> {
+        self.select_states("look up records", ids).await
+    }
+
+    async fn select_states(&self, operation: &str, ids: &[&str]) -> Result<Vec<RecordState>> {
+        let rows = self.select(operation, |sql| by_ids(sql, &sql.state, ids)).await?;
+        let states = rows.iter().filter_map(|row| row.integer(0)).map(|state| match state {
             0 => RecordState::Published,
             1 => RecordState::Exhausted,
             2 => RecordState::Claimed,
             4 => RecordState::Scheduled,
             _ => RecordState::Waiting,
-        }))
+        });
+        Ok(states.collect())
     }
 
     /// Returns the time since the last publish, by the database's clock, or `None` if the table has
@@ -141,14 +155,41 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// Fails if the table is missing or incompatible, or on a database error.
     #[doc(hidden)]
     pub async fn discard_stuck(&self, ids: &[&str]) -> Result<u64> {
-        let context = || self.table.context("discard exhausted records");
-        let (mut session, sql) = self.table.prepared("discard exhausted records").await?;
-        let ids: Vec<_> = ids.iter().filter(|id| sql.may_hold(id)).map(|&id| id.into()).collect();
-        if ids.is_empty() {
-            return Ok(0);
-        }
-        let discard = Statement::new(&sql.discard_stuck).inlined().list(ids);
-        session.run(discard).await.map_err(failed(context))
+        self.change("discard exhausted records", |sql| &sql.discard_stuck, ids).await
+    }
+
+    /// Like [`discard`](acemq::outbox::OutboxStore::discard) for each id, in one statement. Returns the
+    /// number of deleted records.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn discard_each(&self, ids: &[&str]) -> Result<u64> {
+        self.change("discard records", |sql| &sql.discard, ids).await
+    }
+
+    /// Like [`retry`](acemq::outbox::OutboxStore::retry) for each id, in one statement. Returns the
+    /// number of retried records.
+    ///
+    /// # Errors
+    /// Fails if the table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn retry_each(&self, ids: &[&str]) -> Result<u64> {
+        let retried = self.change("retry records", |sql| &sql.retry, ids).await?;
+        self.signal.wake();
+        Ok(retried)
+    }
+
+    /// Runs a statement on the rows with these ids, and returns how many it has changed.
+    pub(super) async fn change(
+        &self,
+        operation: &str,
+        statement: fn(&OutboxSql) -> &Arc<str>,
+        ids: &[&str],
+    ) -> Result<u64> {
+        let (mut session, sql) = self.table.prepared(operation).await?;
+        let Some(statement) = by_ids(&sql, statement(&sql), ids) else { return Ok(0) };
+        session.run(statement.inlined()).await.map_err(failed(|| self.table.context(operation)))
     }
 
     /// Runs a query, if the table has the columns for it.
@@ -162,4 +203,10 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         let rows = session.fetch(statement.inlined()).await;
         rows.map_err(failed_needing("SELECT", || self.table.context(operation)))
     }
+}
+
+/// The statement for those `ids` that the table can hold, if there are any.
+pub(super) fn by_ids(sql: &OutboxSql, statement: &Arc<str>, ids: &[&str]) -> Option<Statement> {
+    let ids: Vec<_> = ids.iter().filter(|id| sql.may_hold(id)).map(|&id| id.into()).collect();
+    (!ids.is_empty()).then(|| Statement::new(statement).list(ids))
 }

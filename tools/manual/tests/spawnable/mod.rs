@@ -123,6 +123,7 @@ fn stores<C: portable::Connection, D: driver::Driver>() {
             create_table_if_absent(), add(tx(), any()), add_all(tx(), any()), statement(any()),
             entries(any()), inspect(None),
             state_of(""), since_last_published(), published_count(any()), discard_stuck(any()),
+            states_of(any()), retry_each(any()), discard_each(any()), entries_without_bodies(any()),
             published_count_up_to(any(), 1), purge_published_with(any(), drop), retry_all_with(drop),
             records(tx()), fast_forward(any()), set_timer(tx(), "", any()), cancel_timer(tx(), ""),
             waiting_timers(None, 1)

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use acemq::outbox::OutboxStore;
+use acemq_sql::RecordState;
 
 use super::{
     add,
@@ -108,6 +109,36 @@ async fn add_all_stores_the_same_records_as_add() {
     }
     records.remove(3);
     assert_eq!(stored, [records.clone(), records]);
+}
+
+#[database::test]
+async fn calls_for_many_ids_match_those_for_one() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    add(
+        &database,
+        &outbox,
+        &[record("claimed"), record_with_body("binary", b"\xff"), record("text")],
+    )
+    .await;
+    assert_eq!(ids(&claim(&outbox, 1).await), ["claimed"]);
+    let all = ["claimed", "binary", "text", "unknown"];
+
+    let mut states = outbox.states_of(&all).await.unwrap();
+    states.sort_by_key(|state| *state != RecordState::Claimed);
+    assert_eq!(states, [RecordState::Claimed, RecordState::Waiting, RecordState::Waiting]);
+    let entries = outbox.entries_without_bodies(&all).await.unwrap();
+    assert_eq!(entries.len(), 3);
+    for entry in entries {
+        let whole = outbox.entries(&[&entry.id]).await.unwrap().remove(0).record.unwrap();
+        let record = entry.record.unwrap();
+        assert!(record.body().is_empty());
+        assert_eq!(record.headers_json(), whole.headers_json());
+        assert_eq!(record.created_at(), whole.created_at());
+    }
+    assert_eq!(outbox.retry_each(&all).await.unwrap(), 0);
+    assert_eq!(outbox.discard_each(&all).await.unwrap(), 2);
+    assert_eq!(outbox.states_of(&all).await.unwrap(), [RecordState::Claimed]);
 }
 
 #[database::test]
