@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::pull::{FIRST_QUIET, WINDOW_BYTES, inspect, window};
 use crate::{
@@ -89,6 +89,7 @@ struct Drain<'a> {
     /// How many of those were ready at the last count, and have not been taken since.
     expected: u64,
     taken: u64,
+    started: Instant,
     /// The tags of the messages that were taken, and still occupy the prefetch.
     unacknowledged: Vec<u64>,
     prefetch: u16,
@@ -120,6 +121,7 @@ impl<'a> Drain<'a> {
             limit,
             expected,
             taken: 0,
+            started: Instant::now(),
             unacknowledged: Vec::new(),
             prefetch,
             max_prefetch,
@@ -218,9 +220,7 @@ impl<'a> Drain<'a> {
 
     /// Lets the broker send as many of the expected messages as fit.
     async fn release(&mut self) -> Result<()> {
-        // An early end then requeues no more messages than were taken. Otherwise repeated runs into
-        // `head` would use up the delivery limit of the messages behind.
-        let fitting = self.taken.min((WINDOW_BYTES / self.largest_body) as u64).max(BASE_PREFETCH);
+        let fitting = fitting_prefetch(self.taken, self.started.elapsed(), self.largest_body);
         let credit = self.credit();
         let mut acks = self.unacknowledged.len();
         if credit == 0 {
@@ -247,5 +247,26 @@ impl<'a> Drain<'a> {
         self.channel.cancel().await?;
         self.channel.settler().ack_all(&self.unacknowledged);
         self.channel.close().await
+    }
+}
+
+/// The prefetch after `taken` messages: as many as the reader takes in a second, and their bodies allow.
+///
+/// A slow reader thus stays far from the broker's consumer timeout. An early end requeues no more
+/// messages than were taken, or repeated runs into `head` would use up the delivery limit of the rest.
+fn fitting_prefetch(taken: u64, elapsed: Duration, largest_body: usize) -> u64 {
+    let per_second = taken / elapsed.as_secs().max(1);
+    per_second.min((WINDOW_BYTES / largest_body) as u64).max(BASE_PREFETCH)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefetch_grows_only_for_a_fast_reader_of_small_bodies() {
+        assert_eq!(fitting_prefetch(640, Duration::from_millis(50), 256), 640);
+        assert_eq!(fitting_prefetch(640, Duration::from_hours(1), 256), BASE_PREFETCH);
+        assert_eq!(fitting_prefetch(640, Duration::from_millis(50), WINDOW_BYTES), BASE_PREFETCH);
     }
 }
