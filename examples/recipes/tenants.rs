@@ -15,6 +15,7 @@
 // An event can arrive before its tenant's queue exists. It goes to `billing.unassigned`, whose handler keeps
 // trying to forward it, and later events can overtake it. It is dead-lettered after about 12.5 minutes, or at
 // once if it has no `tenant` header. Add the tenant, and run `acemq dlq replay billing.unassigned`.
+// Keep that alternate exchange. Without it, such an event would be lost whenever another service's queue accepts it.
 //
 // # Removing a tenant
 //
