@@ -26,8 +26,8 @@ use crate::{
     output::{MessageView, Output},
 };
 
-/// The default of --prefetch.
-const PREFETCH: u16 = 1_000;
+/// The default of --prefetch. It bounds the memory that a sudden run of large bodies takes.
+const PREFETCH: u16 = 256;
 /// The same with --follow, which keeps its prefetch whatever the size of the bodies.
 const FOLLOW_PREFETCH: u16 = 20;
 /// How long a stop waits for the next message of an ordered queue.
@@ -37,8 +37,8 @@ const PEEK_LIMIT: u64 = 100;
 
 /// Consume messages from a queue and print them
 ///
-/// Exits when the queue is empty, unless --follow is set. A message is acknowledged once printed,
-/// and requeued if printing fails. --peek leaves all messages in the queue. On a quorum queue other
+/// Exits when the queue is empty, unless --follow is set. A message is acknowledged after it is
+/// printed, and requeued if printing fails. After a kill, up to --prefetch messages repeat. --peek leaves all messages in the queue. On a quorum queue other
 /// than a .dlq or .parked that counts as a delivery, so it needs --force unless the management API
 /// shows no delivery limit. Peeking at an ordered queue needs --allow-reorder.
 #[derive(Args, Debug)]
@@ -68,7 +68,7 @@ pub(crate) struct Consume {
     #[arg(long, conflicts_with = "json")]
     body_only: bool,
     /// Maximum unacknowledged messages; 1 on an ordered queue, and with --follow and --count
-    /// [default: 1000; 20 with --follow]
+    /// [default: 256; 20 with --follow]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     prefetch: Option<u16>,
     #[command(flatten)]

@@ -212,7 +212,9 @@ impl<DB: SqlDatabase> Drop for Guarded<DB> {
                 let restore = async {
                     // After `commit_if_open`, only this resets sqlx's depth. A rollback would too, but
                     // monitoring would count it as a failed transaction.
-                    DB::TransactionManager::commit(&mut connection).await?;
+                    if DB::TransactionManager::get_transaction_depth(&connection) > 0 {
+                        DB::TransactionManager::commit(&mut connection).await?;
+                    }
                     DialectOf::<DB>::restore(&mut connection, &scope).await
                 };
                 let restored = timeout(RESTORE_TIMEOUT, restore).await;

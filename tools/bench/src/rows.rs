@@ -30,6 +30,7 @@ mod saga_commits;
 mod saga_state;
 mod sharing;
 mod slow_partitions;
+mod sqlite;
 mod stream;
 mod subscribe;
 mod timer;
@@ -69,6 +70,7 @@ pub(crate) fn all() -> Vec<Row> {
         coalesced::rows(),
         transactional::rows(),
         mariadb::rows(),
+        sqlite::rows(),
         driver::rows(),
         portable::rows(),
         batch::rows(),

@@ -53,6 +53,8 @@ mod sqlite {
     const SERIALIZABLE: &str = "SELECT 1";
     const COMMITS: &str = "COMMIT";
 
+    #[path = "sqlite_alone.rs"]
+    mod alone;
     #[path = "suite/mod.rs"]
     mod suite;
 }

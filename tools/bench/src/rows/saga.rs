@@ -188,9 +188,7 @@ async fn idle(bench: &Bench) -> Result<Vec<Finding>> {
     with_empty_and_full(bench, async |empty, full| {
         let tables = [empty.clone(), full.clone()];
         let rounds = bench.rounds;
-        let times = spawn_blocking(move || {
-            with_gauges(idle_times(&tables, rounds))
-        });
+        let times = spawn_blocking(move || with_gauges(idle_times(&tables, rounds)));
         let ratios = times.await??.into_iter().map(|[empty, full]| full / empty).collect();
         Ok(vec![figure("database time", "", Some(2.0)).of(ratios)?])
     })

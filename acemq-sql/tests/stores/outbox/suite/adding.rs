@@ -107,7 +107,7 @@ async fn add_all_stores_the_same_records_as_add() {
         let claimed = claim(&outbox, 99).await;
         stored.push(Vec::from_iter(claimed.iter().map(|claim| claim.content().unwrap().clone())));
     }
-    records.remove(3);
+    drop(records.remove(3));
     assert_eq!(stored, [records.clone(), records]);
 }
 

@@ -174,6 +174,8 @@ impl Connection {
         let what = action.clone();
         self.spawn(async move {
             let result = tokio::select! {
+                // A pipelined request may have been answered before a later one ended the connection.
+                biased;
                 result = timeout(bound, work) => {
                     result.unwrap_or_else(|_| Err(error::timed_out(&what, bound)))
                 }
