@@ -4,22 +4,15 @@
 //! left unsettled. The task keeps the reader's only slot until each of its messages is finished, or
 //! until the reader stops or goes back to its checkpoint.
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use futures_util::FutureExt as _;
 
 use super::{reader::Reader, settle::Position};
 use crate::{
-    handler::{BatchProcessor, DeliverySource as _, Job, Member, Received},
+    handler::{DeliverySource as _, Job, Member, Received},
     transport::Delivery,
 };
-
-pub(super) struct Batches {
-    pub(super) size: u16,
-    /// How long a free handler waits for its batch to fill.
-    pub(super) wait: Duration,
-    pub(super) processor: Arc<dyn BatchProcessor>,
-}
 
 /// Handles `deliveries`, which are in offset order.
 pub(super) async fn process(reader: &Reader, deliveries: Vec<(u64, Delivery)>, generation: u64) {

@@ -3,9 +3,9 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
-    batch::Batches,
     builder::{StartStreamConsumer, StreamConsumerBuilder},
     checkpoint::TransactionalCheckpointStore,
+    reader::Batches,
 };
 use crate::{
     codec::{AnyFormat, Decode},

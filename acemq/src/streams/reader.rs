@@ -1,14 +1,16 @@
 //! The state of one stream consumer, shared by its task, its handlers and its handle.
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
 
 use tokio::time::Instant;
 
 use super::{
-    batch::Batches,
     checkpoint::CheckpointLoss,
     counters::Counters,
     fence::Fence,
@@ -21,10 +23,18 @@ use super::{
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind, Result},
-    handler::{HandlerContext, OnFailure, Processor, count},
+    handler::{BatchProcessor, HandlerContext, OnFailure, Processor, count},
     runtime::RecentFault,
     util::sync::Mutex,
 };
+
+/// The settings and the handler of a reader that takes batches.
+pub(super) struct Batches {
+    pub(super) size: u16,
+    /// How long a free handler waits for its batch to fill.
+    pub(super) wait: Duration,
+    pub(super) processor: Arc<dyn BatchProcessor>,
+}
 
 pub(super) struct Reader {
     pub(super) cx: HandlerContext,
