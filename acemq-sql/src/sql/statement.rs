@@ -47,6 +47,7 @@ impl Statement {
     }
 
     /// Only for statements that run in a transaction.
+    #[cfg(feature = "sqlite")]
     pub(crate) fn uncached(mut self) -> Self {
         self.planned = Planned::Uncached;
         self
