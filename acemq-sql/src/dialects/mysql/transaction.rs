@@ -143,18 +143,15 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
         tag: &cast("claimed_by"),
     };
     let select = format!("SELECT {key} FROM {t} WHERE message_id = $1 FOR UPDATE");
-    // The first statement writes and the later reads lock, so the transaction takes no snapshot
-    // that could hide recent commits from the handler. Only the token identifies a new row,
-    // because sqlx counts matched rows. The commit replaces it with the tag.
-    let insert = with_lock_timeout(layout, "$4", &insert);
-    let is_new = "claimed_by <=> $2, DATABASE()";
-    let insert = match layout.is_mariadb {
-        // For a known key, it returns the stored row.
-        true => format!("{insert} RETURNING {is_new}"),
-        false => format!("{insert}; SELECT {is_new} FROM {t} WHERE message_id = $1 FOR UPDATE"),
-    };
     ClaimSql {
-        insert: insert.into(),
+        // The first statement writes and the later reads lock, so the transaction takes no snapshot
+        // that could hide recent commits from the handler. Only the token identifies a new row,
+        // because sqlx counts matched rows. The commit replaces it with the tag.
+        insert: format!(
+            "{}; SELECT claimed_by <=> $2, DATABASE() FROM {t} WHERE message_id = $1 FOR UPDATE",
+            with_lock_timeout(layout, "$4", &insert)
+        )
+        .into(),
         select: with_lock_timeout(layout, "$2", &select).into(),
         confirm: format!(
             "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULLIF($3, ''), recorded_at = {NOW}, \
