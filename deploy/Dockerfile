@@ -1,6 +1,6 @@
 # The acemq CLI. From the repository's root:
 #
-#     docker build --file deploy/Dockerfile --tag acemq:0.1.10 .
+#     docker build --file deploy/Dockerfile --tag acemq:0.2.0 .
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
