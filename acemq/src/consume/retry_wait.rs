@@ -23,7 +23,7 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 use super::settings::Settings;
 use crate::{
     handler::HandlerContext,
-    retry::{DelayQueue, Wait},
+    retry::{DelayQueue, RetryPolicy, Wait},
     topology::OnDemandDelayQueues,
     util::sync::Mutex,
 };
@@ -116,14 +116,14 @@ impl RetryWaits {
         let Settings { client, queue, policy, declares, .. } = settings;
         let permit = self.try_acquire().filter(|_| !is_suspect);
         let mut candidates = policy.queues_for_requests(queue, *declares);
-        if let Some(delay_queue) = choose(&candidates, delay, permit.is_some())
+        if let Some(delay_queue) = choose(policy, &candidates, delay, permit.is_some())
             && *declares
             && !policy.delay_queues(queue).contains(delay_queue)
             && !self.delay_queues.declare(client, queue, delay_queue).await
         {
             candidates = policy.queues_for_requests(queue, false);
         }
-        match choose(&candidates, delay, permit.is_some()) {
+        match choose(policy, &candidates, delay, permit.is_some()) {
             Some(delay_queue) => Wait::InBroker(delay_queue.clone()),
             None if is_suspect => Wait::InConsumer(Duration::ZERO),
             None => Wait::InConsumer(sleep(cx, delay.min(MAX_WAIT_IN_CONSUMER)).await),
@@ -141,12 +141,21 @@ impl RetryWaits {
 }
 
 /// The longest of the `sorted` queues that fits into `delay`. If none does, and the consumer has no room
-/// for the message, the shortest makes it late instead of blocking others.
-fn choose(sorted: &[DelayQueue], delay: Duration, has_room: bool) -> Option<&DelayQueue> {
+/// for the message, the shortest makes it late instead of blocking others. A delay that the policy would
+/// wait in the consumer is made at most [`HOLD`] late, because its shortest queue can take hours.
+fn choose<'a>(
+    policy: &RetryPolicy,
+    sorted: &'a [DelayQueue],
+    delay: Duration,
+    has_room: bool,
+) -> Option<&'a DelayQueue> {
     // Each return takes a moment. Without this margin, the last hour of five would need a dozen queues.
     let limit = delay + delay / 100;
     let fitting = sorted.iter().rfind(|delay_queue| delay_queue.wait <= limit);
-    fitting.or_else(|| sorted.first().filter(|_| !has_room))
+    let may_be_late = |shortest: &&DelayQueue| {
+        !has_room && (shortest.wait <= delay + HOLD || policy.waits_in_broker(delay))
+    };
+    fitting.or_else(|| sorted.first().filter(may_be_late))
 }
 
 /// Returns how long it has slept, which is less than `delay` if the consumer is interrupted.

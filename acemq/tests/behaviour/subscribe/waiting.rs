@@ -86,6 +86,24 @@ async fn restarts_do_not_shorten_a_requested_delay() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn burst_of_short_requested_delays_does_not_wait_in_the_policys_delay_queue() {
+    const BURST: u32 = 20;
+    let (_broker, mq) = client().await;
+    let handle = async |message: Message<Changed>| match message.attempt() {
+        1 => Err(retry_after(SECOND, "429")),
+        _ => Ok(()),
+    };
+    let subscribe = || mq.subscribe("billing", Router::new().on_event(handle));
+    subscribe().await.unwrap().close().await.unwrap();
+    for number in 0..BURST {
+        mq.send(&Changed('a', number)).await.unwrap();
+    }
+    let consumer = subscribe().consumer(|it| it.declare(false)).await.unwrap();
+    sleep(2 * SECOND).await;
+    assert_eq!(consumer.counters().acknowledged, u64::from(BURST));
+}
+
 on_every_broker! {
     async fn snoozed_message_passes_through_two_delay_queues(broker: Broker) {
         let (mq, queue, calls) = (broker.client().await, queue_on(&broker), Calls::default());
