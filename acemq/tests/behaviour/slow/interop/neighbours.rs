@@ -344,6 +344,23 @@ async fn allowed_message_without_id_is_handled_on_rabbitmq_4() {
 
 #[tokio::test]
 #[ignore = "needs RabbitMQ and Python"]
+async fn ignored_message_needs_no_id_on_rabbitmq_4() {
+    in_shop(async |mut shop| {
+        let accept = async |_: Message<Order>| Ok::<_, HandlerError>(());
+        let router = Router::with_state(Handled::default()).on(PLACED, accept).ignore(PAID);
+        let inbox = shop.inbox.clone();
+        let subscribe = shop.mq.subscribe(&shop.queue, router).consumer(|it| it.idempotent(inbox));
+        let consumer = shop.bound(subscribe).await;
+        shop.publish(PAID, ORDER, json!({})).await;
+        assert_eq!(settled(&consumer, 1).await, (0, 0));
+        shop.publish(PLACED, ORDER, json!({})).await;
+        assert_eq!(settled(&consumer, 2).await, (0, 1));
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ and Python"]
 async fn spring_batch_is_parked_as_such_on_rabbitmq_4() {
     in_shop(async |mut shop| {
         let _consumer = shop.start(&[PAID]).await;
