@@ -19,7 +19,6 @@ packages_for() {
             ;;
         nginx) [ -x /usr/sbin/nginx ] || echo nginx ;;
         python) has_venv || echo python3-venv ;;
-        node) command -v npm >/dev/null || echo npm ;;
         chromium)
             command -v chromium >/dev/null || echo chromium
             command -v chromedriver >/dev/null || echo chromium-driver

@@ -19,7 +19,7 @@ create_venv() {
 conda_install() {
     local installer=$1.partial
     rm -rf "$1" "$installer"
-    create_venv "$installer" py-rattler==0.30.0
+    create_venv "$installer" py-rattler==0.30.2
     quietly "$installer/bin/python" "$scripts/conda_install.py" "$@"
     rm -rf "$installer"
 }

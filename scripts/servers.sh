@@ -268,11 +268,10 @@ print_plan() {
     if [ "$tier" != lints ]; then
         find_missing
         needs=("${missing[@]}" pgbouncer h2 nginx chromium faketime)
-        if python_is_missing || mysql_is_missing; then needs+=(python); fi
-        if node_is_missing; then needs+=(node); fi
+        if python_is_missing || mysql_is_missing || ! has_node; then needs+=(python); fi
         if in_namespaces true; then needs+=(chaos); fi
     fi
-    [ "$tier" = selected ] || needs+=(shellcheck python node)
+    [ "$tier" = selected ] || needs+=(shellcheck python)
     [ "$tier" != all ] || needs+=(valgrind)
     packages=$(packages_for "${needs[@]}" | sort -u | paste -sd' ' -)
     if can_install && [ -n "$packages" ]; then say "will install" "with apt: $packages"; fi
@@ -298,7 +297,8 @@ print_plan() {
     if [ "$tier" != lints ] && promtool_is_missing && can_install; then
         say "will install" "promtool from the distribution into $cache, without a server"
     fi
-    if [ "$tier" != lints ] && node_is_missing; then say "will install" "amqplib into $cache"; fi
+    has_node || say "will install" "Node.js $node_version from conda-forge into $cache"
+    if [ "$tier" != lints ] && amqplib_is_missing; then say "will install" "amqplib into $cache"; fi
     [ "$tier" = selected ] || say "will install" "ruff, eslint and typescript into $cache, if missing"
     runs_checks || return 0
     say "will install" "cargo-deny into $cache, if missing"
