@@ -1,7 +1,7 @@
 # The acemq CLI. From the repository's root:
 #
 #     docker build --file deploy/Dockerfile --tag acemq:0.2.0 .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --package acemq-cli

@@ -344,7 +344,7 @@ fn unopened(error: sqlx::Error) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use std::str::FromStr as _;
+    use std::{assert_matches, str::FromStr as _};
 
     use super::{MySql, Options, Postgres, Sqlite, pool};
     use crate::{exit::Exit, failure::Result};
@@ -395,7 +395,7 @@ mod tests {
         let Ok(Options::MySql(options)) = "mysql2://host/shop?ssl_mode=verify_ca".parse() else {
             panic!("a URL of Rails")
         };
-        assert!(matches!(options.get_ssl_mode(), sqlx::mysql::MySqlSslMode::VerifyCa));
+        assert_matches!(options.get_ssl_mode(), sqlx::mysql::MySqlSslMode::VerifyCa);
         assert_eq!(kind("oracle://host"), Err(Exit::Usage));
         assert_eq!(kind("shop.db"), Err(Exit::Usage));
     }

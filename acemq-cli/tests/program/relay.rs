@@ -7,6 +7,7 @@ mod running;
 mod soak;
 
 use std::{
+    assert_matches,
     io::{BufRead as _, BufReader},
     process::{Child, Command},
     sync::Arc,
@@ -204,7 +205,7 @@ async fn unreachable_servers_exit_3_unless_wait() {
         until(&mut waiting, "unreachable");
         waiting.signal("TERM");
         let ended = waiting.finish();
-        assert!(matches!(ended.code, Some(0 | 130)), "{ended:?}");
+        assert_matches!(ended.code, Some(0 | 130), "{ended:?}");
     }
 }
 

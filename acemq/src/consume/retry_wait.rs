@@ -51,7 +51,9 @@ impl RetryWaits {
     /// Reserves a slot in the retries' quarter of the prefetch until the token is dropped.
     pub(super) fn try_acquire(&self) -> Option<TaskTrackerToken> {
         let share = usize::from(self.prefetch.load(Ordering::Relaxed) / 4);
-        Some(self.waiting.token()).filter(|_| self.waiting.len() <= share)
+        // Counted first, so that two callers cannot both take the last slot.
+        let token = self.waiting.token();
+        (self.waiting.len() <= share).then_some(token)
     }
 
     /// Waits after a failed `attempt`, or returns the delay queue that does. A suspect does not wait

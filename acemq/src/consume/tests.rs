@@ -1,6 +1,6 @@
 //! Tests that publish raw messages or inspect every property.
 
-use std::{future::poll_fn, sync::Arc, time::Duration};
+use std::{assert_matches, future::poll_fn, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::time::timeout;
@@ -170,7 +170,7 @@ on_every_broker! {
         let mut headers = parked.properties.headers;
         let error = headers.remove("x-acemq-error").unwrap();
         assert!(error.as_str().unwrap().starts_with("could not be decoded: "), "{error:?}");
-        assert!(matches!(headers.remove("x-acemq-failed-at"), Some(HeaderValue::I64(1..))));
+        assert_matches!(headers.remove("x-acemq-failed-at"), Some(HeaderValue::I64(1..)));
         assert_eq!(headers.remove("x-acemq-original-exchange"), Some("".into()));
         assert_eq!(headers.remove("x-acemq-original-routing-key"), Some((&*fixture.queue).into()));
         assert_eq!(headers, arrived.headers);
@@ -225,7 +225,7 @@ on_every_broker! {
         assert_eq!(dead.properties.message_id.as_deref(), Some(id));
         assert_eq!(headers["x-acemq-correlation"].as_str(), Some(id));
         assert_eq!(headers["x-acemq-type"].as_str(), Some(&*fixture.queue));
-        assert!(matches!(headers["x-acemq-first-seen"], HeaderValue::I64(ms) if ms > 1_700_000_000_000));
+        assert_matches!(headers["x-acemq-first-seen"], HeaderValue::I64(ms) if ms > 1_700_000_000_000);
         assert_eq!(headers["x-acemq-attempt"], HeaderValue::I32(2));
         consumer.close().await.unwrap();
         fixture.mq.close().await.unwrap();

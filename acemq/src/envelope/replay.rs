@@ -164,11 +164,7 @@ mod tests {
         ];
         for odd in odd {
             let foreign = replayed(headers([("x-death", odd.clone())]), false);
-            assert_eq!(
-                read(&foreign.clone().into(), context).message_type(),
-                "orders.new",
-                "{odd:?}"
-            );
+            assert_eq!(read(&foreign.into(), context).message_type(), "orders.new", "{odd:?}");
         }
     }
 }

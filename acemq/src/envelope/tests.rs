@@ -266,7 +266,7 @@ fn unreadable_route_is_forwarded_unchanged() {
     ] {
         let arrived = headers([
             (ROUTE, "a, b".into()),
-            (ROUTE_POSITION, position.clone()),
+            (ROUTE_POSITION, position),
             (ROUTE_ID, "run-1".into()),
         ]);
         let envelope = super::read(&arrived.clone().into(), KEY);

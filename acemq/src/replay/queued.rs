@@ -292,6 +292,8 @@ fn died_at(headers: &Headers) -> Option<SystemTime> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn message(content_type: Option<&str>, body: &'static [u8]) -> QueuedMessage {
@@ -359,6 +361,6 @@ mod tests {
     #[test]
     fn deeply_nested_json_is_viewed_as_text() {
         let deep: &'static [u8] = vec![b'['; 100_000].leak();
-        assert!(matches!(message(None, deep).view(), BodyView::Text(_)));
+        assert_matches!(message(None, deep).view(), BodyView::Text(_));
     }
 }

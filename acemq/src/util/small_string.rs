@@ -90,6 +90,8 @@ impl fmt::Display for SmallString {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -104,6 +106,6 @@ mod tests {
     fn random_id_is_inline_uuid() {
         let id = SmallString::random_id();
         assert_eq!(id, Uuid::try_parse(&id).unwrap().to_string());
-        assert!(matches!(id, SmallString::Inline(_)));
+        assert_matches!(id, SmallString::Inline(_));
     }
 }

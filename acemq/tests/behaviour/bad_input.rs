@@ -1,6 +1,9 @@
 //! Invalid input gives a prompt, typed error that names the object, and affects no other operation.
 
-use std::time::{Duration, Instant};
+use std::{
+    assert_matches,
+    time::{Duration, Instant},
+};
 
 use acemq::{Client, Error, ErrorKind, Exchange, HeaderValue, Queue, Topology};
 use futures_util::future::join_all;
@@ -61,7 +64,7 @@ async fn unreachable_broker_is_named_in_error() {
 
     let url = format!("amqp://user:{PASSWORD}@no-such-host.invalid");
     let error = refused(&url, BOUND).await;
-    assert!(matches!(error.kind(), ErrorKind::Connect | ErrorKind::Timeout), "{error}");
+    assert_matches!(error.kind(), ErrorKind::Connect | ErrorKind::Timeout, "{error}");
     assert!(error.to_string().contains("no-such-host.invalid"), "{error}");
 }
 
@@ -108,7 +111,7 @@ async fn silent_or_closing_peer_fails_within_timeout() {
         error = refused(&url, BOUND) => error,
         () = hang_up => unreachable!(),
     };
-    assert!(matches!(error.kind(), ErrorKind::Connect | ErrorKind::Lost), "{error}");
+    assert_matches!(error.kind(), ErrorKind::Connect | ErrorKind::Lost, "{error}");
     assert!(error.to_string().contains(&address.to_string()), "{error}");
 }
 
@@ -299,6 +302,6 @@ mod slow {
         assert!(error.to_string().contains("localhost"), "{error}");
         // TLS on a plain port.
         let error = refused(&broker.url().replace("amqp:", "amqps:"), BOUND).await;
-        assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error}");
+        assert_matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect, "{error}");
     }
 }

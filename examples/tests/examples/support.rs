@@ -8,8 +8,8 @@ use std::{
 
 /// Returns the path of an example, after building it if it is missing or outdated.
 pub(crate) fn example(name: &str) -> PathBuf {
-    let test = std::env::current_exe().expect("where this test is");
-    let profile = test.ancestors().nth(2).expect("target/PROFILE/deps/TEST");
+    let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
+    let profile = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name(profile);
     let program = profile.join("examples").join(name);
     if !is_current(&program).unwrap_or(false) {
         build(name);

@@ -4,6 +4,8 @@
 use std::{env, sync::Arc, time::Duration};
 
 use acemq::security::Tls;
+// Linked for the TLS of its database drivers.
+use acemq_sql as _;
 use anyhow::{Context as _, Result, bail, ensure};
 use rustls::{
     ServerConfig,
@@ -19,6 +21,10 @@ async fn main() -> Result<()> {
     let certificate = env::args().nth(1).context("name a certificate for 127.0.0.1")?;
     let key = PrivateKeyDer::from_pem_file(env::args().nth(2).context("name its key")?)?;
     let chain = vec![CertificateDer::from_pem_file(&certificate)?];
+    #[expect(
+        deprecated,
+        reason = "applications still call it, and it is the call that would panic"
+    )]
     let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?;
 
     let listener = TcpListener::bind("127.0.0.1:0").await?;

@@ -114,7 +114,7 @@ impl Source {
             if line.trim_ascii().is_empty() {
                 continue;
             }
-            for end in [b'\n', b'\r'] {
+            for end in *b"\n\r" {
                 _ = line.pop_if(|last| *last == end);
             }
             let place = input::place(file, lines.number());

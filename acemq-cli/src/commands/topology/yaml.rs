@@ -12,7 +12,7 @@ const COLLECTIONS: [&str; 6] =
 
 pub(super) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     // A snippet has several lines, and errors are printed on one.
-    let options = serde_saphyr::options! { with_snippet: false };
+    let options = serde_saphyr::options! { with_snippet: false, coerce_quoted_scalars: true };
     let parsed = serde_saphyr::from_str_with_options(text, options);
     let parsed = parsed.map_err(|error| error.to_string())?;
     check_values(text).map(|()| parsed)
@@ -29,18 +29,18 @@ fn check_values(text: &str) -> Result<(), String> {
     let mut path = Vec::new();
     for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
         match (&event, path.last_mut()) {
-            (Event::Scalar(name, ..), Some(Open::Mapping(key @ None))) => {
+            (Event::Scalar { value: name, .. }, Some(Open::Mapping(key @ None))) => {
                 *key = Some((name.to_string(), span.start.line()));
                 continue;
             }
-            (Event::SequenceStart(..), _) => path.push(Open::Sequence),
-            (Event::MappingStart(..), _) => path.push(Open::Mapping(None)),
-            (Event::SequenceEnd | Event::MappingEnd, _) => drop(path.pop()),
-            (Event::Scalar(value, ScalarStyle::Plain, _, None), _) => {
+            (Event::SequenceStart { .. }, _) => path.push(Open::Sequence),
+            (Event::MappingStart { .. }, _) => path.push(Open::Mapping(None)),
+            (Event::SequenceEnd { .. } | Event::MappingEnd { .. }, _) => drop(path.pop()),
+            (Event::Scalar { value, style: ScalarStyle::Plain { .. }, tag: None, .. }, _) => {
                 // The parser spells a missing value as `~`.
                 check_plain(if span.is_empty() { "" } else { value }, &path)?;
             }
-            (Event::Scalar(..) | Event::Alias(_), _) => {}
+            (Event::Scalar { .. } | Event::Alias { .. }, _) => {}
             _ => continue,
         }
         if let Some(Open::Mapping(key)) = path.last_mut() {

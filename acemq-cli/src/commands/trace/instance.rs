@@ -103,7 +103,7 @@ impl<'a> Instance<'a> {
             saga: stored.saga.clone(),
             id: stored.id.clone(),
         };
-        step.link = Some(link).filter(|_| table.database == 0);
+        step.link = (table.database == 0).then_some(link);
 
         let Some(way) = diagnosis.ways_out.first().filter(|_| diagnosis.needs_operator) else {
             return step;

@@ -96,7 +96,7 @@ impl Letters {
     pub(crate) fn offer(&mut self, message: &QueuedMessage, fields: &Fields<'_>) -> bool {
         let envelope = message.envelope();
         let matched = fields.find(&self.term);
-        let id = Some(message.id()).filter(|_| message.has_id());
+        let id = message.has_id().then(|| message.id());
         let links = [id, envelope.causation_id(), Some(envelope.correlation_id())];
         let is_related = links.into_iter().flatten().any(|link| self.ids.contains(link));
         if !is_related && matched.is_none() {

@@ -226,7 +226,7 @@ impl<'a> Message<'a> {
             .details(record.address.as_ref().err().cloned())
             .details(address.map(|address| format!("to {address}")))
             .details(record.timer.as_ref().map(|name| format!("timer {name}")));
-        step.link = Some(link).filter(|_| table.database == 0);
+        step.link = (table.database == 0).then_some(link);
         Some(step)
     }
 }

@@ -1,5 +1,7 @@
 //! Behaviour specific to MySQL and MariaDB.
 
+use std::assert_matches;
+
 use acemq::{
     ErrorKind,
     idempotency::{Claim, IdempotencyStore},
@@ -29,7 +31,7 @@ async fn key_table_with_loose_collation_is_rejected() {
         // The error includes the fix.
         let key = format!("message_id VARCHAR(255) COLLATE {COLLATION} NOT NULL");
         database.execute(&format!("ALTER TABLE {table} MODIFY {key}")).await;
-        assert!(matches!(store.try_claim("k").await.unwrap(), Claim::Owned(_)));
+        assert_matches!(store.try_claim("k").await.unwrap(), Claim::Owned(_));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests that need a database server, for its clock or its network connection.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use acemq::{
     consume::{TransactionClaim, Transactional as _, TransactionalStore},
@@ -28,7 +28,7 @@ async fn only_database_clock_counts_despite_skew() {
         for _ in 0..2 {
             assert_eq!(store.try_claim("held").await.unwrap(), Claim::InProgress);
             let begun = store.begin(&TypedKey::untyped("held"), hour).await.unwrap().unwrap();
-            assert!(matches!(begun, TransactionClaim::InProgress));
+            assert_matches!(begun, TransactionClaim::InProgress);
             assert!(store.renew(&held).await.unwrap());
         }
         let done = own(&store, "done").await;
@@ -42,7 +42,7 @@ async fn only_database_clock_counts_despite_skew() {
             assert!(store.is_confirmed(key).await.unwrap(), "{key}");
             assert_eq!(store.try_claim(key).await.unwrap(), Claim::AlreadyConfirmed);
             let begun = store.begin(&TypedKey::untyped(key), hour).await.unwrap().unwrap();
-            assert!(matches!(begun, TransactionClaim::AlreadyConfirmed), "{key}");
+            assert_matches!(begun, TransactionClaim::AlreadyConfirmed, "{key}");
         }
         assert_eq!(store.purge_expired().await.unwrap(), 0);
 

@@ -1,6 +1,7 @@
 //! Behaviour specific to PostgreSQL.
 
 use std::{
+    assert_matches,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU32, Ordering},
@@ -123,10 +124,10 @@ async fn timestamp_without_zone_works_in_any_session_zone() {
     let begin = async |key| store.begin(&TypedKey::untyped(key), MOMENT).await.unwrap().unwrap();
     let TransactionClaim::Owned(transaction) = begin("done").await else { panic!("a new key") };
     store.commit(transaction).await.unwrap();
-    assert!(matches!(begin("done").await, TransactionClaim::AlreadyConfirmed));
+    assert_matches!(begin("done").await, TransactionClaim::AlreadyConfirmed);
     assert!(store.is_confirmed("done").await.unwrap());
     store.try_claim("claimed").await.unwrap();
-    assert!(matches!(begin("claimed").await, TransactionClaim::InProgress));
+    assert_matches!(begin("claimed").await, TransactionClaim::InProgress);
     database
         .execute(
             "UPDATE acemq_idempotency \
@@ -384,7 +385,7 @@ mod slow {
 
         run("ALTER SYSTEM RESET synchronous_standby_names").await;
         run("SELECT pg_reload_conf()").await;
-        assert!(matches!(claim.await.unwrap(), Ok(TransactionClaim::AlreadyConfirmed)));
+        assert_matches!(claim.await.unwrap(), Ok(TransactionClaim::AlreadyConfirmed));
         for consumer in [&shared, &batch] {
             settled(consumer, 2).await;
             assert_eq!(consumer.counters().duplicates, 2);

@@ -94,7 +94,7 @@ fn long(long: i64, logical_type: Option<LogicalType>) -> Value {
 
 fn bytes(bytes: &[u8], logical_type: Option<LogicalType>) -> Result<Value, Fault> {
     match logical_type {
-        Some(LogicalType::Decimal { .. }) => Ok(Value::Decimal(Decimal::from(bytes))),
+        Some(LogicalType::Decimal { .. }) => decimal(bytes),
         Some(LogicalType::Uuid) => uuid(bytes),
         Some(LogicalType::BigDecimal) => big_decimal(bytes),
         _ => Ok(Value::Bytes(bytes.to_vec())),
@@ -103,7 +103,7 @@ fn bytes(bytes: &[u8], logical_type: Option<LogicalType>) -> Result<Value, Fault
 
 fn fixed(bytes: &[u8], logical_type: Option<LogicalType>) -> Result<Value, Fault> {
     match logical_type {
-        Some(LogicalType::Decimal { .. }) => Ok(Value::Decimal(Decimal::from(bytes))),
+        Some(LogicalType::Decimal { .. }) => decimal(bytes),
         Some(LogicalType::Uuid) => uuid(bytes),
         Some(LogicalType::Duration) => {
             let twelve: [u8; 12] = bytes
@@ -113,6 +113,12 @@ fn fixed(bytes: &[u8], logical_type: Option<LogicalType>) -> Result<Value, Fault
         }
         _ => Ok(Value::Fixed(bytes.len(), bytes.to_vec())),
     }
+}
+
+fn decimal(bytes: &[u8]) -> Result<Value, Fault> {
+    // No bytes are zero in two's complement, but apache-avro needs at least one.
+    let bytes = if bytes.is_empty() { &[0] } else { bytes };
+    Decimal::new(bytes).map(Value::Decimal).map_err(|fault| format!("invalid decimal: {fault}"))
 }
 
 fn text(text: &str, logical_type: Option<LogicalType>) -> Result<Value, Fault> {

@@ -1,9 +1,10 @@
 //! Lets apache-avro parse schemas that it rejects and other implementations accept.
 //!
 //! It rejects aliases that are not names, hyphens in namespaces, and some valid defaults. These are
-//! hidden from the parser here and restored when the layout is built.
+//! hidden from the parser here and restored when the layout is built. It also rejects attributes of
+//! the wrong JSON type, such as `"doc": null`, which stored schemas may have. Those are dropped.
 
-use serde_json::Value as Json;
+use serde_json::{Map, Value as Json};
 
 /// The attribute that carries a field's default past the parser.
 pub(super) const DEFAULT: &str = "acemq.default";
@@ -17,6 +18,7 @@ pub(super) fn relax(schema: &mut Json) {
         Json::String(reference) => escape_namespace_of(reference),
         Json::Array(branches) => branches.iter_mut().for_each(relax),
         Json::Object(attributes) => {
+            drop_mistyped(attributes);
             for (key, value) in attributes {
                 match (key.as_str(), value) {
                     ("type" | "items" | "values", inner) => relax(inner),
@@ -40,12 +42,26 @@ pub(super) fn relax(schema: &mut Json) {
 
 fn relax_field(field: &mut Json) {
     let Json::Object(field) = field else { return };
+    drop_mistyped(field);
     if let Some(default) = field.remove("default") {
         field.insert(DEFAULT.to_owned(), default);
     }
     if let Some(schema) = field.get_mut("type") {
         relax(schema);
     }
+}
+
+fn drop_mistyped(attributes: &mut Map<String, Json>) {
+    attributes.retain(|key, value| {
+        match (key.as_str(), &mut *value) {
+            ("doc" | "namespace", text) => return text.is_string(),
+            ("aliases", Json::Array(aliases)) => aliases.retain(Json::is_string),
+            ("aliases", _) => return false,
+            ("fields", Json::Array(fields)) => fields.retain(Json::is_object),
+            _ => {}
+        }
+        true
+    });
 }
 
 fn escape_namespace_of(full_name: &mut String) {

@@ -70,6 +70,15 @@ fn yaml_matches_interop_samples() {
     assert_eq!((&*theirs.0, &theirs.2[..]), ("java", &ours[..]));
 }
 
+#[cfg(feature = "yaml")]
+#[test]
+fn yaml_reads_quoted_numbers_and_booleans() {
+    type Stock = std::collections::BTreeMap<u32, (f64, bool)>;
+    let body = bytes::Bytes::from("\"7\": ['1.5', \"true\"]");
+    let read: Result<Stock> = crate::codec::Yaml.decode(body, None).now_or_never().unwrap();
+    assert_eq!(read.unwrap(), Stock::from([(7, (1.5, true))]));
+}
+
 #[cfg(feature = "toml")]
 #[test]
 fn toml_matches_interop_samples() {

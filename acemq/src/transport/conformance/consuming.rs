@@ -1,4 +1,4 @@
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{assert_matches, collections::HashSet, sync::Arc, time::Duration};
 
 use tokio::time::timeout;
 
@@ -233,8 +233,8 @@ async fn unacked_messages_requeue_on_link_close(fixture: Arc<Fixture>) {
     delivery(&mut one).await;
     delivery(&mut two).await;
     link.close().await;
-    assert!(matches!(end(&mut one).await, ConsumeEnd::Lost(_)));
-    assert!(matches!(end(&mut two).await, ConsumeEnd::Lost(_)));
+    assert_matches!(end(&mut one).await, ConsumeEnd::Lost(_));
+    assert_matches!(end(&mut two).await, ConsumeEnd::Lost(_));
     fixture.until_ready(&queue, 4).await;
     assert_eq!(bodies(&fixture.drain(&queue).await), ["0", "1", "2", "3"]);
 }
@@ -340,7 +340,7 @@ async fn double_ack_closes_channel(fixture: Arc<Fixture>) {
             ConsumeEvent::Ended(end) => break end,
         }
     };
-    assert!(matches!(lost, ConsumeEnd::Lost(_)), "{lost:?}");
+    assert_matches!(lost, ConsumeEnd::Lost(_));
     assert!(!settler.is_open());
     fixture.until_ready(&queue, 2).await;
     assert!(!gives_within(&mut neighbour, Duration::ZERO).await, "a neighbour was harmed");

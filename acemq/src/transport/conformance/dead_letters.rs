@@ -1,4 +1,4 @@
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use super::{conformance, fixture::*};
 use crate::{
@@ -110,7 +110,7 @@ async fn dead_letter_has_x_death_headers(fixture: Arc<Fixture>) {
         assert_eq!(text(deaths[0], "exchange"), exchange);
         assert_eq!(deaths[0].get("count"), Some(&HeaderValue::I64(1)));
         assert_eq!(deaths[0].get("routing-keys"), Some(&vec!["order.placed".into()].into()));
-        assert!(matches!(deaths[0].get("time"), Some(HeaderValue::Timestamp(_))));
+        assert_matches!(deaths[0].get("time"), Some(HeaderValue::Timestamp(_)));
     }
 }
 

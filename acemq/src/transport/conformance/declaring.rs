@@ -1,4 +1,4 @@
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 use super::{conformance, fixture::*};
 use crate::{
@@ -225,7 +225,7 @@ async fn exclusive_queue_is_private_and_ends_with_link(fixture: Arc<Fixture>) {
     assert_eq!(delivery(&mut channel).await.body, "for you");
 
     owner.close().await;
-    assert!(matches!(end(&mut channel).await, ConsumeEnd::Lost(_)));
+    assert_matches!(end(&mut channel).await, ConsumeEnd::Lost(_));
     testkit::eventually("the queue is gone", DEADLINE, async || {
         matches!(fixture.link.inspect_queue(&name).await, Ok(None))
     })

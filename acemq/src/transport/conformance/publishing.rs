@@ -1,4 +1,4 @@
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 use tokio::sync::{Semaphore, oneshot};
 
@@ -154,9 +154,9 @@ async fn ended_link_fails_without_writing(fixture: Arc<Fixture>) {
     publish(&link, message("", &queue, "first")).await.unwrap();
     link.close().await;
     link.close().await;
-    assert!(matches!(*link.state().borrow(), LinkState::Ended(_)));
+    assert_matches!(*link.state().borrow(), LinkState::Ended(_));
     let verdict = publish(&link, message("", &queue, "second")).await;
-    assert!(matches!(verdict, Err(PublishFailure::Lost { written: false, .. })), "{verdict:?}");
+    assert_matches!(verdict, Err(PublishFailure::Lost { written: false, .. }));
     assert_eq!(bodies(&fixture.drain(&queue).await), ["first"]);
     assert_eq!(kind(link.inspect_queue(&queue).await), ErrorKind::Lost);
     assert_eq!(kind(link.subscribe(subscription(&queue, 1)).await), ErrorKind::Lost);
@@ -166,7 +166,7 @@ async fn non_publishing_link_fails_without_writing(fixture: Arc<Fixture>) {
     let queue = fixture.queue().await;
     let link = fixture.non_publishing_link().await;
     let verdict = publish(&link, message("", &queue, "")).await;
-    assert!(matches!(verdict, Err(PublishFailure::Lost { written: false, .. })), "{verdict:?}");
+    assert_matches!(verdict, Err(PublishFailure::Lost { written: false, .. }));
     assert_eq!(link.inspect_queue(&queue).await.unwrap().unwrap().messages, 0);
     link.close().await;
 }

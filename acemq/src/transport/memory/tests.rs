@@ -1,7 +1,7 @@
 mod limits;
 mod refusals;
 
-use std::{future::poll_fn, sync::Arc, time::Duration};
+use std::{assert_matches, future::poll_fn, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{sync::oneshot, time::Instant};
@@ -211,7 +211,7 @@ async fn blocked_broker_confirms_after_unblock() {
     let mut first = hand_over(&link, to("orders", "1"));
     let second = hand_over(&link, to("orders", "2"));
     let state = link.state().borrow().clone();
-    assert!(matches!(state, LinkState::Blocked { reason, .. } if reason == "low on memory"));
+    assert_matches!(state, LinkState::Blocked { reason, .. } if reason == "low on memory");
     assert!(tokio::time::timeout(Duration::from_secs(3_600), &mut first).await.is_err());
     assert_eq!(bodies(&broker, "orders"), [""; 0]);
     let question = link.inspect_queue("orders").await.unwrap_err();
@@ -233,8 +233,8 @@ async fn link_lost_while_blocked_leaves_publish_in_doubt() {
     let verdict = hand_over(&link, to("orders", "1"));
     broker.drop_connections();
     let verdict = verdict.await.unwrap();
-    assert!(matches!(verdict, Err(PublishFailure::Lost { written: true, .. })), "{verdict:?}");
-    assert!(matches!(*link.state().borrow(), LinkState::Ended(_)));
+    assert_matches!(verdict, Err(PublishFailure::Lost { written: true, .. }));
+    assert_matches!(*link.state().borrow(), LinkState::Ended(_));
 }
 
 #[tokio::test]
@@ -251,7 +251,7 @@ async fn drop_connections_keeps_non_exclusive_queues() {
 
     broker.drop_connections();
     let end = next(&mut consumer).await;
-    assert!(matches!(end, ConsumeEvent::Ended(ConsumeEnd::Lost(_))), "{end:?}");
+    assert_matches!(end, ConsumeEvent::Ended(ConsumeEnd::Lost(_)));
     assert_eq!(bodies(&broker, "durable"), ["1", "2"]);
     assert!(broker.queue("durable").unwrap()[0].is_redelivered());
     let names: Vec<_> = broker.queues().into_iter().map(|queue| queue.name).collect();

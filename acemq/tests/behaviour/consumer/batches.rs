@@ -1,6 +1,7 @@
 //! Batch handlers.
 
 use std::{
+    assert_matches,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -264,7 +265,7 @@ async fn batch_renews_leases_and_survives_store_outage() {
             send(&fixture, "c d").await;
         }
         sleep(SOON).await;
-        assert!(matches!(running.state(), ConsumerState::Waiting { .. }));
+        assert_matches!(running.state(), ConsumerState::Waiting { .. });
         assert_eq!(running.counters().acknowledged, acknowledged - 2);
         spy.fail(&[]);
         settled(&running, acknowledged).await;
@@ -331,7 +332,7 @@ async fn batch_outage_opens_breaker_without_attempts() {
     let builder = consumer(&fixture).circuit_breaker(2, NEVER);
     let running = calls.start(builder, 4, NEVER).await.unwrap();
     sleep(SOON).await;
-    assert!(matches!(running.state(), ConsumerState::CircuitOpen { .. }));
+    assert_matches!(running.state(), ConsumerState::CircuitOpen { .. });
     assert_eq!(calls.all()[1..], ["fail", "fail"]);
     assert_eq!(
         (fixture.ready(&fixture.queue).await, fixture.ready(&fixture.dead_letters()).await),

@@ -1,6 +1,7 @@
 //! Recovery from the loss of a connection, channel or queue on RabbitMQ.
 
 use std::{
+    assert_matches,
     collections::BTreeMap,
     sync::{Arc, Mutex},
     time::Duration,
@@ -80,7 +81,7 @@ on_every_rabbitmq! {
         assert!(started.elapsed() < Duration::from_secs(15), "{:?}", started.elapsed());
         assert!(!reason(&lost).is_empty());
         let event = timeout(SOON, events.next()).await.unwrap().unwrap();
-        assert!(matches!(event.state, ConnectionState::Lost(_)), "{event:?}");
+        assert_matches!(event.state, ConnectionState::Lost(_), "{event:?}");
         proxy.restore().await;
 
         wait_for_resubscribe(&consumer, 1).await;

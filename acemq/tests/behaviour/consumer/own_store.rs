@@ -1,6 +1,7 @@
 //! A custom idempotency store.
 
 use std::{
+    assert_matches,
     collections::HashMap,
     sync::{Arc, Mutex},
     time::Duration,
@@ -69,7 +70,7 @@ async fn minimal_store_tells_in_progress_from_duplicate() {
     let fixture = Fixture::new(&broker).await;
     let store = Keys::default();
     let theirs = Lease::new(format!("{}/id-1", fixture.queue), "");
-    assert!(matches!(store.try_claim(theirs.key()).await, Ok(Claim::Owned(_))));
+    assert_matches!(store.try_claim(theirs.key()).await, Ok(Claim::Owned(_)));
     let (record, mut seen) = recorder::<String>();
     let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store.clone());
     let consumer = builder.start(record).await.unwrap();
@@ -92,7 +93,7 @@ async fn long_deferred_message_degrades_health() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let store = Keys::default();
     let theirs = Lease::new(format!("{}/id-1", fixture.queue), "");
-    assert!(matches!(store.try_claim(theirs.key()).await, Ok(Claim::Owned(_))));
+    assert_matches!(store.try_claim(theirs.key()).await, Ok(Claim::Owned(_)));
     let (record, _seen) = recorder::<String>();
     let builder = fixture.mq.consumer::<String>(&*fixture.queue).idempotent(store.clone());
     let consumer = builder.start(record).await.unwrap();

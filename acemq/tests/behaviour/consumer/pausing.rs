@@ -1,6 +1,6 @@
 //! Pausing, resuming and changing the prefetch of a running consumer.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use acemq::{ErrorKind, Queue, consume::ConsumerState};
 use futures_util::FutureExt as _;
@@ -210,7 +210,7 @@ on_every_broker! {
         let error = consumer.resume().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Lost, "{error}");
         assert!(error.to_string().contains("retrying in the background"), "{error}");
-        assert!(matches!(consumer.state(), ConsumerState::Recovering { .. }));
+        assert_matches!(consumer.state(), ConsumerState::Recovering { .. });
         // A recovering consumer can be resized and paused.
         consumer.set_prefetch(3).await.unwrap();
         consumer.pause().await.unwrap();

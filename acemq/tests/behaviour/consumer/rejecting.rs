@@ -1,6 +1,7 @@
 //! `reject_failures`: leaving failed messages to the queue's own dead-letter exchange.
 
 use std::{
+    assert_matches,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -241,10 +242,10 @@ async fn store_outage_and_foreign_claim_hold_message_without_copy() {
     let consumer = service.consumer(OnFailure::skip()).idempotent(spy.clone()).allow_missing_ids();
     let consumer = service.start(consumer, &["healthy"]).await;
     sleep(HOUR).await;
-    assert!(matches!(consumer.state(), ConsumerState::Waiting { .. }));
+    assert_matches!(consumer.state(), ConsumerState::Waiting { .. });
 
     let claim = store.try_claim(&format!("{}/healthy", service.queue)).await.unwrap();
-    assert!(matches!(claim, Claim::Owned(_)));
+    assert_matches!(claim, Claim::Owned(_));
     spy.fail(&[]);
     sleep(HOUR).await;
 

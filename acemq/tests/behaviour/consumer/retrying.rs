@@ -1,6 +1,9 @@
 //! Retries: their headers, delays and routing.
 
-use std::time::{Duration, Instant};
+use std::{
+    assert_matches,
+    time::{Duration, Instant},
+};
 
 use acemq::{
     ErrorKind, Exchange, HandlerError, HeaderValue, Message, Queue, RetryPolicy, Topology,
@@ -121,7 +124,7 @@ on_every_broker! {
         fixture.mq.declare_queue(&familys).await.unwrap();
         let with_another = familys.argument("x-max-length", 1_000_000);
         let error = fixture.mq.declare_queue(&with_another).await.unwrap_err();
-        assert!(matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Unsupported), "{error}");
+        assert_matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Unsupported, "{error}");
         for name in [fixture.dead_letters(), fixture.parked()] {
             fixture.mq.declare_queue(&Queue::new(name).untyped()).await.unwrap();
         }

@@ -1,6 +1,7 @@
 //! A failure halts its partition, and the others continue.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -88,7 +89,7 @@ on_every_broker! {
         assert_eq!((halted.len(), halted[0].partition, halted[0].attempts), (1, 0, 1));
         assert_eq!((&*halted[0].reason, &*halted[0].queue), ("out of stock", &*two.orders.queue(0)));
         let state = consumer.partition(0).unwrap().state();
-        assert!(matches!(state, ConsumerState::Halted { .. }), "{state:?}");
+        assert_matches!(state, ConsumerState::Halted { .. });
         let queue = two.orders.queue(0);
         eventually("its messages are back", SOON, async || two.ready(&queue).await == 3).await;
         assert_eq!(two.log.numbers("a"), [0, 1, 2]);

@@ -1,6 +1,6 @@
 //! A failed or cancelled replay loses no message.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{assert_matches, collections::BTreeSet, time::Duration};
 
 use acemq::{ErrorKind, replay::ReplayReason};
 use futures_util::FutureExt as _;
@@ -139,7 +139,7 @@ on_every_broker! {
         progresses.wait_for(|progress| progress.moved > 10).await.unwrap();
         fixture.mq.close().await.unwrap();
         let outcome = replay.outcome().await;
-        assert!(matches!(outcome.reason, ReplayReason::Cancelled | ReplayReason::Drained), "{outcome}");
+        assert_matches!(outcome.reason, ReplayReason::Cancelled | ReplayReason::Drained, "{outcome}");
         let after = Fixture { mq: broker.client().await, queue: fixture.queue.clone() };
         after.eventually_ready(&after.queue, outcome.moved).await;
         after.eventually_ready(&after.dead_letters(), 400 - outcome.moved).await;

@@ -1,6 +1,6 @@
 //! Lost reply queues and connections.
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use acemq::{ErrorKind, consume::ConsumerState};
 use testkit::eventually;
@@ -97,7 +97,7 @@ on_every_broker! {
             Ok(reply) => assert_eq!(reply, "IN FLIGHT"),
             Err(error) => {
                 assert!(error.may_have_been_published(), "{error}");
-                assert!(matches!(error.kind(), ErrorKind::Lost | ErrorKind::Timeout), "{error}");
+                assert_matches!(error.kind(), ErrorKind::Lost | ErrorKind::Timeout, "{error}");
             }
         }
         assert_eq!(requester.counters().in_flight, 0);

@@ -1,6 +1,7 @@
 //! A failed stream message is not republished, and later messages are not lost.
 
 use std::{
+    assert_matches,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -176,7 +177,7 @@ on_every_rabbitmq! {
         let reader = reader.on_failure(OnFailure::retry_in_place(2, MOMENT));
         let consumer = reader.start(handler).await.unwrap();
         let stop = stopped(&consumer).await;
-        assert!(matches!(stop, StreamStop::Failed { offset: 1, attempts: 2, .. }), "{stop:?}");
+        assert_matches!(stop, StreamStop::Failed { offset: 1, attempts: 2, .. });
         assert_eq!(*seen.lock().unwrap(), [(0, 1), (1, 1), (1, 2)]);
         consumer.close().await.unwrap();
         assert_eq!(log.everything(3).await, same(0..3), "a copy was appended");
@@ -191,7 +192,7 @@ on_every_rabbitmq! {
         let reader = reader.on_failure(OnFailure::retry_in_place(5, MOMENT));
         let consumer = reader.start(handler).await.unwrap();
         let stop = stopped(&consumer).await;
-        assert!(matches!(stop, StreamStop::Failed { offset: 0, attempts: 1, .. }), "{stop:?}");
+        assert_matches!(stop, StreamStop::Failed { offset: 0, attempts: 1, .. });
         assert_eq!(*seen.lock().unwrap(), [(0, 1)]);
         log.mq.close().await.unwrap();
     }

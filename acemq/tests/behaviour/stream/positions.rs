@@ -1,6 +1,6 @@
 //! Where a new reader starts on a slow link or a busy stream, and gaps in the offsets.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use acemq::{
     ErrorKind,
@@ -52,7 +52,7 @@ on_every_rabbitmq! {
         let log = Log::new(&broker).await;
         log.write(0..300).await;
         let publish = async {
-            for batch in 30.. {
+            for batch in 30..u64::MAX / 10 {
                 log.write(batch * 10..batch * 10 + 10).await;
             }
         };
@@ -119,7 +119,7 @@ mod slow {
         assert_eq!((consumer.gap(), log.mq.health().await.status), (None, HealthStatus::Up));
 
         assert_eq!(offset_after(3).await, 6);
-        assert!(matches!(consumer.gap(), Some(StreamGap { expected: 3, oldest: 6, .. })));
+        assert_matches!(consumer.gap(), Some(StreamGap { expected: 3, oldest: 6, .. }));
         assert_eq!(consumer.counters().gaps, 1);
         assert_eq!(logged.lines_with(&["WARN", "offsets 3 to 5"]).len(), 1, "{logged:?}");
         let health = log.mq.health().await;

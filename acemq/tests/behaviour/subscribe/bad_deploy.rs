@@ -1,5 +1,7 @@
 //! A subscription that only fails is degraded before its first dead letter.
 
+use std::assert_matches;
+
 use testkit::logs;
 
 use super::*;
@@ -45,7 +47,7 @@ async fn failing_subscription_warns_once_and_is_degraded_until_a_success() {
     assert_stays(&mq, Some("no such column")).await;
     assert_eq!(consumer.counters().dead_lettered, 0);
     let warnings = log.lines_with(&["WARN"]);
-    assert!(matches!(&*warnings, [only] if only.contains("no such column")), "{warnings:?}");
+    assert_matches!(&*warnings, [only] if only.contains("no such column"), "{warnings:?}");
 
     send(&mq, "a").await;
     sleep(SECOND).await;
@@ -130,7 +132,7 @@ async fn broken_handler_among_several_is_degraded_by_its_type() {
             send_other().await;
         }
         let warnings = log.lines_with(&["WARN"]);
-        assert!(matches!(&*warnings, [only] if only.contains("order.changed")), "{warnings:?}");
+        assert_matches!(&*warnings, [only] if only.contains("order.changed"), "{warnings:?}");
 
         send(&mq, "a").await;
         sleep(SECOND).await;

@@ -1,6 +1,9 @@
 //! Outages of a store behind a codec, for one replica or for all.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    assert_matches,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use acemq::{
     Consumer, Error, Json,
@@ -108,7 +111,7 @@ async fn every_kind_of_consumer_waits_without_using_an_attempt() {
     sleep(HOUR / 3).await;
     for consumer in &consumers {
         let state = consumer.state();
-        assert!(matches!(state, ConsumerState::Waiting { .. }), "{}: {state:?}", consumer.queue());
+        assert_matches!(state, ConsumerState::Waiting { .. }, "{}: {state:?}", consumer.queue());
     }
     store.recover();
     sleep(2 * SOON).await;

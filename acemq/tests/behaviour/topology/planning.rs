@@ -1,6 +1,6 @@
 //! Plans for existing, missing and conflicting objects.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use acemq::{
     ErrorKind, Exchange, Queue, Topology,
@@ -151,7 +151,7 @@ on_every_rabbitmq! {
         theirs.declare_queue(&Queue::new(&*queue).exclusive()).await.unwrap();
         let topology = Topology::from(Queue::new(&*queue).classic());
         let plan = ours.plan(&topology).await.unwrap();
-        assert!(matches!(status(&plan, &queue), PlannedStatus::Unknown { .. }), "{plan}");
+        assert_matches!(status(&plan, &queue), PlannedStatus::Unknown { .. }, "{plan}");
         assert_eq!(ours.validate(&topology).await.unwrap_err().kind(), ErrorKind::Refused);
         ours.close().await.unwrap();
         theirs.close().await.unwrap();
@@ -175,7 +175,7 @@ mod slow {
         let service = acemq::connect(format!("amqp://{user}:secret@{at}")).await.unwrap();
         service.validate(&topology).await.unwrap();
         let plan = service.plan(&topology).await.unwrap();
-        assert!(matches!(status(&plan, "orders.new"), PlannedStatus::Unknown { exists: true, .. }));
+        assert_matches!(status(&plan, "orders.new"), PlannedStatus::Unknown { exists: true, .. });
         let more = topology.queue(Queue::new("orders.old"));
         let error = service.validate(&more).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");

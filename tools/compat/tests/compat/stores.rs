@@ -1,6 +1,6 @@
 //! An upgraded service with default settings finishes what the releases left in the database.
 
-use std::{fs, future::ready, sync::mpsc};
+use std::{assert_matches, fs, future::ready, sync::mpsc};
 
 use acemq::{
     Client, HandlerError, Json, Message, OutboxRelay, Recurring,
@@ -360,7 +360,7 @@ async fn idempotency<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()
     let keys = SqlIdempotency::new(pool.clone());
     let counts = keys.counts().await?;
     assert_eq!((counts.confirmed, counts.abandoned), (1, 1));
-    assert!(matches!(keys.try_claim("abandoned").await?, Claim::Owned(_)));
+    assert_matches!(keys.try_claim("abandoned").await?, Claim::Owned(_));
 
     let (sender, handled) = mpsc::channel();
     let handler =

@@ -1,6 +1,6 @@
 //! The relay forwards, and stops forwarding when told.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use testkit::{Direction, Proxy, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -34,7 +34,7 @@ async fn cut_closes_and_refuses_until_restore() {
 
     proxy.cut().await;
     let read = timeout(LONG, stream.read(&mut [0])).await.expect("the connection ends");
-    assert!(matches!(read, Ok(0) | Err(_)));
+    assert_matches!(read, Ok(0) | Err(_));
     assert!(TcpStream::connect(proxy.address()).await.is_err());
 
     proxy.restore().await;
@@ -162,7 +162,7 @@ async fn truncate_delivers_prefix_then_closes() {
         timeout(LONG, to.read_to_end(&mut rest)).await.expect("it ends").unwrap();
         assert_eq!(rest, b"de", "{direction:?}");
         let read = timeout(LONG, from.read(&mut [0])).await.expect("it ends for both");
-        assert!(matches!(read, Ok(0) | Err(_)), "{direction:?}");
+        assert_matches!(read, Ok(0) | Err(_), "{direction:?}");
 
         // The next one is not truncated.
         TcpStream::connect(proxy.address()).await.unwrap().write_all(b"abcdefgh").await.unwrap();
@@ -198,7 +198,7 @@ async fn unreachable_upstream_closes_connection() {
     let proxy = Proxy::start("127.0.0.1:1").await;
     let mut stream = TcpStream::connect(proxy.address()).await.unwrap();
     let read = timeout(LONG, stream.read(&mut [0])).await.expect("the connection ends");
-    assert!(matches!(read, Ok(0) | Err(_)));
+    assert_matches!(read, Ok(0) | Err(_));
 }
 
 #[tokio::test]

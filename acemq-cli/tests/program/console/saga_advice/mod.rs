@@ -2,6 +2,8 @@
 
 mod shop;
 
+use std::assert_matches;
+
 use self::shop::{
     Event::{self, Follow, HourPasses, IsSilent, Recovers, Refuses, Reply, Starts},
     Shop, Steps, command_in,
@@ -198,7 +200,7 @@ async fn abandoning_after_the_pivot_neither_asks_for_nor_reports_an_undo() {
     order.play(&[FINISHES]).await;
     for output in [order.show().text(), shop.run("trace order/o-1").text()] {
         let resolved = Vec::from_iter(output.lines().filter(|line| line.contains("resolved")));
-        assert!(matches!(resolved[..], [only] if only.contains("points")), "{output}");
+        assert_matches!(resolved[..], [only] if only.contains("points"), "{output}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! The checkpoint changes under a running projection, as in a failover, a restore or a manual rewind.
 
+use std::assert_matches;
+
 use acemq::{
     consume::{ConsumerState, OnFailure},
     health::HealthStatus,
@@ -156,7 +158,7 @@ async fn deleted_checkpoint_halts_reader_and_stays_deleted() {
         let is_halted = async || matches!(consumer.state(), ConsumerState::Halted { .. });
         eventually("it halts", SOON, is_halted).await;
         let stop = consumer.stopped_by().unwrap();
-        assert!(matches!(stop, StreamStop::CheckpointMissing { .. }), "{stop:?}");
+        assert_matches!(stop, StreamStop::CheckpointMissing { .. });
         assert_eq!(ledger.mq.health().await.status, HealthStatus::Degraded);
         consumer.close().await.unwrap();
         assert_eq!((ledger.effects().await, ledger.place().await), ((10, 10), None));

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use acemq::{
     ErrorKind,
     idempotency::{Claim, IdempotencyStore},
@@ -61,7 +63,7 @@ async fn unsuitable_key_table_is_rejected_with_reason() {
         database.execute(&changed(store.schema_statements(), ours, other)).await;
         let claimed = store.try_claim("k").await;
         if table == "c" && !LENGTHS_COUNT {
-            assert!(matches!(claimed.unwrap(), Claim::Owned(_)));
+            assert_matches!(claimed.unwrap(), Claim::Owned(_));
             continue;
         }
         let error = claimed.unwrap_err();

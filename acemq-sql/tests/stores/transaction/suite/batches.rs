@@ -1,6 +1,7 @@
 //! Batches in one transaction, and claims of several keys.
 
 use std::{
+    assert_matches,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -176,7 +177,7 @@ async fn batch_claims_work_serializable_and_unprepared() {
         assert_eq!(claim.keys, [KeyClaim::Owned, KeyClaim::AlreadyConfirmed]);
         store.commit(claim.transaction).await.unwrap();
         let claims = store.claim_batch(&untyped(&[new, &new.repeat(2)])).await.unwrap();
-        assert!(matches!(claims[..], [Some(Claim::AlreadyConfirmed), Some(Claim::Owned(_))]));
+        assert_matches!(claims[..], [Some(Claim::AlreadyConfirmed), Some(Claim::Owned(_))]);
     }
 }
 

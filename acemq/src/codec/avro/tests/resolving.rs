@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use serde_json::json;
 
 use super::*;
@@ -119,7 +121,7 @@ async fn invalid_or_recursive_default_is_error() {
     ] {
         let resolved = resolve_json(&record(""), &record(default), Bytes::new()).await;
         let kind = resolved.unwrap_err().kind();
-        assert!(matches!(kind, ErrorKind::Decode | ErrorKind::Config), "{default}: {kind:?}");
+        assert_matches!(kind, ErrorKind::Decode | ErrorKind::Config, "{default}: {kind:?}");
     }
 }
 

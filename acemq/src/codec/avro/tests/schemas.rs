@@ -44,3 +44,21 @@ async fn invalid_defaults_are_ignored_only_in_a_registry() {
     let value = as_json(&AvroReader::new(registry).values(), body, REGISTERED).await.unwrap();
     assert_eq!(value, json!({"f": 1}));
 }
+
+#[tokio::test]
+async fn attributes_of_the_wrong_type_are_ignored() {
+    let schema = json!({"type": "record", "name": "T", "namespace": 1, "doc": null, "aliases": null,
+        "fields": [null, {"name": "f", "type": "int", "doc": ["a"], "aliases": [null, "g"]}]});
+    let resolved = resolve_json(&schema.to_string(), &one(r#""int""#), vec![2]).await.unwrap();
+    assert_eq!(resolved, json!({"f": 1}));
+    let writer = record(r#"{"name": "g", "type": "int"}"#);
+    let resolved = resolve_json(&writer, &schema.to_string(), vec![2]).await.unwrap();
+    assert_eq!(resolved, json!({"f": 1}));
+}
+
+#[tokio::test]
+async fn decimal_without_bytes_is_zero() {
+    let avro = Avro::fixed(r#"{"type": "bytes", "logicalType": "decimal", "precision": 9}"#);
+    let read = avro.unwrap().values().decode(vec![0].into(), FIXED).await.unwrap();
+    assert_eq!(read, Value::Decimal(apache_avro::Decimal::new([0]).unwrap()));
+}

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use serde::Deserialize;
 use serde_json::json;
 
@@ -113,7 +115,7 @@ async fn dynamic_values_decode_and_encode() {
     let Value::Record(fields) = &read else { panic!("{read:?}") };
     assert_eq!(fields[11], ("day".to_owned(), Value::Date(20_000)));
     assert_eq!(fields[12], ("millis".to_owned(), Value::TimestampMillis(1_790_380_800_000)));
-    assert!(matches!(&fields[15].1, Value::Uuid(uuid) if uuid.to_string().starts_with("8a6e")));
+    assert_matches!(&fields[15].1, Value::Uuid(uuid) if uuid.to_string().starts_with("8a6e"));
     // Map order varies, so only the length is compared.
     assert_eq!(values.encode(&read).await.unwrap().len(), body.len());
 

@@ -114,6 +114,7 @@ impl<S: SagaStore> Runner<'_, S> {
 
     /// Records the attempt as started. It is saved first only if a cancellation would otherwise
     /// misjudge its effect.
+    #[expect(clippy::result_large_err, reason = "the caller returns the outcome by value")]
     async fn start_attempt(&mut self, action: NextAction) -> Result<(), AttemptOutcome> {
         let definition = self.instance.definition;
         let needs_save = definition.changes_effect(&self.instance.journal, action);

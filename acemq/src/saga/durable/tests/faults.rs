@@ -254,7 +254,7 @@ async fn step_is_cancelled_when_lease_expires() {
     let step = move |given: u32, _: StepContext| {
         let trace = noting.clone();
         async move {
-            for second in 0.. {
+            for second in 0..u32::MAX {
                 trace.note(second.to_string());
                 tokio::time::sleep(SECOND).await;
             }

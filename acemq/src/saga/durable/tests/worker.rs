@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::{store::Down, *};
 
 #[tokio::test(start_paused = true)]
@@ -209,7 +211,7 @@ async fn store_panic_does_not_stop_worker() {
     let worker = saga.worker().start();
     tokio::time::sleep(SECOND).await;
     let state = worker.state();
-    assert!(matches!(&state, SagaWorkerState::Failing { reason } if reason.contains("panicked")));
+    assert_matches!(&state, SagaWorkerState::Failing { reason } if reason.contains("panicked"));
     store.is(Down::No);
     until(&saga, "o-1", SagaStatus::Completed).await;
 }
@@ -232,7 +234,7 @@ async fn store_panic_during_save_does_not_rerun_step() {
     let _ = saga.start("o-1", &1).await.unwrap();
     let worker = saga.worker().start();
     tokio::time::sleep(10 * SECOND).await;
-    assert!(matches!(worker.state(), SagaWorkerState::Failing { .. }));
+    assert_matches!(worker.state(), SagaWorkerState::Failing { .. });
     store.is(Down::No);
     until(&saga, "o-1", SagaStatus::Completed).await;
     assert_eq!(trace.all(), ["pay 1 #1"]);

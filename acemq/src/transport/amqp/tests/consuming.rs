@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::transport::{ConsumeEnd, Order};
 
@@ -135,7 +137,7 @@ async fn single_acks_reach_the_broker_without_further_traffic() {
         // The window is full, so each further delivery shows that one ack has arrived.
         for tag in 1..=PREFETCH {
             assert!(channel.settler().ack(tag.into()));
-            assert!(matches!(next(&mut channel).await, ConsumeEvent::Delivery(_)));
+            assert_matches!(next(&mut channel).await, ConsumeEvent::Delivery(_));
         }
         channel.close().await.unwrap();
         link.delete_queue(&queue).await.unwrap();
@@ -154,10 +156,10 @@ async fn deleted_queue_ends_only_its_consumer() {
         let mut neighbour = subscribe(&link, &other, 1).await;
         link.delete_queue(&queue).await.unwrap();
         let end = next(&mut channel).await;
-        assert!(matches!(end, ConsumeEvent::Ended(ConsumeEnd::CancelledByBroker)), "{end:?}");
+        assert_matches!(end, ConsumeEvent::Ended(ConsumeEnd::CancelledByBroker));
         channel.close().await.unwrap();
         verdict(send(&link, message("", &other, "m-1"))).await.unwrap();
-        assert!(matches!(next(&mut neighbour).await, ConsumeEvent::Delivery(_)));
+        assert_matches!(next(&mut neighbour).await, ConsumeEvent::Delivery(_));
         neighbour.close().await.unwrap();
         link.delete_queue(&other).await.unwrap();
         link.close().await;
@@ -185,7 +187,7 @@ async fn cancelled_consumer_drains_buffer_then_ends() {
             assert!(settler.nack(delivery.tag, true));
         }
         let end = next(&mut channel).await;
-        assert!(matches!(end, ConsumeEvent::Ended(ConsumeEnd::Cancelled)), "{end:?}");
+        assert_matches!(end, ConsumeEvent::Ended(ConsumeEnd::Cancelled));
         assert!(settler.is_open());
         channel.close().await.unwrap();
         assert!(!settler.is_open());

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use bytes::Bytes;
 
 use super::*;
@@ -383,7 +385,7 @@ async fn full_queue_nacks_publish() {
         let queue = declare(&link, full).await;
         verdict(send(&link, message("", &queue, "m-1"))).await.unwrap();
         let rejected = verdict(send(&link, message("", &queue, "m-2"))).await;
-        assert!(matches!(rejected, Err(PublishFailure::Rejected)), "{rejected:?}");
+        assert_matches!(rejected, Err(PublishFailure::Rejected));
         link.delete_queue(&queue).await.unwrap();
         link.close().await;
     }

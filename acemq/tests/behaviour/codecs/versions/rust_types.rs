@@ -193,7 +193,7 @@ async fn decimal_may_have_more_digits() {
     let schema = |precision| order(&[field("price", decimal(precision, 2))]);
     let received = send(Price { price: vec![42] }, &schema(12), &schema(9)).await;
     received.is(Price { price: vec![42] }).await;
-    let price = ("price".to_owned(), Value::Decimal([42].into()));
+    let price = ("price".to_owned(), Value::Decimal(apache_avro::Decimal::new([42]).unwrap()));
     assert_eq!(received.values().await.unwrap(), Value::Record(vec![price]));
 }
 

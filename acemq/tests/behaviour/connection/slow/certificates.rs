@@ -1,5 +1,7 @@
 //! TLS against private brokers.
 
+use std::assert_matches;
+
 use acemq::{Connect, Error, ErrorKind, Queue, security::Tls};
 use testkit::{Authority, BrokerOptions, BrokerVersion, OwnBroker, TlsFiles};
 
@@ -76,10 +78,10 @@ async fn broker_certificate_needs_trusted_ca_and_name() {
     // TLS on the plain port, and plain AMQP on the TLS port.
     let plain_port = broker.url().replace("amqp://", "amqps://");
     let error = refused(acemq::connect(plain_port).tls(trusting()), "TLS port").await;
-    assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
+    assert_matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect, "{error:?}");
     let tls_port = url.replace("amqps://", "amqp://");
     let error = refused(acemq::connect(tls_port), "use amqps://").await;
-    assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
+    assert_matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect, "{error:?}");
 }
 
 #[tokio::test]
@@ -129,7 +131,7 @@ ssl_cert_login_from = common_name
     // Erlang may send an alert or just close the socket.
     let refused_somehow = async |tls: Tls| {
         let error = refused(acemq::connect(&url).tls(tls), "client certificate").await;
-        assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
+        assert_matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect, "{error:?}");
         eprintln!("{error:?}");
     };
     refused_somehow(trusting()).await;

@@ -1,7 +1,7 @@
 //! Steps of the system clock while a client runs, made by libfaketime in a child process.
 
 use std::{
-    env, fs,
+    assert_matches, env, fs,
     time::{Duration, SystemTime},
 };
 
@@ -119,7 +119,7 @@ async fn relay_of_memory_outbox_has_no_lag_after_clock_step() {
 async fn memory_leases_outlast_clock_step() {
     with_own_clock(async {
         let inbox = MemoryIdempotencyStore::new();
-        assert!(matches!(inbox.try_claim("o-1").await.unwrap(), Claim::Owned(_)));
+        assert_matches!(inbox.try_claim("o-1").await.unwrap(), Claim::Owned(_));
         let outbox = MemoryOutboxStore::new();
         outbox.add(&record("orders"));
         assert_eq!(outbox.claim_batch(1, 5 * MINUTE).await.unwrap().len(), 1);

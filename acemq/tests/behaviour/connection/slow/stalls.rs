@@ -1,6 +1,6 @@
 //! Code that blocks the runtime costs neither the connection nor a spurious timeout.
 
-use std::{pin::pin, thread, time::Duration};
+use std::{assert_matches, pin::pin, thread, time::Duration};
 
 use acemq::{Message, Queue};
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, unique};
@@ -84,7 +84,7 @@ async fn operations_that_span_a_stall_do_not_time_out() {
     thread::sleep(STALL + Duration::from_secs(1));
 
     let confirmed = futures_util::poll!(sent);
-    assert!(matches!(confirmed, std::task::Poll::Ready(Ok(_))), "{confirmed:?}");
+    assert_matches!(confirmed, std::task::Poll::Ready(Ok(_)));
     let (first_use, health) = tokio::join!(first_use, health);
     assert_eq!(first_use.unwrap_err().kind(), acemq::ErrorKind::Unroutable);
     assert_eq!(health.status, acemq::health::HealthStatus::Up, "{health:?}");

@@ -1,6 +1,7 @@
 //! A thousand publishes in flight when their broker is killed.
 
 use std::{
+    assert_matches,
     collections::HashSet,
     sync::{
         Arc,
@@ -77,7 +78,7 @@ async fn assert_in_flight_publishes_accounted(version: BrokerVersion) {
             Err(error) => {
                 assert_eq!(error.message_id(), Some(&*id));
                 assert!(error.is_transient(), "{error}");
-                assert!(matches!(error.kind(), ErrorKind::Connect | ErrorKind::Lost), "{error}");
+                assert_matches!(error.kind(), ErrorKind::Connect | ErrorKind::Lost, "{error}");
                 match error.may_have_been_published() {
                     true => uncertain += 1,
                     false => unpublished.push(id),

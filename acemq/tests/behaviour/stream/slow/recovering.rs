@@ -1,6 +1,7 @@
 //! Lost connections, deleted streams and retention gaps.
 
 use std::{
+    assert_matches,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -181,7 +182,7 @@ on_every_rabbitmq! {
         delete_under_readers(&broker, &log).await;
         eventually("it stops", SOON, async || consumer.stopped_by().is_some()).await;
         let stop = consumer.stopped_by().unwrap();
-        assert!(matches!(stop, StreamStop::MadeAnew { last_handled: Some(4), .. }), "{stop:?}");
+        assert_matches!(stop, StreamStop::MadeAnew { last_handled: Some(4), .. });
         // The forgotten checkpoint is not saved again.
         assert!(checkpoints.forget(&log.stream, "billing").await.unwrap());
         consumer.close().await.unwrap();
@@ -245,7 +246,7 @@ on_every_rabbitmq! {
         delete_under_readers(&broker, &log).await;
         eventually("it stops", SOON, async || consumer.stopped_by().is_some()).await;
         let stop = consumer.stopped_by().unwrap();
-        assert!(matches!(stop, StreamStop::MadeAnew { last_handled: None, .. }), "{stop:?}");
+        assert_matches!(stop, StreamStop::MadeAnew { last_handled: None, .. });
         gate.add_permits(1);
         consumer.close().await.unwrap();
         assert_eq!(checkpoints.load(&log.stream, "billing").await.unwrap(), None);

@@ -1,6 +1,6 @@
 //! Logins, and the privileges that the guide lists.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use acemq::{
     ErrorKind, OutboxRelay,
@@ -120,5 +120,5 @@ async fn with_documented_grants<DB: SqlDatabase>(
     transaction.commit().await.unwrap();
     assert_eq!(status.pending_count().await.unwrap(), 2);
     let warnings = log.lines_with(&["WARN", "SELECT (id, exchange_name, routing_key, headers)"]);
-    assert!(matches!(&warnings[..], [it] if !it.contains("at line")), "{warnings:?}");
+    assert_matches!(&warnings[..], [it] if !it.contains("at line"), "{warnings:?}");
 }

@@ -6,7 +6,7 @@ mod settings;
 mod soak;
 mod tables;
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use acemq::{
     Client, Envelope, OutboxRecord, Queue, Result,
@@ -75,10 +75,10 @@ async fn exercise<DB: SqlDatabase>(store: &str, pool: &Pool<DB>) -> Result<()> {
             assert!(store.renew(&lease).await?);
             store.release(&lease).await?;
             store.confirm(&lease).await?;
-            assert!(matches!(
+            assert_matches!(
                 store.begin(&TypedKey::untyped(&key), SOON).await?.unwrap(),
                 TransactionClaim::AlreadyConfirmed
-            ));
+            );
             store.purge_expired().await?;
         }
         "Sagas" => {

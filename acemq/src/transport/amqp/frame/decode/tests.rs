@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use bytes::BytesMut;
 use proptest::prelude::*;
 
@@ -189,5 +191,5 @@ fn overly_nested_header_is_kept_as_bytes() {
     while let HeaderValue::List(mut items) = value {
         value = items.pop().unwrap();
     }
-    assert!(matches!(value, HeaderValue::Bytes(_)), "{value:?}");
+    assert_matches!(value, HeaderValue::Bytes(_));
 }

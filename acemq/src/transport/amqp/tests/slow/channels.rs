@@ -1,5 +1,7 @@
 //! Channel allocation and the `channel_max` limit.
 
+use std::assert_matches;
+
 use futures_util::FutureExt as _;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker};
 
@@ -138,7 +140,7 @@ async fn publish_without_a_channel_for_the_exchange_check_is_sent_unchecked() {
     let link = dial(&format!("{url}?channel_max=1")).await;
     let key = testkit::unique("key");
     let failure = verdict(send(&link, message("amq.direct", &key, "m-1"))).await.unwrap_err();
-    assert!(matches!(failure, PublishFailure::Unroutable { .. }), "{failure:?}");
+    assert_matches!(failure, PublishFailure::Unroutable { .. });
     let missing = testkit::unique("missing");
     let failure = verdict(send(&link, message(&missing, "key", "m-2"))).await.unwrap_err();
     let PublishFailure::Refused(error) = failure else { panic!("{failure:?}") };

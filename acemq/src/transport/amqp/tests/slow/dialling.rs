@@ -1,4 +1,4 @@
-use std::time::Instant;
+use std::{assert_matches, time::Instant};
 
 use testkit::{BrokerOptions, Node, OwnBroker, Proxy};
 use tokio::{
@@ -144,7 +144,7 @@ async fn server_certificate_needs_host_and_trusted_ca() {
     assert_eq!(error.kind(), ErrorKind::Tls, "{error:?}");
     // The plain port does not speak TLS.
     let error = refused(&broker.url().replace("amqp://", "amqps://")).await;
-    assert!(matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect), "{error:?}");
+    assert_matches!(error.kind(), ErrorKind::Tls | ErrorKind::Connect, "{error:?}");
     let child = tokio::process::Command::from(testkit::rerun_this_test())
         .env(CHILD, &url)
         .env("SSL_CERT_FILE", broker.ca_file())
@@ -166,14 +166,14 @@ async fn stalled_peer_fails_publishes_and_consumers() {
         (0..100).map(|number| send(&link, message("", &queue, &format!("m-{number}")))).collect();
     for pending in pending {
         let lost = verdict(pending).await.unwrap_err();
-        assert!(matches!(lost, PublishFailure::Lost { written: true, .. }), "{lost:?}");
+        assert_matches!(lost, PublishFailure::Lost { written: true, .. });
     }
     let end = next(&mut channel).await;
-    assert!(matches!(end, ConsumeEvent::Ended(ConsumeEnd::Lost(_))), "{end:?}");
+    assert_matches!(end, ConsumeEvent::Ended(ConsumeEnd::Lost(_)));
     assert!(!channel.settler().ack(1));
-    assert!(matches!(*link.state().borrow(), LinkState::Ended(_)));
+    assert_matches!(*link.state().borrow(), LinkState::Ended(_));
     let late = verdict(send(&link, message("", &queue, "late"))).await.unwrap_err();
-    assert!(matches!(late, PublishFailure::Lost { written: false, .. }), "{late:?}");
+    assert_matches!(late, PublishFailure::Lost { written: false, .. });
     let start = Instant::now();
     link.close().await;
     link.close().await;
@@ -206,7 +206,7 @@ async fn lost_connection_ends_link_and_releases_permits() {
         }
         for pending in verdicts {
             let verdict = verdict(pending).await;
-            assert!(matches!(verdict, Ok(()) | Err(PublishFailure::Lost { .. })), "{verdict:?}");
+            assert_matches!(verdict, Ok(()) | Err(PublishFailure::Lost { .. }));
         }
         assert_eq!(permits.available_permits(), 500);
         let mut state = link.state();
@@ -285,7 +285,7 @@ fn link_fails_fast_after_runtime_shutdown() {
         assert!(!channel.settler().ack(1));
         verdict(send(&link, message("", "nowhere", "m-1"))).await.unwrap_err()
     });
-    assert!(matches!(lost, PublishFailure::Lost { written: false, .. }), "{lost:?}");
+    assert_matches!(lost, PublishFailure::Lost { written: false, .. });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -310,5 +310,5 @@ async fn alarm_blocks_link_and_close_is_bounded() {
     let start = Instant::now();
     link.close().await;
     assert!(start.elapsed() < Duration::from_secs(5));
-    assert!(matches!(verdict(pending).await, Err(PublishFailure::Lost { .. })));
+    assert_matches!(verdict(pending).await, Err(PublishFailure::Lost { .. }));
 }
