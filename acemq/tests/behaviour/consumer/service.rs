@@ -271,10 +271,8 @@ async fn transactional_handler_may_return_anyhow_error() {
     mq.send_to_queue("orders", &25).id("a").await.unwrap();
     mq.send_to_queue("orders", &256).id("b").await.unwrap();
     let failed = reasons(&broker, "orders.dlq").await;
-    assert!(
-        failed.len() == 1 && failed[0].starts_with("exhausted 1 attempt: out of range"),
-        "{failed:?}"
-    );
+    let cause = u8::try_from(256_u32).unwrap_err();
+    assert_eq!(failed, [format!("exhausted 1 attempt: {cause}")]);
     assert_eq!(*log.lock().unwrap(), ["orders/a booked 25"]);
 }
 
