@@ -150,6 +150,17 @@ fn codec_errors_do_not_repeat_cause_as_source() {
 
 #[cfg(feature = "yaml")]
 #[test]
+fn yaml_aliases_cannot_nest_beyond_the_limit() {
+    let nested = |inner: &str| format!("{}{inner}{}", "[".repeat(30), "]".repeat(30));
+    let body = Bytes::from(format!("a: &a {}\nb: {}", nested(""), nested("*a")));
+    let read = Decode::<serde_json::Value>::decode(&crate::codec::Yaml, body, None).now_or_never();
+    let error = read.unwrap().unwrap_err();
+    assert!(error.to_string().contains("nested more than 48 levels"), "{error}");
+    assert!(!error.is_mismatch());
+}
+
+#[cfg(feature = "yaml")]
+#[test]
 fn yaml_limit_errors_use_acemq_wording() {
     let read = |body: String| {
         let body = Bytes::from(body);
