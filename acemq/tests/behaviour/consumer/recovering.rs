@@ -337,8 +337,7 @@ mod soak {
     async fn broker_restart_keeps_retry_delay() {
         let mut server = OwnBroker::start().await;
         let fixture = Fixture::new(&Broker::rabbitmq(server.url())).await;
-        // Longer than a slow restart, because retries that are due during one are lost. See
-        // docs/reference/failures.md.
+        // Longer than a slow restart, so that the retry is still waiting afterwards.
         let wait = Duration::from_secs(45);
         let (record, mut seen) = recorder::<String>();
         let handler = move |message: Message<String>| {

@@ -244,15 +244,10 @@ on_every_rabbitmq! {
     // A `jsonb` column would refuse the record.
     async fn step_in_transaction_leaves_out_binary_properties(broker: Broker) {
         let service = start(&broker).await;
-        let other = Connection::connect(&broker.url, ConnectionProperties::default()).await.unwrap();
-        let channel = other.create_channel().await.unwrap();
-        let mut headers = FieldTable::default();
-        headers.insert("x-acemq-correlation".into(), AMQPValue::LongString("checkout".into()));
-        let properties = BasicProperties::default().with_message_id("a".into()).with_headers(headers).with_priority(7);
-        let properties = properties.with_correlation_id("\0\0\0\x01".into()).with_app_id("shop\0".into());
-        let (exchange, step) = (service.fixture.name.as_str().into(), "check".into());
-        let publish = channel.basic_publish(exchange, step, BasicPublishOptions::default(), br#""x""#, properties);
-        publish.await.unwrap().await.unwrap();
+        let input = service.fixture.mq.publisher::<String>(&*service.fixture.name, "check");
+        let payload = "x".to_owned();
+        let send = input.send(&payload).id("a").correlation_id("checkout").priority(7);
+        send.correlation_id_property("\0\0\0\x01").app_id("shop\0").await.unwrap();
         service.seen.eventually(&["x+"]).await;
         let headers = service.database.outbox.records()[0].headers_json();
         assert!(headers.contains("priority") && !headers.contains(r"\u0000"), "{headers}");
