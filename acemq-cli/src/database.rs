@@ -11,7 +11,7 @@ use sqlx::{
     error::DatabaseError,
     mysql::{MySqlConnectOptions, MySqlDatabaseError},
     pool::PoolOptions,
-    postgres::PgConnectOptions,
+    postgres::{PgConnectOptions, PgDatabaseError},
     sqlite::SqliteConnectOptions,
 };
 use tokio::time::sleep;
@@ -339,7 +339,16 @@ fn unopened(error: sqlx::Error) -> Failure {
         }
         _ => (Exit::Unreachable, "check the URL and that the server is running"),
     };
-    Failure::new(exit, format!("open the database: {error}")).help(help)
+    let cause = match &error {
+        // Its `Display` ends with a line of PostgreSQL's own source code.
+        sqlx::Error::Database(refusal)
+            if refusal.try_downcast_ref::<PgDatabaseError>().is_some() =>
+        {
+            refusal.message().to_owned()
+        }
+        _ => error.to_string(),
+    };
+    Failure::new(exit, format!("open the database: {cause}")).help(help)
 }
 
 #[cfg(test)]

@@ -115,6 +115,16 @@ async fn missing_grant_exits_4_with_advice() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn missing_database_is_reported_without_the_servers_source_line() {
+    let mut url = url::Url::parse(&testkit::postgres_url()).unwrap();
+    url.set_path(&testkit::unique("missing"));
+    let mut command = acemq(["outbox", "status", "--database", url.as_str()]);
+    let said = fails(&mut command, 5, "does not exist");
+    assert!(!said.contains("at line"), "{said}");
+}
+
+#[tokio::test]
 async fn store_command_usage_errors_exit_2() {
     let database = Database::sqlite();
     database.with_table().await;
