@@ -191,12 +191,39 @@ async fn ticket_refused_after_unanswered_attempt_is_refunded() {
 }
 
 mod soak {
+    // Each seed waits out a lease, so five in one test would exceed its time limit.
     // promise: SG-17
     #[tokio::test]
     #[ignore = "soak; needs RabbitMQ"]
-    async fn other_seeds_keep_tickets_paid_and_refund_once() {
-        for seed in 2..7 {
-            super::crash_test(seed, 60).await;
-        }
+    async fn seed_2_keeps_tickets_paid_and_refunds_once() {
+        super::crash_test(2, 60).await;
+    }
+
+    // promise: SG-17
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn seed_3_keeps_tickets_paid_and_refunds_once() {
+        super::crash_test(3, 60).await;
+    }
+
+    // promise: SG-17
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn seed_4_keeps_tickets_paid_and_refunds_once() {
+        super::crash_test(4, 60).await;
+    }
+
+    // promise: SG-17
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn seed_5_keeps_tickets_paid_and_refunds_once() {
+        super::crash_test(5, 60).await;
+    }
+
+    // promise: SG-17
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ"]
+    async fn seed_6_keeps_tickets_paid_and_refunds_once() {
+        super::crash_test(6, 60).await;
     }
 }
