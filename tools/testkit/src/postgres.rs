@@ -10,6 +10,7 @@ use rustix::process::Signal;
 use sqlx::{Connection as _, PgConnection};
 use tokio::time::{Instant, sleep};
 
+use crate::broker::faketime;
 use crate::ports::Port;
 use crate::process::{Process, server_command};
 use crate::shared::missing;
@@ -34,13 +35,44 @@ impl OwnPostgres {
     ///
     /// When it does not start, or is not installed.
     pub async fn start() -> Self {
+        Self::new().with_empty_database().await
+    }
+
+    /// Like [`start`](Self::start), with a clock that [`set_clock`](Self::set_clock) can step.
+    ///
+    /// # Panics
+    ///
+    /// When it does not start, or it or libfaketime is not installed.
+    pub async fn start_with_own_clock() -> Self {
+        let server = Self::new();
+        server.set_clock(0);
+        server.with_empty_database().await
+    }
+
+    /// Sets the clock of a server from [`start_with_own_clock`](Self::start_with_own_clock) this many
+    /// seconds ahead of the system's.
+    ///
+    /// # Panics
+    ///
+    /// When the server's folder cannot be written.
+    pub fn set_clock(&self, offset: i32) {
+        // The server reads the file at any moment, so it must never be half written.
+        let draft = self.clock().with_extension("new");
+        std::fs::write(&draft, format!("{offset:+}")).expect("write a clock's offset");
+        std::fs::rename(draft, self.clock()).expect("replace a clock's offset");
+    }
+
+    fn new() -> Self {
         let Some(programs) = programs() else {
             missing("an installed PostgreSQL", "install the package postgresql");
         };
-        let mut server = Self { programs, process: Process::new(), port: Port::lease() };
+        Self { programs, process: Process::new(), port: Port::lease() }
+    }
+
+    async fn with_empty_database(mut self) -> Self {
         let initdb = ["--auth=trust", "--encoding=UTF8", "--locale=C", "--username=acemq_test"];
-        server.initialise("initdb", &initdb).await;
-        server
+        self.initialise("initdb", &initdb).await;
+        self
     }
 
     /// Starts a streaming standby of this server. `SELECT pg_promote()` promotes it.
@@ -147,6 +179,13 @@ impl OwnPostgres {
                 ] {
                     command.args(["-c", setting]);
                 }
+                if self.clock().exists() {
+                    command
+                        .env("LD_PRELOAD", faketime())
+                        .env("FAKETIME_TIMESTAMP_FILE", self.clock())
+                        .env("FAKETIME_NO_CACHE", "1")
+                        .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+                }
                 self.process.start(&mut command);
             }
             if let Ok(connection) = PgConnection::connect(&self.url()).await {
@@ -160,6 +199,11 @@ impl OwnPostgres {
 
     fn data(&self) -> PathBuf {
         self.process.home().join("data")
+    }
+
+    /// The file from which libfaketime reads the clock's offset.
+    fn clock(&self) -> PathBuf {
+        self.process.home().join("clock")
     }
 
     fn command(&self, program: &str) -> Command {
