@@ -20,10 +20,8 @@ pub(crate) enum Payment {
     Accepted,
     /// The order is dead-lettered.
     Declined,
-    /// The order waits in a delay queue, and returns with another id.
+    /// The order waits in a delay queue, and returns.
     Postponed,
-    /// The same with its own id, which 0.1 takes for a duplicate.
-    PostponedWithSameId,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -79,11 +77,8 @@ async fn charge(shop: Billing, placed: Message<OrderPlaced>, tx: &mut PostgresTx
     if let Some(sender) = postponed_by {
         shop.note(tx, "returned", order, sender).await?;
     } else if payment != Payment::Accepted {
-        let mut copy = mq.forward("", "billing.wait", &placed).header("postponed-by", &**release);
-        if payment == Payment::Postponed {
-            copy = copy.id(format!("{}/again", placed.id()));
-        }
-        copy.await?;
+        let copy = mq.forward("", "billing.wait", &placed).header("postponed-by", &**release);
+        acemq::outside_transaction(copy).await?;
         return Ok(());
     }
     outbox.add(tx, &mq.record(&CardCharged { order, release: release.clone() }).await?).await?;

@@ -8,9 +8,11 @@ use futures_util::future::try_join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
 use crate::{
-    DEADLINE, V0_1_0A, V0_1_0B, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_10, refunds, released,
+    DEADLINE, V0_1_0A, V0_1_0B, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_10, V0_2_0, refunds,
+    released,
     service::{self, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, receive},
     snapshot::Snapshot,
+    waits,
 };
 
 #[tokio::test]
@@ -29,31 +31,44 @@ async fn upgrade(version: BrokerVersion) -> Result<()> {
     // A private broker, because the scheduler's queues have fixed names.
     let options = BrokerOptions { version, ..BrokerOptions::default() };
     let broker = OwnBroker::start_with(options).await;
-    let releases = [V0_1_0A, V0_1_0B, V0_1_3];
+    let releases = [V0_1_0A, V0_1_0B, V0_1_3, V0_2_0];
     let messages = try_join_all(releases.map(|release| upgrade_from(release, &broker)));
-    tokio::try_join!(messages, finish_copies(&broker)).map(drop)
+    let copies = try_join_all([V0_1_10, V0_2_0].map(|release| finish_copies(release, &broker)));
+    tokio::try_join!(messages, copies, finish_waits(&broker)).map(drop)
 }
 
-/// Each release has a virtual host, so that their delays pass at the same time.
-async fn restore(release: &str, file: &str, broker: &OwnBroker) -> Result<(Client, Snapshot)> {
+/// Each fixture has a virtual host, so that their delays pass at the same time.
+async fn restore(snapshot: &Snapshot, broker: &OwnBroker) -> Result<Client> {
     let mut url = url::Url::parse(&broker.url())?;
-    url.set_path(release);
-    broker.ctl(&["add_vhost", release]).await;
-    broker.ctl(&["set_permissions", "-p", release, url.username(), ".*", ".*", ".*"]).await;
-    let snapshot: Snapshot = serde_json::from_slice(&fs::read(released(release, file))?)?;
+    let host = testkit::unique("fixture");
+    url.set_path(&host);
+    broker.ctl(&["add_vhost", &host]).await;
+    broker.ctl(&["set_permissions", "-p", &host, url.username(), ".*", ".*", ".*"]).await;
     snapshot.restore(url.as_str()).await?;
-    Ok((acemq::connect(url.as_str()).await?, snapshot))
+    Ok(acemq::connect(url.as_str()).await?)
 }
 
-async fn finish_copies(broker: &OwnBroker) -> Result<()> {
-    let (mq, snapshot) = restore(V0_1_10, "copies.json", broker).await?;
+async fn finish_copies(release: &str, broker: &OwnBroker) -> Result<()> {
+    let snapshot = Snapshot::read(&released(release, "copies.json"))?;
+    let mq = restore(&snapshot, broker).await?;
     refunds::finish_forwards(&mq).await?;
     refunds::finish_failures(&mq).await?;
     expect_empty(mq, &snapshot).await
 }
 
+async fn finish_waits(broker: &OwnBroker) -> Result<()> {
+    let mut snapshot = Snapshot::read(&released(V0_2_0, "retries.json"))?;
+    snapshot.move_messages(waits::LONGEST, waits::QUEUE)?;
+    let mq = restore(&snapshot, broker).await?;
+    waits::list(&mq).await?;
+    waits::finish(&mq).await?;
+    waits::finish_distant(&mq).await?;
+    expect_empty(mq, &snapshot).await
+}
+
 async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
-    let (mq, snapshot) = restore(release, "broker.json", broker).await?;
+    let snapshot = Snapshot::read(&released(release, "broker.json"))?;
+    let mq = restore(&snapshot, broker).await?;
     service::declare(&mq).await?;
     let _scheduler = mq.scheduler().await?;
     receive(&mq, "large", service::claim_check(released(release, "claims")), &["claim-checked"])
@@ -70,6 +85,8 @@ async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
         // That release left two copies, with crash counts of 2 and 3.
         let copies = if release == V0_1_0B { 2 } else { 1 };
         receive(&mq, "rooms", Json, &vec!["crashed"; copies]).await?;
+    }
+    if release == V0_1_0B {
         import(&mq, &fs::read_to_string(released(release, "export.jsonl"))?, "dead").await?;
     }
     if release == V0_1_3 {
@@ -78,6 +95,8 @@ async fn upgrade_from(release: &str, broker: &OwnBroker) -> Result<()> {
                 import(&mq, &fs::read_to_string(released(writer, file))?, id).await?;
             }
         }
+    }
+    if [V0_1_3, V0_2_0].contains(&release) {
         assert!(mq.partitions("ledger", 2 * PARTITIONS).await.is_err(), "the count is permanent");
         partitions(&mq, mq.partitions("ledger", PARTITIONS).await?).await?;
         partitions(&mq, service::unlimited_partitions(&mq).await?).await?;

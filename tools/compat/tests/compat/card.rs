@@ -1,4 +1,5 @@
-//! An encrypted event. `previous/card.rs` declares it for the previous release.
+//! An encrypted event. `scripts/check-rollback` also builds this file against the previous release, so
+//! it can use only that API.
 
 use serde::{Deserialize, Serialize};
 

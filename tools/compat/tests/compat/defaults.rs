@@ -8,7 +8,7 @@ mod soak {
     use testkit::{BrokerOptions, BrokerVersion, OwnBroker, Signal, eventually};
     use tokio::{sync::mpsc, time::timeout};
 
-    use crate::{DEADLINE, site::Site};
+    use crate::{DEADLINE, shop::Sequence, site::Site};
 
     const KILLS: i32 = 10;
 
@@ -32,9 +32,25 @@ mod soak {
             site.stop_oldest(Signal::KILL).await?;
             site.start([site.command(&program)]).await?;
         }
-        let late = site.finish().await?;
-        ensure!(late == 0, "{late} of 10,000 events took effect after a newer one");
-        Ok(())
+        site.finish().await
+    }
+
+    #[tokio::test]
+    #[ignore = "soak; needs RabbitMQ, PostgreSQL and libfaketime"]
+    async fn racing_writers_under_kills_and_clock_steps_keep_commit_order() -> Result<()> {
+        /// The seconds by which the database's clock is wrong after each step. It ends up behind.
+        const OFFSETS: [i32; 10] = [-20, -40, 0, -10, -30, 10, 0, -5, -20, -40];
+        let (mut site, program) = (Site::new().await?, env::current_exe()?);
+        site.start([(); 3].map(|()| site.command(&program))).await?;
+        for offset in OFFSETS {
+            site.request_changes(1_000, Sequence::AddFirst).await?;
+            site.until_requests_left(700).await;
+            site.database.set_clock(offset);
+            site.until_requests_left(400).await;
+            site.stop_oldest(Signal::KILL).await?;
+            site.start([site.command(&program)]).await?;
+        }
+        site.finish().await
     }
 
     #[tokio::test]

@@ -16,7 +16,7 @@ use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
     DEADLINE,
-    service::{self, DECADES, Order, emit},
+    service::{self, DECADES, Order, emit, until_ready},
 };
 
 const TYPE: &str = "OrderPlaced";
@@ -33,15 +33,6 @@ where
     let fail = async |_: Message<Order>| Err::<(), _>(HandlerError::from(acemq::fatal(REASON)));
     let subscribe = mq.subscribe("refunds", Router::new().on(TYPE, fail));
     Ok(subscribe.on_dead_letter(Router::new().on(TYPE, on_dead_letter)).await?)
-}
-
-async fn until_ready(mq: &Client, queue: &str, messages: u64) {
-    eventually(
-        queue,
-        DEADLINE,
-        async || matches!(mq.inspect_queue(queue).await, Ok(Some(it)) if it.messages == messages),
-    )
-    .await;
 }
 
 /// Leaves two dead letters. The copy of one waits for its handler, and that of the other for a retry.

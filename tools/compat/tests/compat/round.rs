@@ -21,7 +21,7 @@ use testkit::eventually;
 use crate::{
     DEADLINE, couriers, own_commit, parcels, portable, properties, quotas, refunds,
     service::{self, DECADES, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, TYPES, order},
-    visits,
+    visits, waits,
 };
 
 /// Starts every component, finishes the work of the round before, and leaves some for the next.
@@ -34,8 +34,9 @@ pub(crate) async fn run(round: u32, broker: &str, databases: &str) -> Result<()>
     pipeline(&mq).await?;
     if round > 0 {
         refunds::finish_forwards(&mq).await?;
-        refunds::finish_failures(&mq).await?;
+        tokio::try_join!(refunds::finish_failures(&mq), waits::finish(&mq))?;
     }
+    waits::leave(&mq).await?;
     refunds::leave_forwards(&mq).await?;
     refunds::leave_failures(broker).await?;
     for url in databases.split(' ') {
@@ -227,18 +228,6 @@ async fn sagas<DB: SqlDatabase>(round: u32, mq: &Client, pool: &Pool<DB>) -> Res
 
 mod on_demand {
     use super::*;
-
-    /// From RabbitMQ 4.3, 0.1.10 cannot declare an ordered queue that a later release has created.
-    #[tokio::test]
-    #[ignore = "the rollback test runs it in the previous release"]
-    async fn creates_ordered_queues() -> Result<()> {
-        let mq = acemq::connect(env::var("ACEMQ_ROUND_BROKER")?).await?;
-        let _accounts = service::subscribe(&mq, SUBSCRIPTIONS[0].0, true).await?;
-        let _shipping = service::subscribe_in_partitions(&mq, |_| ready(Ok(()))).await?;
-        mq.partitions("ledger", PARTITIONS).await?;
-        service::unlimited_partitions(&mq).await?;
-        Ok(mq.close().await?)
-    }
 
     #[tokio::test]
     #[ignore = "the rollback test runs it in the previous release"]

@@ -16,6 +16,7 @@ use acemq_sql::{HandlerTransaction, SqlDatabase, SqlIdempotency, SqlOutbox, SqlS
 use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 use sqlx::Pool;
+use testkit::eventually;
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::DEADLINE;
@@ -188,6 +189,15 @@ pub(crate) async fn schedule<DB: SqlDatabase>(
 ) -> Result<()> {
     let (every, jobs) = (Recurring::every(name, interval), mq.publisher("", "jobs"));
     Ok(every.start_with(jobs, outbox.clone(), |_| order("job")).await?.close().await?)
+}
+
+pub(crate) async fn until_ready(mq: &Client, queue: &str, messages: u64) {
+    eventually(
+        queue,
+        DEADLINE,
+        async || matches!(mq.inspect_queue(queue).await, Ok(Some(it)) if it.messages == messages),
+    )
+    .await;
 }
 
 /// Consumes exactly the orders `ids` (sorted) from `queue`, and checks their payloads and envelopes.

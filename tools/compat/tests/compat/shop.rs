@@ -1,14 +1,16 @@
-//! One replica of the guide's shop: a default relay, and an ordered subscription with an inbox.
+//! One replica of the guide's shop: a writer of keyed events, a default relay, and an ordered
+//! subscription with an inbox.
+//!
 //! `scripts/check-rollback` also builds this file against the previous release, so it can use only
 //! that API.
 
 use std::{env, fs::File, process};
 
-use acemq::{Client, Consumer, Event, Message, OutboxRelay, consume::Router, outbox::RelayOrder};
+use acemq::{Client, Consumer, Event, Message, OutboxRelay, consume::Router};
 use acemq_sql::{PostgresIdempotency, PostgresOutbox, PostgresTx};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
-use sqlx::{PgPool, query};
+use sqlx::{PgConnection, PgPool, query};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::billing;
@@ -27,6 +29,56 @@ impl Event for AddressChanged {
     fn ordering_key(&self) -> Option<String> {
         Some(self.order.to_string())
     }
+}
+
+/// The order of a writer's statements.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Sequence {
+    AddFirst,
+    UpdateFirst,
+}
+
+/// A customer's request, which any replica carries out.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ChangeAddress(pub(crate) AddressChanged, pub(crate) Sequence);
+
+impl Event for ChangeAddress {
+    const EXCHANGE: &str = "orders";
+    const TYPE: &str = "order.change_address";
+}
+
+/// Updates the order, and logs the change while the row is locked. The log is thus in commit order.
+pub(crate) async fn update(connection: &mut PgConnection, changed: &AddressChanged) -> Result<()> {
+    let update = "WITH updated AS (INSERT INTO orders VALUES ($1, $2) \
+                  ON CONFLICT (id) DO UPDATE SET number = excluded.number RETURNING id, number) \
+                  INSERT INTO changes (order_id, number) SELECT id, number FROM updated";
+    query(update).bind(changed.order).bind(changed.number).execute(connection).await?;
+    Ok(())
+}
+
+async fn change_address(
+    (mq, outbox): (Client, PostgresOutbox),
+    request: Message<ChangeAddress>,
+    tx: &mut PostgresTx,
+) -> Result<()> {
+    let ChangeAddress(changed, sequence) = request.payload();
+    let record = mq.record(changed).await?;
+    match sequence {
+        Sequence::AddFirst => {
+            outbox.add(tx, &record).await?;
+            update(tx, changed).await
+        }
+        Sequence::UpdateFirst => {
+            update(tx, changed).await?;
+            Ok(outbox.add(tx, &record).await?)
+        }
+    }
+}
+
+async fn take_changes(mq: &Client, pool: &PgPool) -> Result<Consumer> {
+    let router = Router::with_state((mq.clone(), PostgresOutbox::new(pool.clone())));
+    let changes = mq.subscribe("changes", router.on_event(change_address));
+    Ok(changes.in_transaction(PostgresIdempotency::new(pool.clone())).await?)
 }
 
 async fn relabel(event: Message<AddressChanged>, tx: &mut PostgresTx) -> Result<()> {
@@ -53,11 +105,8 @@ mod on_demand {
         let pool = PgPool::connect(&env::var("ACEMQ_SHOP_DATABASE")?).await?;
         let mq = acemq::connect(&*url).await?;
         let _shipping = ship(&mq, &pool).await?;
-        let relay = OutboxRelay::builder(&mq, PostgresOutbox::new(pool.clone()));
-        let _relay = match env::var_os("ACEMQ_SHOP_SETS_ORDER") {
-            Some(_) => relay.order(RelayOrder::PerOrderingKey).start(),
-            None => relay.start(),
-        };
+        let _changes = take_changes(&mq, &pool).await?;
+        let _relay = OutboxRelay::builder(&mq, PostgresOutbox::new(pool.clone())).start();
         let billing = match env::var("ACEMQ_SHOP_BILLS_AS") {
             Ok(release) => Some(billing::start(&url, &pool, release).await?),
             Err(_) => None,

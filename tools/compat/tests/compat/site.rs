@@ -1,19 +1,23 @@
-//! Runs replicas of the [shop](crate::shop) on a virtual host and a database of their own.
+//! Runs replicas of the [shop](crate::shop) on a virtual host and a database server of their own.
 
 use std::{collections::VecDeque, ffi::OsStr, process::Stdio, time::Duration};
 
-use acemq::{Client, OutboxRecord, outbox::OutboxStore as _};
+use acemq::{Client, outbox::OutboxStore as _};
 use acemq_sql::{PostgresIdempotency, PostgresOutbox, PostgresSchemaRegistry};
 use anyhow::{Context as _, Result, ensure};
+use futures_util::future::try_join_all;
 use sqlx::{PgPool, query_scalar};
 use tempfile::TempDir;
-use testkit::{BrokerVersion, PostgresDatabase, Signal, VirtualHost, eventually};
+use testkit::{BrokerVersion, OwnPostgres, Signal, VirtualHost, eventually};
 use tokio::{
     process::{Child, Command},
     time::timeout,
 };
 
-use crate::{DEADLINE, shop::AddressChanged};
+use crate::{
+    DEADLINE,
+    shop::{self, AddressChanged, ChangeAddress, Sequence},
+};
 
 /// The orders whose addresses change. Two batches of a relay share some of them.
 const ORDERS: i32 = 150;
@@ -27,7 +31,7 @@ pub(crate) struct Site {
     /// Oldest first.
     replicas: VecDeque<Child>,
     directory: TempDir,
-    database: PostgresDatabase,
+    pub(crate) database: OwnPostgres,
     /// The number of address changes so far.
     changes: i32,
 }
@@ -35,9 +39,11 @@ pub(crate) struct Site {
 impl Site {
     pub(crate) async fn new() -> Result<Self> {
         let host = VirtualHost::create(BrokerVersion::V4).await;
-        let database = PostgresDatabase::create().await;
-        let pool = PgPool::connect(database.url()).await?;
-        let tables = "CREATE TABLE labels (position SERIAL, order_id INT, number INT); \
+        let database = OwnPostgres::start_with_own_clock().await;
+        let pool = PgPool::connect(&database.url()).await?;
+        let tables = "CREATE TABLE orders (id INT PRIMARY KEY, number INT); \
+                      CREATE TABLE changes (position SERIAL, order_id INT, number INT); \
+                      CREATE TABLE labels (position SERIAL, order_id INT, number INT); \
                       CREATE TABLE effects (what TEXT, order_id INT, sender TEXT, receiver TEXT)";
         sqlx::raw_sql(tables).execute(&pool).await?;
         PostgresOutbox::new(pool.clone()).create_table_if_absent().await?;
@@ -89,21 +95,39 @@ impl Site {
         Ok(())
     }
 
-    pub(crate) async fn commit(&self, records: &[OutboxRecord]) -> Result<()> {
+    /// Commits this many keyed events in one transaction. No replica may be changing addresses.
+    pub(crate) async fn change_addresses(&mut self, count: i32) -> Result<()> {
         let mut transaction = self.pool.begin().await?;
-        PostgresOutbox::new(self.pool.clone()).add_all(&mut transaction, records).await?;
+        let mut records = Vec::new();
+        for number in self.changes..self.changes + count {
+            let changed = AddressChanged { order: number % ORDERS, number };
+            shop::update(&mut transaction, &changed).await?;
+            records.push(self.mq.record(&changed).await?);
+        }
+        self.changes += count;
+        PostgresOutbox::new(self.pool.clone()).add_all(&mut transaction, &records).await?;
         Ok(transaction.commit().await?)
     }
 
-    /// Commits this many keyed events.
-    pub(crate) async fn change_addresses(&mut self, count: i32) -> Result<()> {
-        let mut records = Vec::new();
-        for number in self.changes..self.changes + count {
-            let order = number % ORDERS;
-            records.push(self.mq.record(&AddressChanged { order, number }).await?);
-        }
+    /// Has the replicas commit this many keyed events, each in its own transaction. A fifth are of
+    /// one busy order. Consecutive requests mostly name the same order, so their writers race.
+    pub(crate) async fn request_changes(&mut self, count: i32, sequence: Sequence) -> Result<()> {
+        let request = async |number: i32| {
+            let order = if number % 5 == 0 { 0 } else { number / 5 % ORDERS };
+            self.mq.send(&ChangeAddress(AddressChanged { order, number }, sequence)).await
+        };
+        try_join_all((self.changes..self.changes + count).map(request)).await?;
         self.changes += count;
-        self.commit(&records).await
+        Ok(())
+    }
+
+    /// Waits until the replicas have committed all but this many of the requested changes.
+    pub(crate) async fn until_requests_left(&self, most: i32) {
+        let has_enough = async || {
+            let committed = self.count("SELECT count(*) FROM changes").await;
+            committed.is_ok_and(|committed| committed >= i64::from(self.changes - most))
+        };
+        eventually("the replicas commit changes", SETTLING, has_enough).await;
     }
 
     pub(crate) async fn count(&self, sql: &'static str) -> Result<i64> {
@@ -126,8 +150,8 @@ impl Site {
     }
 
     /// Waits for the remaining work, stops the replicas, and checks that each address change has taken
-    /// effect once. Returns how many of them came after a newer one of their order.
-    pub(crate) async fn finish(&mut self) -> Result<i64> {
+    /// effect once, in the order in which the changes of its order were committed.
+    pub(crate) async fn finish(&mut self) -> Result<()> {
         self.until_labels(self.changes.into()).await;
         let outbox = PostgresOutbox::new(self.pool.clone());
         eventually("the duplicates have arrived too", SETTLING, async || {
@@ -141,14 +165,14 @@ impl Site {
         let distinct = self.count("SELECT count(DISTINCT number) FROM labels").await?;
         let (labels, changes) = (self.labels().await?, i64::from(self.changes));
         ensure!([labels, distinct] == [changes; 2], "{labels} effects of {distinct} events");
-        for queue in ["shipping.dlq", "shipping.parked"] {
+        for queue in ["changes.dlq", "changes.parked", "shipping.dlq", "shipping.parked"] {
             ensure!(self.ready(queue).await? == 0, "{queue} is not empty");
         }
-        self.count(
-            "SELECT count(*) FROM (SELECT number, max(number) OVER \
-             (PARTITION BY order_id ORDER BY position) AS newest FROM labels) AS applied \
-             WHERE number < newest",
-        )
-        .await
+        let reordered = "SELECT count(*) FROM (\
+            SELECT order_id, array_agg(number ORDER BY position) FROM changes GROUP BY order_id EXCEPT \
+            SELECT order_id, array_agg(number ORDER BY position) FROM labels GROUP BY order_id) AS it";
+        let reordered = self.count(reordered).await?;
+        ensure!(reordered == 0, "the events of {reordered} orders are not in commit order");
+        Ok(())
     }
 }

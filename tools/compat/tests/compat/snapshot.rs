@@ -1,6 +1,6 @@
 //! A broker's topology and messages, captured and restored without acemq.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fs, mem, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -57,6 +57,24 @@ struct Binding {
 }
 
 impl Snapshot {
+    pub(crate) fn read(file: &Path) -> Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(file)?)?)
+    }
+
+    /// Moves the messages of a delay queue, as the broker would when their time there ends.
+    pub(crate) fn move_messages(&mut self, from: &str, to: &str) -> Result<()> {
+        let messages = mem::take(&mut self.queue(from)?.messages);
+        self.queue(to)?.messages.extend(messages);
+        Ok(())
+    }
+
+    fn queue(&mut self, name: &str) -> Result<&mut Queue> {
+        self.queues
+            .iter_mut()
+            .find(|queue| queue.name == name)
+            .with_context(|| format!("no {name}"))
+    }
+
     pub(crate) async fn capture(broker: &OwnBroker) -> Result<Self> {
         let mut snapshot: Self =
             serde_json::from_str(&broker.ctl(&["export_definitions", "-"]).await)?;

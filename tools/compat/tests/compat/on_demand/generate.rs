@@ -22,12 +22,12 @@ use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, couriers, own_commit, parcels, portable, properties, quotas, refunds,
+    DEADLINE, couriers, own_commit, parcels, portable, properties, quotas, refunds, schema_ids,
     service::{
         self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, TYPES, emit,
     },
     snapshot::Snapshot,
-    visits,
+    visits, waits,
 };
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -101,6 +101,17 @@ async fn copies() -> Result<()> {
     refunds::leave_failures(&broker.url()).await?;
     mq.close().await?;
     save_snapshot("copies.json", &broker).await
+}
+
+#[tokio::test]
+#[ignore = "writes fixtures"]
+async fn waiting_retries() -> Result<()> {
+    let broker = OwnBroker::start().await;
+    let mq = acemq::connect(broker.url()).client_name("shop").await?;
+    waits::leave_distant(&mq).await?;
+    waits::leave(&mq).await?;
+    mq.close().await?;
+    save_snapshot("retries.json", &broker).await
 }
 
 async fn save_snapshot(name: &str, broker: &OwnBroker) -> Result<()> {
@@ -206,6 +217,7 @@ where
     own_commit::leave(&pool, "").await?;
     quotas::leave(&pool, "").await?;
     properties::leave(&pool, "").await?;
+    schema_ids::leave(&pool, &mq).await?;
     ensure!(refunds::handle_copies(&pool).await? == 2);
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;

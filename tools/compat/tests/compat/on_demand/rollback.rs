@@ -22,28 +22,18 @@ async fn previous_release_runs_between_two_runs_of_this_one() -> Result<()> {
         let mariadb = MariaDbDatabase::create().await;
         let databases = [&sqlite, postgres.url(), mariadb.url()].join(" ");
 
-        let run_previous = async |test: &str| {
-            let mut command = Command::new(&previous);
-            command.args(["--ignored", "--exact", test]).kill_on_drop(true);
-            command
-                .env("ACEMQ_ROUND_BROKER", broker.url())
-                .env("ACEMQ_ROUND_DATABASES", &databases);
-            ensure!(
-                command.status().await?.success(),
-                "the previous release failed on {version:?}"
-            );
-            Ok(())
-        };
-
-        if testkit::is_rabbitmq_4_3(&broker.url()).await {
-            run_previous("round::on_demand::creates_ordered_queues").await?;
-        }
         round::run(0, &broker.url(), &databases).await?;
         service::strand(&Pool::<Sqlite>::connect(&sqlite).await?).await?;
         service::strand(&Pool::<Postgres>::connect(postgres.url()).await?).await?;
         service::strand(&Pool::<MySql>::connect(mariadb.url()).await?).await?;
 
-        run_previous("round::on_demand::second").await?;
+        let second = Command::new(&previous)
+            .args(["--ignored", "--exact", "round::on_demand::second"])
+            .env("ACEMQ_ROUND_BROKER", broker.url())
+            .env("ACEMQ_ROUND_DATABASES", &databases)
+            .kill_on_drop(true)
+            .status();
+        ensure!(second.await?.success(), "the previous release failed on {version:?}");
         round::run(2, &broker.url(), &databases).await?;
     }
     Ok(())

@@ -7,14 +7,12 @@ use anyhow::{Context as _, Result, ensure};
 use lapin::{BasicProperties, Channel, Connection, ConnectionProperties};
 use sqlx::{query, query_as, query_scalar};
 use testkit::{Signal, eventually};
-use tokio::{
-    process::Command,
-    time::{Instant, timeout},
-};
+use tokio::{process::Command, time::Instant};
 
 use crate::{
     DEADLINE,
     billing::{OrderPlaced, Payment},
+    shop::Sequence,
     site::Site,
 };
 
@@ -30,19 +28,17 @@ fn replica(site: &Site, release: &str) -> Result<Command> {
     })
 }
 
-/// Deploys and rolls back behind a backlog of keyed events. Returns how many came out of order.
-async fn relay_through_deploys(old_sets_order: bool) -> Result<i64> {
+/// The previous release stamps no key, so it keeps commit order only if its writers update the
+/// order before they add its event.
+#[tokio::test]
+#[ignore = "needs the previous release; run scripts/check-rollback"]
+async fn writers_and_relays_of_both_releases_keep_order() -> Result<()> {
     let mut site = Site::new().await?;
-    let replica = |site: &Site, release| {
-        let mut command = replica(site, release)?;
-        command.envs((old_sets_order && release == OLD).then_some(("ACEMQ_SHOP_SETS_ORDER", "1")));
-        anyhow::Ok(command)
-    };
     site.start([replica(&site, OLD)?, replica(&site, OLD)?]).await?;
     for release in DEPLOYS {
-        site.change_addresses(300).await?;
+        site.request_changes(300, Sequence::UpdateFirst).await?;
         site.start([replica(&site, release)?]).await?;
-        site.change_addresses(300).await?;
+        site.request_changes(300, Sequence::UpdateFirst).await?;
         site.until_labels(site.labels().await? + 300).await;
         site.stop_oldest(Signal::TERM).await?;
     }
@@ -51,36 +47,12 @@ async fn relay_through_deploys(old_sets_order: bool) -> Result<i64> {
 
 #[tokio::test]
 #[ignore = "needs the previous release; run scripts/check-rollback"]
-async fn default_relay_beside_ordered_one_keeps_order() -> Result<()> {
-    let late = relay_through_deploys(true).await?;
-    ensure!(late == 0, "{late} events took effect after a newer one");
-    Ok(())
-}
-
-/// The previous release's default relay keeps no order.
-#[tokio::test]
-#[ignore = "needs the previous release; run scripts/check-rollback"]
-async fn default_relays_of_both_releases_lose_and_repeat_nothing() -> Result<()> {
-    relay_through_deploys(false).await.map(drop)
-}
-
-#[tokio::test]
-#[ignore = "needs the previous release; run scripts/check-rollback"]
-async fn new_ordered_queue_refuses_previous_release_only_on_4_3_and_loses_nothing() -> Result<()> {
+async fn previous_release_consumes_new_ordered_queue() -> Result<()> {
     let mut site = Site::new().await?;
     site.mq.declare_queue(&Queue::new("shipping").ordered()).await?;
     site.change_addresses(20).await?;
-    let mut old = replica(&site, OLD)?;
-    if testkit::is_rabbitmq_4_3(&site.host.url()).await {
-        let refused = timeout(DEADLINE, old.output()).await??;
-        let error = String::from_utf8_lossy(&refused.stderr);
-        ensure!(error.contains("x-consumer-disconnected-timeout 0 instead of none"), "{error}");
-        site.start([replica(&site, NEW)?]).await?;
-    } else {
-        site.start([old]).await?;
-    }
-    ensure!(site.finish().await? == 0);
-    Ok(())
+    site.start([replica(&site, OLD)?]).await?;
+    site.finish().await
 }
 
 /// The orders for [billing](crate::billing), and the effects that they must have.
@@ -89,7 +61,7 @@ struct Traffic {
     plain: Channel,
     orders: i32,
     expected: BTreeSet<(String, i32)>,
-    imports: i64,
+    imports: u64,
     declined: u64,
 }
 
@@ -110,7 +82,7 @@ impl Traffic {
         let effects: &[&str] = match payment {
             Payment::Accepted => &["charged", "booked", "filed"],
             Payment::Declined => &["declined"],
-            _ => &["returned", "charged", "booked", "filed"],
+            Payment::Postponed => &["returned", "charged", "booked", "filed"],
         };
         self.expected.extend(effects.iter().map(|&what| (what.to_owned(), self.orders)));
         self.send(self.orders, payment).await?;
@@ -138,7 +110,7 @@ impl Traffic {
     }
 
     async fn effects(&self) -> Result<Vec<(String, i32)>> {
-        let select = query_as("SELECT what, order_id FROM effects WHERE what <> 'imports'");
+        let select = query_as("SELECT what, order_id FROM effects");
         let mut effects = select.fetch_all(&self.site.pool).await?;
         effects.sort();
         Ok(effects)
@@ -189,15 +161,8 @@ impl Traffic {
     }
 
     async fn finish(mut self) -> Result<()> {
-        // This release parks a message without an id, and the previous one handles it.
-        let imported = "SELECT count(*) FROM effects WHERE what = 'imports'";
-        eventually("each import is handled or parked", DEADLINE, async || {
-            let (Ok(handled), Ok(parked)) =
-                (self.site.count(imported).await, self.site.ready("imports.parked").await)
-            else {
-                return false;
-            };
-            handled.checked_add_unsigned(parked) == Some(self.imports)
+        eventually("each import without an id is parked", DEADLINE, async || {
+            self.site.ready("imports.parked").await.is_ok_and(|parked| parked == self.imports)
         })
         .await;
         self.site.finish().await?;
@@ -232,7 +197,6 @@ async fn billing_takes_effect_once_through_upgrade_and_rollback() -> Result<()> 
 
     traffic.site.stop_oldest(Signal::TERM).await?;
     traffic.start(NEW).await?;
-    traffic.place(Payment::PostponedWithSameId).await?;
     traffic.round().await?;
 
     // The previous release purges at its start. It must keep this one's keys, and recognize them.

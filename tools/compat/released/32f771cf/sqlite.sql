@@ -1,0 +1,13 @@
+PRAGMA foreign_keys=OFF;
+BEGIN TRANSACTION;
+CREATE TABLE IF NOT EXISTS "text_registry" (id INTEGER NOT NULL PRIMARY KEY, fingerprint VARCHAR(64) NOT NULL, format VARCHAR(32) NOT NULL, subject VARCHAR(255) NOT NULL, definition TEXT NOT NULL, registered_at TIMESTAMP NOT NULL);
+INSERT INTO text_registry VALUES(1234958824,'266fe7a06b4c3b9d0d94decbea165263a08bfe3e6c194e101429b7481eb6ff98','avro','Order','{"type":"record","name":"Order","fields":[{"name":"id","type":"string"},{"name":"cents","type":"long"},{"name":"note","type":"string"}]}','2027-01-08 15:09:32.143000');
+INSERT INTO text_registry VALUES(1986141034,'d9886daa7e7f18a6b744d373633cd5bc6f5872e219faf5ed6818b01baefad468','avro','Order','{"type":"record","name":"Order","fields":[{"name":"id","type":"string"}]}','2027-01-08 15:09:32.141000');
+CREATE TABLE IF NOT EXISTS "text_registry_seq" (only_row INTEGER NOT NULL PRIMARY KEY, last_id INTEGER NOT NULL);
+INSERT INTO text_registry_seq VALUES(1,0);
+CREATE TABLE IF NOT EXISTS "avro_outbox" (id VARCHAR(64) NOT NULL PRIMARY KEY, exchange_name VARCHAR(255) NOT NULL, routing_key VARCHAR(255) NOT NULL, body TEXT NOT NULL, body_encoding VARCHAR(16) NOT NULL, content_type VARCHAR(255) NOT NULL, headers TEXT NOT NULL, created_at TIMESTAMP NOT NULL, published_at TIMESTAMP, attempts INTEGER NOT NULL DEFAULT 0, last_error VARCHAR(1000), locked_by VARCHAR(64), locked_until TIMESTAMP);
+INSERT INTO avro_outbox VALUES('avro','','avro','AEmb+egIYXZyb4GAgICAgIAgKFpvw6sncyAi5rOo5paHIiDwn5Om','base64','application/vnd.acemq.avro','{"gift":true,"rank":-7,"tenant":"Zoë","x-acemq-attempt":1,"x-acemq-correlation":"checkout","x-acemq-first-seen":1799420972144,"x-acemq-id":"avro","x-acemq-origin":"shop@vm","x-acemq-type":"OrderPlaced","x-acemq-version":3}','2027-01-08 15:09:32.145000',NULL,0,NULL,NULL,NULL);
+CREATE UNIQUE INDEX "text_registry_fingerprint" ON "text_registry" (fingerprint);
+CREATE INDEX "avro_outbox_pending" ON "avro_outbox" (published_at, created_at);
+CREATE INDEX "avro_outbox_due" ON "avro_outbox" (published_at, created_at, id) WHERE published_at IS NULL AND attempts < 10;
+COMMIT;
