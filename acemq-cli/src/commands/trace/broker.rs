@@ -55,7 +55,7 @@ pub(super) struct Depth {
 pub(super) struct Counts {
     pub(super) exists: bool,
     pub(super) ready: u64,
-    consumers: u64,
+    pub(super) consumers: u64,
 }
 
 impl Broker {
@@ -101,13 +101,38 @@ impl Broker {
         listed.chain(&self.named).cloned().collect()
     }
 
-    /// The delay queues of the named queues, or else of all, each with the queue that it leads to.
-    pub(super) fn delay_queues(&self) -> impl Iterator<Item = (&str, &str)> {
-        let delays = self.listed.values().filter(|queue| delay_of(&queue.name).is_some());
-        let delays = delays.filter_map(|queue| Some((queue.name.as_str(), delay_target(queue)?)));
-        delays.filter(|(_, home)| {
-            self.named.is_empty() || self.named.iter().any(|name| is_part_of(home, name))
-        })
+    /// The queues to which the user has limited the trace.
+    pub(super) fn named(&self) -> impl Iterator<Item = &str> {
+        self.named.iter().map(String::as_str)
+    }
+
+    /// The delay queues of the named queues, or else of all.
+    pub(super) fn delay_queues(&self) -> impl Iterator<Item = &str> {
+        let is_searched = |home: &str| {
+            let is_of = |name| is_part_of(home, name) || self.copied_from(home) == Some(name);
+            self.named.is_empty() || self.named().any(is_of)
+        };
+        let delays = self.listed.values().filter(move |queue| {
+            !queue.exclusive
+                && delay_of(&queue.name).is_some()
+                && delay_target(queue).is_some_and(is_searched)
+        });
+        delays.map(|queue| queue.name.as_str())
+    }
+
+    /// The dead-letter, parking and delay queues with messages that only their own connection can read.
+    pub(super) fn exclusive_with_messages(&self) -> impl Iterator<Item = &str> {
+        let queues = self.listed.values().filter(|queue| {
+            let holds_letters = home_of(&queue.name).is_some() || delay_target(queue).is_some();
+            queue.exclusive && holds_letters && queue.messages > Some(0)
+        });
+        queues.map(|queue| queue.name.as_str())
+    }
+
+    /// Whether a client holds some of its messages. Only a classic queue's count is current.
+    pub(super) fn is_held(&self, queue: &str) -> bool {
+        let details = self.listed.get(queue);
+        details.is_some_and(|it| it.kind == "classic" && it.messages_unacknowledged > Some(0))
     }
 
     pub(crate) fn is_quorum(&self, queue: &str) -> bool {

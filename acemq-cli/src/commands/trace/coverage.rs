@@ -5,7 +5,10 @@ use std::{collections::HashSet, time::Duration};
 use acemq::ErrorKind;
 use tokio::time::timeout;
 
-use super::sources::{Sources, Table, may_lag};
+use super::{
+    sources::{Sources, Table, may_lag},
+    story::{Gap, Remedy},
+};
 use crate::{
     failure::{is_lost, why_lost},
     store::without_ddl,
@@ -17,7 +20,7 @@ const GRACE: Duration = Duration::from_secs(2);
 pub(super) struct Coverage<'a> {
     pub(super) sources: &'a Sources,
     pub(super) searched: Vec<String>,
-    pub(super) gaps: Vec<String>,
+    pub(super) gaps: Vec<Gap>,
     /// The databases that may lack recent changes.
     pub(super) replicas: HashSet<usize>,
     /// Each further call to these would wait for the same timeout.
@@ -39,14 +42,28 @@ impl<'a> Coverage<'a> {
         }
     }
 
-    pub(super) fn gap(&mut self, gap: String) {
+    /// Records a gap that the same trace closes once its cause is gone.
+    pub(super) fn gap(&mut self, text: String) {
+        self.gap_with(text, Remedy::Repeat);
+    }
+
+    pub(super) fn gap_with(&mut self, text: String, remedy: Remedy) {
+        let gap = Gap { queue: None, text, remedy };
         if !self.gaps.contains(&gap) {
             self.gaps.push(gap);
         }
     }
 
-    pub(super) fn gap_in<S: ?Sized>(&mut self, table: &Table<S>, gap: &str) {
-        self.gap(format!("{}: {gap}", self.name(table)));
+    pub(super) fn gap_in<S: ?Sized>(&mut self, table: &Table<S>, text: &str, remedy: Remedy) {
+        self.gap_with(format!("{}: {text}", self.name(table)), remedy);
+    }
+
+    /// Whether a record that was not found is in none of the outboxes.
+    pub(super) fn has_every_outbox(&self) -> bool {
+        let outboxes = &self.sources.outboxes;
+        let is_current =
+            |table: &Table<_>| !self.has_failed(table) && !self.replicas.contains(&table.database);
+        !outboxes.is_empty() && outboxes.iter().all(is_current)
     }
 
     pub(super) fn name<S: ?Sized>(&self, table: &Table<S>) -> String {
@@ -83,7 +100,7 @@ impl<'a> Coverage<'a> {
             Err(_elapsed) => format!("no response within {limit:?}"),
         };
         self.failed.insert(key(table));
-        self.gap_in(table, &why);
+        self.gap_in(table, &why, Remedy::Repeat);
         None
     }
 

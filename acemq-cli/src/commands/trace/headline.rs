@@ -11,7 +11,7 @@ const MAX_REASON: usize = 160;
 
 /// The state of the most urgent saga and message in the stories that match best. `None` if they have
 /// no states.
-pub(super) fn headline(entries: &[Entry], best: Fit) -> Option<(Tone, String)> {
+pub(super) fn headline(entries: &[Entry], best: Fit, is_complete: bool) -> Option<(Tone, String)> {
     let fit =
         |story: &[Entry]| story.iter().filter_map(|entry| Some(entry.matched.as_ref()?.fit)).max();
     // Beside the instance with that id, others only mention the term, for example as an amount.
@@ -32,7 +32,11 @@ pub(super) fn headline(entries: &[Entry], best: Fit) -> Option<(Tone, String)> {
     let tone = if worst.state == State::Published { Tone::Unknown } else { worst.tone };
     if tone == Tone::Good && saga.is_none() && entries.len() > 1 {
         let last = worst.at.map(|at| format!(", the last {} ago", age(at))).unwrap_or_default();
-        return Some((tone, format!("all {} messages are handled{last}", entries.len())));
+        let messages = match is_complete {
+            true => format!("all {} messages", entries.len()),
+            false => format!("the {} messages shown", entries.len()),
+        };
+        return Some((tone, format!("{messages} are handled{last}")));
     }
     let mut clauses = Vec::from_iter(shown.iter().map(|(entry, step)| clause(entry, step)));
     let is_open = |step: &Step| urgency(step) > Urgency::Gone;

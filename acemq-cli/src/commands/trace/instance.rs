@@ -51,14 +51,6 @@ impl<'a> Instance<'a> {
         (self.key.clone(), starts.flatten().chain([*created_at, *updated_at]).collect())
     }
 
-    /// Whether it awaits a reply, although none of its messages is held up.
-    pub(super) fn misses_reply(&self, entries: &[Entry]) -> bool {
-        let diagnosis = diagnose(&self.stored);
-        let own = entries.iter().filter(|entry| entry.correlation_id.as_ref() == Some(&self.key));
-        let is_held_up = own.flat_map(|entry| &entry.steps).any(Step::is_held_up);
-        (diagnosis.phase == Phase::AwaitsReply || diagnosis.would_resend()) && !is_held_up
-    }
-
     /// When a message step has used a reply. A timeout or cancellation leaves it in doubt instead.
     pub(super) fn answered_at(&self, step: &str) -> Option<SystemTime> {
         let step = self.stored.step(step)?;

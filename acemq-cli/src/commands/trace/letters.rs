@@ -13,7 +13,7 @@ use super::{
     ranking::Rank,
     sources::Sources,
     state::State,
-    story::{Gap, Link, Place, Step, Tone},
+    story::{Gap, Link, Place, Remedy, Step, Tone},
 };
 use crate::{
     commands::dlq::unanswered::{self, is_unanswered},
@@ -58,11 +58,10 @@ pub(crate) struct Letters {
     pub(crate) read: BTreeSet<String>,
     /// The queues that may hold messages which were not searched.
     pub(crate) unread: BTreeSet<String>,
-    /// The story has only those that could change it.
     pub(super) gaps: Vec<Gap>,
 }
 
-/// Bounds the copies and follow-ups of known messages.
+/// Bounds the copies and follow-ups of known messages, beyond the limit of matches.
 const MAX_RELATED: usize = 500;
 
 impl Letters {
@@ -83,7 +82,11 @@ impl Letters {
 
     /// Records what was not searched in one queue, or else in any.
     pub(crate) fn gap(&mut self, queue: Option<&str>, text: impl Into<String>) {
-        self.gaps.push(Gap { queue: queue.map(str::to_owned), text: text.into() });
+        self.gap_with(queue, text.into(), Remedy::Repeat);
+    }
+
+    pub(super) fn gap_with(&mut self, queue: Option<&str>, text: String, remedy: Remedy) {
+        self.gaps.push(Gap { queue: queue.map(str::to_owned), text, remedy });
     }
 
     /// Every wanted dead letter contains one of these.
@@ -130,7 +133,7 @@ impl Letters {
             reason: message.reason().map(str::to_owned),
             due_at: message.retry_at(),
         });
-        if kept.len() > if is_related { MAX_RELATED } else { self.limit } {
+        if kept.len() > if is_related { self.limit + MAX_RELATED } else { self.limit } {
             let last = (0..kept.len()).min_by_key(|&index| kept[index].rank()).unwrap_or_default();
             self.omitted.push(kept.remove(last).rank());
             self.has_more_related |= is_related;

@@ -17,25 +17,20 @@
 //!   up to 200 candidates per status.
 //! - Follow-ups are searched in each outbox's oldest 100,000 unpublished records, and in the 5,000
 //!   that were published after their cause was published or handled.
-//! - Classic dead-letter queues are read unless they are exclusive. If the text leads only to
-//!   outbox records, delay queues are read only for the queues that are not known to have handled
-//!   them.
+//! - Delay queues and classic dead-letter queues are read, the latter up to 100,000 messages each.
 //!
 //! # When a trace is incomplete
 //!
-//! It is incomplete if something that was not searched could change the answer. That includes an
-//! exchange whose type a plugin defines, and an Avro body whose registry is in none of the
-//! databases. An unread dead-letter or delay queue counts only in these cases:
+//! Within those bounds, whatever could not be searched or was skipped is a gap. Any queue can hold
+//! another service's message about the same order, so no gap is ever ruled harmless. Each has a
+//! [`Remedy`], from which [`completion`] builds the commands that complete the trace. Some have
+//! none: an encrypted body, an exclusive queue, or an exchange whose type a plugin defines.
 //!
-//! - A traced message may be in it, or it is unknown which queues a message has reached.
-//! - A saga is missing a reply.
-//! - Nothing has matched as a whole word.
-//!
-//! Even a complete trace can miss a message that was sent without an outbox, and lies in a queue
-//! that was not read. `--show-searched` lists those queues. Up to 100,000 dead letters are read
-//! from each queue.
+//! Work queues and the scheduler's queues are never read. Even a complete trace can therefore miss
+//! a message that was sent without an outbox, and has not failed.
 
 mod broker;
+mod completion;
 mod coverage;
 mod delivery;
 mod headline;
@@ -76,8 +71,9 @@ pub(super) use self::{
     tracer::Tracer,
 };
 use self::{
+    question::MAX_LIMIT,
     reading::Reader,
-    story::{Fix, Story},
+    story::{Remedy, Story},
 };
 use crate::{
     avro::{Registry, RegistryArguments},
@@ -103,7 +99,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// and the commands that fix what it found. Changes no row, and never reads a work queue. Bound
 /// queues and delay queues come from the management API.
 #[derive(Args, Debug)]
-#[command(after_help = EXAMPLES)]
+// A suggested command can repeat a flag, such as --limit, with another value.
+#[command(after_help = EXAMPLES, args_override_self = true)]
 pub(crate) struct Trace {
     /// Message id, correlation id, or any text in a body, header or error
     text: Term,
@@ -115,7 +112,7 @@ pub(crate) struct Trace {
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<SystemTime>,
     /// Maximum number of matching records, dead letters and saga instances, each
-    #[arg(long, short = 'n', value_name = "NUMBER", default_value_t = DEFAULT_LIMIT as u16, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    #[arg(long, short = 'n', value_name = "NUMBER", default_value_t = DEFAULT_LIMIT as u16, value_parser = clap::value_parser!(u16).range(1..=MAX_LIMIT as i64))]
     limit: u16,
     /// Also show looser matches, such as 15000 and order-5000 for 5000
     #[arg(long)]
@@ -127,6 +124,10 @@ pub(crate) struct Trace {
     /// [default: all, which needs the management API]
     #[arg(long, value_name = "QUEUE", value_parser = NonEmptyStringValueParser::new())]
     queue: Vec<String>,
+    /// Read the delay queues of --queue that have this delay in their name, even without the
+    /// management API; may be repeated
+    #[arg(long, value_name = "DURATION", requires = "queue", value_parser = duration::parse)]
+    delay: Vec<Duration>,
     /// Also read quorum dead-letter queues. This republishes their messages to the same queue, which
     /// can change their order
     #[arg(long)]
@@ -174,20 +175,22 @@ Examples:
   acemq trace 4711
   acemq trace 4711 --database-file shop.url --database-file billing.url
   acemq trace ada@example.com --since 7days --read-quorum
+  acemq trace 4711 --no-management --queue billing --delay 5m --delay 2h
   acemq trace 4711 --json | jq -c '.steps[]?'
 
-Exit codes: 0 if something was found, 5 if nothing was, and 1 if what could not be searched
-could change the answer.";
+Exit codes: 0 if something was found, 5 if nothing was, and 1 if the trace is incomplete,
+because something could not be searched or was skipped.";
 
 impl Trace {
     pub(crate) async fn run(self, context: &Context) -> Result {
-        let question = Question::new(
+        let mut question = Question::new(
             self.text.clone(),
             self.since,
             self.until,
             self.limit.into(),
             self.loose,
         )?;
+        question.command_line = Some(command_line());
         let sources = self.databases.open(self.broker.is_given(), context)?;
         let registry = self.registry.open(&sources.databases)?;
         if sources.databases.is_empty() && self.registry.is_given() {
@@ -243,7 +246,10 @@ impl Trace {
                 let broker = Broker::new(None, Err("no broker".to_owned()), &self.queue).await;
                 let tracer = Tracer::start(question, sources, registry, broker).await;
                 let mut letters = tracer.letters();
-                letters.gap(None, format!("no queue was searched: {}", failure.text()));
+                let is_unnamed = failure.exit() == Exit::Usage;
+                let remedy = if is_unnamed { Remedy::Broker } else { Remedy::Repeat };
+                let gap = format!("no queue was searched: {}", failure.text());
+                letters.gap_with(None, gap, remedy);
                 return tracer.finish(letters).await;
             }
         };
@@ -254,19 +260,11 @@ impl Trace {
         let mut tracer = Tracer::start(question, sources, registry, broker).await;
         let mut letters = tracer.letters();
         let reader = Reader { mq, guard: &guard, registry, read_quorum: self.read_quorum };
-        let skipped = reader.read(&self.queue, &mut tracer, &mut letters).await;
-        for queue in tracer.delay_queues(&mut letters).await {
+        reader.read(&self.queue, &mut tracer, &mut letters).await;
+        for queue in tracer.delay_queues_with(&self.delay, &mut letters).await {
             tracer.read_delay_queue(mq, &queue, &mut letters).await;
         }
-        let mut story = tracer.finish(letters).await;
-        if story.gaps.iter().flat_map(|gap| &gap.queue).any(|queue| skipped.contains(queue)) {
-            story.fixes.push(Fix {
-                advice: "read the quorum queues too; that can reorder their dead letters"
-                    .to_owned(),
-                command: with_read_quorum(),
-            });
-        }
-        story
+        tracer.finish(letters).await
     }
 }
 
@@ -305,16 +303,12 @@ fn verdict(story: &Story) -> Result {
     }
 }
 
-/// This command line with `--read-quorum`, and without URLs, which may hold passwords.
-fn with_read_quorum() -> String {
-    let is_url = |word: &str| word.contains("://");
+/// The quoted arguments of this process, without URLs, which may hold passwords.
+fn command_line() -> Vec<String> {
     let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-    let mut words = Vec::from_iter(words.map(|word| match word.split_once('=') {
-        _ if !is_url(&word) => quoted(&word).into_owned(),
-        Some((flag, _)) if flag.starts_with("--") => format!("{} …", quoted(flag)),
-        _ => "…".to_owned(),
-    }));
-    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    words.insert(end, "--read-quorum".to_owned());
-    format!("acemq {}", words.join(" "))
+    Vec::from_iter(words.flat_map(|word| match word.split_once('=') {
+        _ if !word.contains("://") => vec![quoted(&word).into_owned()],
+        Some((flag, _)) if flag.starts_with("--") => vec![quoted(flag).into_owned(), "…".into()],
+        _ => vec!["…".to_owned()],
+    }))
 }

@@ -12,6 +12,7 @@ use crate::{
 const DEFAULT_WINDOW: Duration = Duration::from_secs(24 * 60 * 60);
 /// The default number of matching records, dead letters and instances.
 pub(crate) const DEFAULT_LIMIT: usize = 20;
+pub(super) const MAX_LIMIT: usize = 1_000;
 
 pub(crate) struct Question {
     pub(super) term: Term,
@@ -22,6 +23,8 @@ pub(crate) struct Question {
     pub(super) limit: usize,
     /// Whether looser matches are shown beside the closest.
     pub(super) is_loose: bool,
+    /// The CLI's quoted arguments. The console has none.
+    pub(super) command_line: Option<Vec<String>>,
 }
 
 impl Question {
@@ -39,7 +42,7 @@ impl Question {
         if since > end {
             return Err(Failure::usage("the period ends before it starts"));
         }
-        Ok(Self { term, since, until, has_period, limit, is_loose })
+        Ok(Self { term, since, until, has_period, limit, is_loose, command_line: None })
     }
 
     pub(super) fn window(&self) -> Window {

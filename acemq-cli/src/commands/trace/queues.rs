@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, ptr, time::SystemTime};
 
-use acemq::topology::names::partition_queue;
+use acemq::topology::names::{home_of, partition_queue};
 
 use super::{
     delivery::{self, Evidence},
@@ -11,7 +11,7 @@ use super::{
     letters::{Letters, letter_queues},
     message::Message,
     state::State,
-    story::{Place, Step, Tone},
+    story::{Place, Remedy, Step, Tone},
     tracer::Tracer,
 };
 
@@ -85,8 +85,7 @@ impl Tracer<'_> {
     }
 
     /// What its keys and dead letters prove, in time order.
-    fn proven(&mut self, message: &Message<'_>) -> Vec<Step> {
-        self.needed.extend(message.letters.iter().map(|letter| letter.queue.clone()));
+    fn proven(&self, message: &Message<'_>) -> Vec<Step> {
         // A pipeline can change both names on the way.
         let routing_key = message.destination().filter(|_| message.passed.is_none());
         let names = message.message_type.as_deref().zip(routing_key.map(|(_, key)| key));
@@ -127,7 +126,6 @@ impl Tracer<'_> {
             let advice = "pass the broker URL that the service uses";
             self.coverage.gap(format!("this virtual host has no queue {queue}; {advice}"));
         }
-        self.needed.extend(evidence.unread.iter().cloned());
         let held = busy.iter().find(|depth| depth.is_ordered && depth.unacknowledged > Some(0));
         let (advice, name) = match (unconsumed, held) {
             // A consumer does not help a message that may be a dead letter.
@@ -193,7 +191,11 @@ impl Tracer<'_> {
         }
         let counts = self.broker.inspect(queue, &mut self.coverage).await;
         if counts.is_some_and(|counts| counts.ready > 0) {
-            letters.gap(Some(queue), "not read");
+            let remedy = match self.broker.named().next() {
+                Some(_) => Remedy::Queue(home_of(queue).unwrap_or(queue).to_owned()),
+                None => Remedy::Repeat,
+            };
+            letters.gap_with(Some(queue), "not read".to_owned(), remedy);
             letters.unread.insert(queue.to_owned());
         }
         counts.is_none_or(|counts| counts.ready > 0)

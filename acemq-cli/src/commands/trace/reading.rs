@@ -11,13 +11,13 @@ use tokio::{runtime::Handle, task::block_in_place};
 
 use super::{
     letters::{Letters, letter_queues},
+    story::{Fix, Remedy},
     tracer::Tracer,
 };
 use crate::{
     avro::{self, Registry},
-    failure::{Failure, Result},
+    failure::Result,
     guard::Guard,
-    management::HOW_TO_NAME,
     output::counted,
     search::{Fields, unreadable_note},
 };
@@ -33,35 +33,41 @@ pub(super) struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads the dead letters of the `named` queues, or else of all. Returns the quorum queues that it
-    /// has skipped.
+    /// Reads the dead letters of the `named` queues, or else of all.
     pub(super) async fn read(
         &self,
         named: &[String],
         tracer: &mut Tracer<'_>,
         letters: &mut Letters,
-    ) -> Vec<String> {
-        let mut skipped = Vec::new();
+    ) {
         for queue in queues(named, tracer, letters).await {
-            let gap = match self.read_queue(&queue, letters).await {
+            let (gap, remedy) = match self.read_queue(&queue, letters).await {
                 Ok(Read::Missing) => continue,
                 Ok(Read::Whole { unreadable }) => {
                     if unreadable > 0 {
-                        letters.gap(Some(&queue), unreadable_note(&counted(unreadable, "message")));
+                        let gap = unreadable_note(&counted(unreadable, "message"));
+                        letters.gap_with(Some(&queue), gap, Remedy::None);
                     }
                     letters.read.insert(queue);
                     continue;
                 }
-                Ok(Read::Quorum { messages }) => {
-                    skipped.push(queue.clone());
-                    format!(
-                        "{} not read, because it is a quorum queue",
-                        counted(messages, "message")
-                    )
+                Ok(Read::Head) => {
+                    let flag = format!("--search={}", tracer.question.term.typed());
+                    let search = Fix {
+                        advice: format!("search the rest of {queue}"),
+                        command: tracer.sources.on_broker("dlq list", &[&flag], &queue),
+                    };
+                    let gap = format!("only its first {READ_LIMIT} messages were read");
+                    (gap, Remedy::Search(search))
                 }
-                Err(failure) => failure.text().to_owned(),
+                Ok(Read::Quorum { messages }) => {
+                    let messages = counted(messages, "message");
+                    let gap = format!("{messages} not read, because it is a quorum queue");
+                    (gap, Remedy::ReadQuorum)
+                }
+                Err(failure) => (failure.text().to_owned(), Remedy::Repeat),
             };
-            letters.gap(Some(&queue), gap);
+            letters.gap_with(Some(&queue), gap, remedy);
             letters.unread.insert(queue);
         }
         for name in named {
@@ -70,7 +76,6 @@ impl Reader<'_> {
                 tracer.coverage.gap(format!("{name} has no dead-letter or parking queue"));
             }
         }
-        skipped
     }
 
     async fn read_queue(&self, queue: &str, letters: &mut Letters) -> Result<Read> {
@@ -90,7 +95,7 @@ impl Reader<'_> {
             true
         });
         if scan.await? > READ_LIMIT {
-            return Err(Failure::usage(format!("only its first {READ_LIMIT} messages were read")));
+            return Ok(Read::Head);
         }
         Ok(Read::Whole { unreadable })
     }
@@ -115,8 +120,14 @@ fn decode_avro(message: &QueuedMessage, registry: &Registry) -> Option<String> {
 
 enum Read {
     Missing,
-    Whole { unreadable: u64 },
-    Quorum { messages: u64 },
+    Whole {
+        unreadable: u64,
+    },
+    /// The queue is longer than [`READ_LIMIT`].
+    Head,
+    Quorum {
+        messages: u64,
+    },
 }
 
 async fn queues(
@@ -135,8 +146,8 @@ async fn queues(
     if named.is_empty() {
         queues.extend(broker.readable().filter(|name| home_of(name).is_some()).cloned());
         if let Some(why) = broker.blindness() {
-            let advice = format!("pass --queue, or {HOW_TO_NAME}");
-            letters.gap(None, format!("the dead-letter queues are unknown: {why}; {advice}"));
+            let gap = format!("the dead-letter queues are unknown: {why}");
+            letters.gap_with(None, gap, Remedy::Management);
         }
     }
     queues

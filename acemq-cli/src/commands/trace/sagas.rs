@@ -11,6 +11,7 @@ use acemq_sql::{
 use super::{
     instance::Instance,
     sources::{Sources, Table},
+    story::{Fix, Remedy},
     tracer::Tracer,
 };
 use crate::{database::on_database, search::Fields};
@@ -45,8 +46,13 @@ impl<'a> Tracer<'a> {
             let found = table.search.candidates(term.folded(), window, CANDIDATES);
             let found = self.coverage.ask(table, found).await.unwrap_or_default();
             if found.is_partial {
-                self.coverage
-                    .gap_in(table, "only the most recently changed instances were searched");
+                let flags = ["--all", &format!("--search={}", term.typed())];
+                let search = Fix {
+                    advice: "search the other saga instances".to_owned(),
+                    command: self.sources.on_table(table, "saga list", &flags, None),
+                };
+                let gap = "only the most recently changed instances were searched";
+                self.coverage.gap_in(table, gap, Remedy::Search(search));
             }
             self.add_instances(table, found.ids).await;
         }

@@ -11,6 +11,7 @@ use super::{
     letters::Letters,
     records::{NEARBY, UNPUBLISHED},
     sources::Sources,
+    story::Remedy,
     tracer::Tracer,
 };
 use crate::output::timestamp;
@@ -35,9 +36,9 @@ impl Tracer<'_> {
             1..=NAMED_QUEUES => Some(Vec::from_iter(letters.read.iter().cloned()).join(", ")),
             count => Some(format!("{count} dead-letter and parking queues")),
         });
-        lines.push(
-            "no work queue, so a message that was sent without an outbox can be missed".into(),
-        );
+        let unread = "no work queue and no scheduled message, so a message that was sent without \
+                      an outbox can be missed";
+        lines.push(unread.to_owned());
         lines
     }
 
@@ -49,7 +50,8 @@ impl Tracer<'_> {
         for it in outboxes {
             let Some(table) = coverage.ask(it, it.search.describe()).await else { continue };
             if table.has_row_security {
-                coverage.gap_in(it, "row-level security may hide records from this user");
+                let gap = "row-level security may hide records from this user";
+                coverage.gap_in(it, gap, Remedy::Repeat);
             }
             tables[it.database].push(&*it.name);
         }
@@ -63,7 +65,8 @@ impl Tracer<'_> {
         }
         coverage.report_missing();
         if names.is_empty() {
-            coverage.gap("no database was given, so no outbox, inbox or saga was searched".into());
+            let gap = "no database was given, so no outbox, inbox or saga was searched";
+            coverage.gap_with(gap.to_owned(), Remedy::Database);
         }
         let databases = names.iter().zip(tables).filter(|(_, tables)| !tables.is_empty());
         databases.map(|(name, tables)| format!("database {name}: {}", tables.join(", "))).collect()

@@ -127,6 +127,22 @@ impl Sources {
         self.command(command, &flags, operand)
     }
 
+    /// The flags with which `acemq trace` searches the same servers and tables.
+    pub(super) fn trace_flags(&self) -> Vec<&str> {
+        let mut flags = Vec::new();
+        if self.flags.is_broker_given {
+            flags.extend(["--url", "…"]);
+        }
+        if self.flags.is_database_given || self.databases.len() > 1 {
+            flags.extend(self.databases.iter().flat_map(|_| ["--database", "…"]));
+        }
+        flags.extend(named("--outbox-table", &self.outboxes));
+        flags.extend(named("--inbox-table", &self.inboxes));
+        flags.extend(named("--saga-table", &self.sagas));
+        flags.extend(self.config.iter().flat_map(|file| ["--config", file]));
+        flags
+    }
+
     fn command(&self, command: &str, flags: &[&str], operand: Option<&str>) -> String {
         let config = self.config.iter().flat_map(|file| ["--config", file]);
         let flags = flags.iter().copied().chain(config);
@@ -136,6 +152,12 @@ impl Sources {
         };
         words.into_iter().fold(format!("acemq {command}"), |line, word| line + " " + &quoted(word))
     }
+}
+
+/// The flag for each table that the user named. Every database has the same list.
+fn named<'a, S: ?Sized>(flag: &'a str, tables: &'a [Table<S>]) -> impl Iterator<Item = &'a str> {
+    let named = tables.iter().filter(|table| table.is_named && table.database == 0);
+    named.flat_map(move |table| [flag, &table.name])
 }
 
 /// The URLs of a repeatable flag, and of its twin for files.

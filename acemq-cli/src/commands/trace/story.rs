@@ -19,7 +19,7 @@ pub(crate) struct Story {
     pub(crate) is_by_id: bool,
     /// The searched sources, with their limits.
     pub(crate) searched: Vec<String>,
-    /// What was not searched, and could change the answer.
+    /// What could not be searched, or was skipped.
     pub(crate) gaps: Vec<Gap>,
     pub(crate) fixes: Vec<Fix>,
 }
@@ -29,6 +29,27 @@ pub(crate) struct Gap {
     /// The dead-letter, parking or delay queue that it is about.
     pub(crate) queue: Option<String>,
     pub(crate) text: String,
+    pub(super) remedy: Remedy,
+}
+
+/// What closes a gap.
+#[derive(PartialEq)]
+pub(super) enum Remedy {
+    /// No command can search it.
+    None,
+    /// The same trace, once the cause has been fixed or has passed.
+    Repeat,
+    Broker,
+    Database,
+    Management,
+    /// Naming this queue too.
+    Queue(String),
+    ReadQuorum,
+    Limit,
+    /// A period that ends where the search has stopped.
+    Until(SystemTime),
+    /// Another command, which searches further.
+    Search(Fix),
 }
 
 /// A message or a saga instance.

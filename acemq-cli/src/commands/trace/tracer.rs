@@ -1,12 +1,10 @@
 //! Runs a trace: first the databases, then the caller's dead letters, then each message's state.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    mem,
-};
+use std::{collections::HashMap, mem};
 
 use super::{
     broker::Broker,
+    completion,
     coverage::Coverage,
     delivery::Evidence,
     headline::headline,
@@ -17,7 +15,7 @@ use super::{
     ranking::Ranking,
     sources::Sources,
     state::State,
-    story::{Entry, Gap, Kind, Place, Step, Story, Tone, arranged},
+    story::{Entry, Gap, Kind, Place, Remedy, Step, Story, Tone, arranged},
 };
 use crate::{avro::Registry, output::timestamp, search::Fit};
 
@@ -34,8 +32,6 @@ pub(crate) struct Tracer<'a> {
     pub(super) searches_history: bool,
     pub(crate) broker: Broker,
     pub(super) evidence: HashMap<String, Evidence>,
-    /// The dead-letter, parking and delay queues on which a state depends.
-    pub(super) needed: BTreeSet<String>,
 }
 
 impl<'a> Tracer<'a> {
@@ -57,7 +53,6 @@ impl<'a> Tracer<'a> {
             searches_history: true,
             broker,
             evidence: HashMap::new(),
-            needed: BTreeSet::new(),
         };
         tracer.find_matches().await;
         tracer.add_follow_ups(tracer.sagas.iter().map(Instance::as_cause).collect()).await;
@@ -92,39 +87,33 @@ impl<'a> Tracer<'a> {
             .iter_mut()
             .flat_map(|entry| &mut entry.steps)
             .for_each(|step| self.doubt_replica(step));
-        // Otherwise the story is closed: each message's queues are known, and nothing awaits another.
-        let is_open = self.ranking.best == Fit::Part
-            || messages.iter().any(Message::may_be_anywhere)
-            || self.sagas.iter().any(|saga| saga.misses_reply(&entries));
         let searched = self.scope(&letters).await;
-        let (matters, harmless): (Vec<_>, Vec<_>) = letters.gaps.into_iter().partition(|gap| {
-            is_open
-                || match &gap.queue {
-                    Some(queue) => self.needed.contains(queue) && letters.unread.contains(queue),
-                    None => !self.needed.is_empty(),
-                }
-        });
-        let harmless = harmless.iter().map(|gap| format!("not needed for this answer: {gap}"));
-        self.story(arranged(entries), searched.into_iter().chain(harmless).collect(), matters)
+        // Named queues have been reported by their reader.
+        if self.broker.named().next().is_none() {
+            for queue in self.broker.exclusive_with_messages() {
+                let gap = "it is exclusive, so only its own connection can read it".to_owned();
+                letters.gap_with(Some(queue), gap, Remedy::None);
+            }
+        }
+        self.story(arranged(entries), searched, letters.gaps)
     }
 
-    fn story(self, entries: Vec<Entry>, searched: Vec<String>, letter_gaps: Vec<Gap>) -> Story {
+    fn story(mut self, entries: Vec<Entry>, searched: Vec<String>, letter_gaps: Vec<Gap>) -> Story {
         let best = self.ranking.best;
         let (looser, is_limited) = self.ranking.missing_from(&entries);
-        let limit = self.question.limit;
-        let limited =
-            is_limited.then(|| format!("more than {limit} match; only the newest are shown"));
-        let gaps =
-            self.coverage.gaps.into_iter().chain(limited).map(|text| Gap { queue: None, text });
-        let gaps = Vec::from_iter(gaps.chain(letter_gaps));
+        if is_limited {
+            let gap = format!("more than {} match; only the newest are shown", self.question.limit);
+            self.coverage.gap_with(gap, Remedy::Limit);
+        }
+        let gaps = Vec::from_iter(self.coverage.gaps.into_iter().chain(letter_gaps));
         let term = self.question.term.typed();
-        let (tone, headline) = match headline(&entries, best) {
+        let (tone, headline) = match headline(&entries, best, gaps.is_empty()) {
             None if !entries.is_empty() => (Tone::Unknown, format!("an inbox has the key {term}")),
             None => (Tone::Unknown, format!("no match for {term} in what was searched")),
             Some(_) if best == Fit::Part => {
                 (Tone::Unknown, format!("no exact match; {term} is only part of other values"))
             }
-            Some((Tone::Good, line)) if !gaps.is_empty() => {
+            Some((Tone::Good | Tone::Gone, line)) if !gaps.is_empty() => {
                 (Tone::Unknown, format!("{line}, but the trace is incomplete"))
             }
             Some(headline) => headline,
@@ -137,6 +126,8 @@ impl<'a> Tracer<'a> {
                 fixes.push(fix.clone());
             }
         }
+        let named = Vec::from_iter(self.broker.named());
+        fixes.extend(completion::fixes(&gaps, self.question, self.sources, &named));
         Story {
             headline,
             tone,
@@ -222,7 +213,8 @@ impl<'a> Tracer<'a> {
             self.ranking.omit(self.sagas.drain(..).map(|saga| saga.rank()));
             found.append(&mut related);
         } else if letters.has_more_related {
-            self.coverage.gap("there are more dead letters than shown".to_owned());
+            let gap = "there are more dead letters and retries than shown".to_owned();
+            self.coverage.gap_with(gap, Remedy::Limit);
         }
         self.ranking.select(&mut found, Letter::rank);
         self.ranking.omit(letters.omitted.drain(..));
@@ -254,7 +246,10 @@ impl<'a> Tracer<'a> {
         let queues = self.queue_steps(message, all, letters).await;
         if message.is_published() {
             for doubt in message.routes.iter().flat_map(|routes| &routes.doubts) {
-                self.coverage.gap(format!("the bound queues are not all known: {doubt}"));
+                let is_blind = self.broker.blindness() == Some(doubt);
+                let remedy = if is_blind { Remedy::Management } else { Remedy::None };
+                let gap = format!("the bound queues are not all known: {doubt}");
+                self.coverage.gap_with(gap, remedy);
             }
         }
         Entry {
@@ -262,7 +257,7 @@ impl<'a> Tracer<'a> {
             correlation_id: message.correlation_id.clone(),
             causation_id: message.causation_id.clone(),
             matched: message.matched.clone(),
-            notes: notes(message),
+            notes: notes(message, self.coverage.has_every_outbox()),
             saga_step: message.saga_step.clone(),
             steps: message.outbox_step(self.sources).into_iter().chain(queues).collect(),
             ..Entry::new(Kind::Message, message.id.clone(), message.at)
@@ -281,12 +276,14 @@ impl<'a> Tracer<'a> {
     }
 }
 
-fn notes(message: &Message<'_>) -> Vec<String> {
+fn notes(message: &Message<'_>, has_every_outbox: bool) -> Vec<String> {
     let mut notes = Vec::new();
     if message.record.is_none() && message.id.is_some() {
-        notes.push(
-            "no given outbox has it: it was purged, sent directly, or is elsewhere".to_owned(),
-        );
+        let note = match has_every_outbox {
+            true => "no given outbox has it: it was purged, sent directly, or is elsewhere",
+            false => "its record may be in an outbox that was not searched",
+        };
+        notes.push(note.to_owned());
     }
     if message
         .routes

@@ -1,48 +1,63 @@
 //! Searches the delay queues. Their messages come and go, so the console has no snapshots of them.
-//!
-//! A delay queue with over 10,000 messages is skipped.
 
-use acemq::{Client, topology::names::delay_of};
+use std::{collections::BTreeSet, time::Duration};
 
-use super::{
-    letters::Letters, message::Message, queues::is_part_of, reading::offer, tracer::Tracer,
-};
-use crate::{
-    output::counted,
-    search::{Fit, unreadable_note},
-};
+use acemq::{Client, topology::names::delay_queues};
 
-/// A message that falls due during a read waits for its end, so a longer queue is left alone.
-const READ_LIMIT: u64 = 10_000;
+use super::{letters::Letters, reading::offer, story::Remedy, tracer::Tracer};
+use crate::{output::counted, search::unreadable_note};
 
 impl Tracer<'_> {
-    /// The delay queues that have messages and could change the story. Each read counts against a
-    /// delivery limit, so the others are not read.
+    /// The delay queues that the management API lists, and that may have messages.
     pub(crate) async fn delay_queues(&mut self, letters: &mut Letters) -> Vec<String> {
-        if self.broker.blindness().is_some() {
-            let line = "no delay queue, because only the management API lists them";
-            self.coverage.searched.push(line.to_owned());
+        self.delay_queues_with(&[], letters).await
+    }
+
+    /// Also those of the named queues with one of `delays`, which need no management API.
+    pub(super) async fn delay_queues_with(
+        &mut self,
+        delays: &[Duration],
+        letters: &mut Letters,
+    ) -> Vec<String> {
+        if let Some(why) = self.broker.blindness().filter(|_| delays.is_empty()) {
+            let gap = format!("waiting retries were not searched: {why}");
+            letters.gap_with(None, gap, Remedy::Management);
         }
-        let is_open = self.ranking.best == Fit::Part
-            || !self.sagas.is_empty()
-            || self.messages.iter().any(Message::may_be_anywhere);
-        let wanted =
-            self.broker.delay_queues().filter(|(_, home)| is_open || self.may_wait_for(home));
-        let wanted = Vec::from_iter(wanted.map(|(name, _)| name.to_owned()));
+        let mut names = BTreeSet::from_iter(self.broker.delay_queues().map(str::to_owned));
+        for &delay in delays {
+            names.extend(self.named_delay_queues(delay).await);
+        }
         let mut queues = Vec::new();
-        for name in wanted {
-            let counts = self.broker.inspect(&name, &mut self.coverage).await;
-            match counts.map_or(0, |counts| counts.ready) {
-                0 => {}
-                1..=READ_LIMIT => queues.push(name),
-                ready => {
-                    let messages = counted(ready, "message");
-                    let why = format!("{messages} not read; use `acemq retries list --search`");
-                    self.skip_delay_queue(&name, &why, letters);
+        for name in names {
+            match self.broker.inspect(&name, &mut self.coverage).await {
+                None => self.skip_delay_queue(&name, "the broker did not count it", letters),
+                // The other reader may hold every message, so that none is ready.
+                Some(counts) if counts.consumers > 0 || self.broker.is_held(&name) => {
+                    self.skip_delay_queue(&name, "another reader is reading it", letters);
                 }
+                Some(counts) if counts.ready > 0 => queues.push(name),
+                Some(_) => {}
             }
         }
         queues
+    }
+
+    /// A delay without any queue is a gap, because a typing error would look like an empty queue.
+    async fn named_delay_queues(&mut self, delay: Duration) -> Vec<String> {
+        let mut found = Vec::new();
+        for queue in Vec::from_iter(self.broker.named().map(str::to_owned)) {
+            for home in self.broker.with_partitions(&queue, &mut self.coverage).await {
+                for name in delay_queues(&home, delay) {
+                    let counts = self.broker.inspect(&name, &mut self.coverage).await;
+                    found.extend(counts.is_none_or(|counts| counts.exists).then_some(name));
+                }
+            }
+        }
+        if found.is_empty() {
+            let [quorum, classic] = delay_queues("", delay);
+            self.coverage.gap(format!("no named queue has a delay queue *{quorum} or *{classic}"));
+        }
+        found
     }
 
     pub(crate) async fn read_delay_queue(
@@ -62,25 +77,13 @@ impl Tracer<'_> {
             Err(error) => self.skip_delay_queue(queue, &error.to_string(), letters),
         }
         if unreadable > 0 {
-            letters.gap(Some(queue), unreadable_note(&counted(unreadable, "message")));
+            let gap = unreadable_note(&counted(unreadable, "message"));
+            letters.gap_with(Some(queue), gap, Remedy::None);
         }
     }
 
-    pub(crate) fn skip_delay_queue(&mut self, queue: &str, why: &str, letters: &mut Letters) {
+    pub(crate) fn skip_delay_queue(&self, queue: &str, why: &str, letters: &mut Letters) {
         letters.gap(Some(queue), why);
         letters.unread.insert(queue.to_owned());
-        if delay_of(queue).is_some_and(|(home, _)| self.may_wait_for(home)) {
-            self.needed.insert(queue.to_owned());
-        }
-    }
-
-    /// Whether a message of the story was routed to this queue, and is not known to be handled there.
-    fn may_wait_for(&self, home: &str) -> bool {
-        self.messages.iter().filter(|message| message.is_published()).any(|message| {
-            let mut queues = message.routes.iter().flat_map(|routes| &routes.queues);
-            let is_handled =
-                |queue: &str| message.keys.get(queue).is_some_and(|key| key.is_confirmed);
-            queues.any(|queue| is_part_of(home, queue) && !is_handled(queue) && !is_handled(home))
-        })
     }
 }

@@ -104,16 +104,16 @@ async fn follow_up_behind_backlog_is_found_and_larger_backlog_is_a_gap() {
     let database = sqlite().await;
     database.published("cause", "q", 2, "{}", "none").await;
     database.key("q/cause", "CONFIRMED", "type:placed").await;
-    assert_eq!(database.trace(&["cause"]).code, Some(0));
+    assert!(database.trace(&["cause"]).lacks_only_the_broker());
     database.add("other", 6_000).await;
     database.published("next", "q", 0, "{}", "cause").await;
     database.run("UPDATE acemq_outbox SET published_at = NULL WHERE id = 'next'").await;
 
     let story = database.trace(&["cause"]);
     assert_eq!(story.ids(), ["cause", "next"]);
-    assert!(!story.says("but the trace is incomplete"));
+    assert!(!story.says("only the oldest unpublished records"));
     database.run("DELETE FROM acemq_outbox WHERE id = 'next'").await;
-    assert_eq!(database.trace(&["cause"]).code, Some(0));
+    assert!(database.trace(&["cause"]).lacks_only_the_broker());
 
     let at = database.ago(1);
     database
@@ -209,7 +209,8 @@ async fn purged_record_is_found_by_its_key_or_its_dead_letter() {
     let story = trace("gone");
     assert_eq!(story.outline(), format!("message: {queue} handled"));
     story.assert_says("it was purged");
-    assert_eq!(story.code, Some(0), "{:#}", story.summary);
+    assert_eq!(story.summary["not_searched"].as_array().unwrap().len(), 1, "{:#}", story.summary);
+    story.assert_says("waiting retries were not searched");
     // The record is older than the window.
     assert_eq!(trace("Customer-1").outline(), format!("placed: published, {queue} dead-lettered"));
     let story = trace("o-1");

@@ -1,5 +1,6 @@
 //! `acemq trace`, and the same story in the console.
 
+mod complete;
 mod hotel;
 mod limits;
 mod shop;
@@ -45,6 +46,13 @@ impl Story {
 
     pub(super) fn headline(&self) -> &str {
         self.summary["headline"].as_str().expect("a headline")
+    }
+
+    /// Whether everything but the broker, which it was not given, has been searched.
+    fn lacks_only_the_broker(&self) -> bool {
+        let gaps = self.summary["not_searched"].as_array().expect("gaps");
+        self.code == Some(1)
+            && matches!(&gaps[..], [gap] if gap.to_string().contains("no queue was searched"))
     }
 
     /// Whether an entry or the summary contains the text.

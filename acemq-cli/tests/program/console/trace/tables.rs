@@ -104,8 +104,7 @@ async fn every_database_is_searched_by_id_text_and_window() {
         let sagas = database.trace(&["done", "--loose"]);
         assert_eq!(sagas.outline(), "saga: completed\nsaga: unresolved", "{:#}", sagas.summary);
         sagas.assert_says("acemq saga show trip/done-not");
-        // The broker is missing, but could not change this answer.
-        assert_eq!(sagas.code, Some(0), "{:#}", sagas.summary);
+        assert!(sagas.lacks_only_the_broker(), "{:#}", sagas.summary);
     }
 }
 

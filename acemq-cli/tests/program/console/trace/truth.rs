@@ -289,9 +289,8 @@ async fn assert_every_claim_is_true(seed: u64) {
 
         let by_default = hotel.story(id, &[]);
         by_default.assert_claims_only(truth);
-        let code = i32::from(truth.needs_dead_letters);
-        assert_eq!(by_default.code, Some(code), "{:?}: {:#}", truth.fate, by_default.summary);
-        assert_eq!(by_default.says("--read-quorum"), truth.needs_dead_letters);
+        assert_eq!(by_default.code, Some(1), "{:?}: {:#}", truth.fate, by_default.summary);
+        by_default.assert_says("--read-quorum");
     }
 }
 
