@@ -32,7 +32,8 @@ pub(crate) struct BrokerArguments {
     /// Read the URL from this file
     #[arg(long, value_name = "FILE", conflicts_with = "url")]
     url_file: Option<PathBuf>,
-    /// Override the URL's user; the password comes from --password-file [env: ACEMQ_PASSWORD]
+    /// Override the URL's user; the password comes from --password-file or ACEMQ_PASSWORD, which
+    /// without --user is the password of the URL's user
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// Read the password from this file
@@ -118,7 +119,7 @@ impl BrokerArguments {
 
     /// Reads the password file or the URL file again for each connection attempt.
     fn provider(&self, url: Rotating, context: &Context) -> Result<Option<CredentialsProvider>> {
-        if let Some((user, password)) = self.login()? {
+        if let Some((user, password)) = self.login(context)? {
             // Not an error, because an authentication backend may accept it.
             if password.latest().expose().is_empty() {
                 context.output.warn("--password-file is empty; write the password into that file");
@@ -142,12 +143,17 @@ impl BrokerArguments {
     }
 
     /// The credentials that override those in the URL.
-    pub(crate) fn credentials(&self) -> Result<Option<Credentials>> {
-        Ok(self.login()?.map(|(user, password)| Credentials::new(user, password.latest().expose())))
+    pub(crate) fn credentials(&self, context: &Context) -> Result<Option<Credentials>> {
+        let login = self.login(context)?;
+        Ok(login.map(|(user, password)| Credentials::new(user, password.latest().expose())))
     }
 
-    fn login(&self) -> Result<Option<(String, Rotating)>> {
-        let Some(user) = &self.user else { return Ok(None) };
+    fn login(&self, context: &Context) -> Result<Option<(String, Rotating)>> {
+        let user = match &self.user {
+            Some(user) => user.clone(),
+            None if Secret::environment(PASSWORD).is_none() => return Ok(None),
+            None => self.user_in_url(context)?,
+        };
         let password = match &self.password_file {
             Some(file) => Rotating::password_file(file)?,
             None => Secret::environment(PASSWORD).map(Rotating::from).ok_or_else(|| {
@@ -155,7 +161,15 @@ impl BrokerArguments {
                     .help(format!("set {PASSWORD}, or pass --password-file"))
             })?,
         };
-        Ok(Some((user.clone(), password)))
+        Ok(Some((user, password)))
+    }
+
+    fn user_in_url(&self, context: &Context) -> Result<String> {
+        let credentials = credentials_in(&self.address(context)?);
+        credentials.as_ref().and_then(Credentials::user).map(str::to_owned).ok_or_else(|| {
+            Failure::usage(format!("connect: {PASSWORD} is set, but the URL names no single user"))
+                .help(format!("pass --user, write amqp://user@host, or unset {PASSWORD}"))
+        })
     }
 
     pub(crate) fn address(&self, context: &Context) -> Result<Secret> {

@@ -91,7 +91,7 @@ impl ManagementArguments {
 /// Tries the default port on the broker's host, with the broker's credentials.
 async fn guess(broker: &BrokerArguments, context: &Context) -> Result<Management> {
     let mut builder = Management::beside(broker.address(context)?.expose());
-    if let Some(credentials) = broker.credentials()? {
+    if let Some(credentials) = broker.credentials(context)? {
         builder = builder.credentials(&credentials);
     }
     if let Some(tls) = broker.tls(context)? {

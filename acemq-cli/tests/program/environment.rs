@@ -43,6 +43,23 @@ fn broker_url_password_and_log_filter_are_read() {
 }
 
 #[test]
+#[ignore = "needs RabbitMQ"]
+fn password_without_user_flag_belongs_to_the_user_in_the_url() {
+    let mut url = url::Url::parse(&testkit::amqp4_url()).unwrap();
+    let password = url.password().unwrap().to_owned();
+    let doctor = |url: &url::Url, password: &str| {
+        let mut doctor = acemq(["doctor", "--no-management"]);
+        doctor.env("ACEMQ_URL", url.as_str()).env("ACEMQ_PASSWORD", password).ended()
+    };
+    assert_eq!(doctor(&url, "wrong").code, Some(4));
+    url.set_password(None).unwrap();
+    doctor(&url, &password).done();
+    url.set_username("").unwrap();
+    let refused = doctor(&url, &password);
+    assert!(refused.code == Some(2) && refused.stderr.contains("pass --user"), "{refused:?}");
+}
+
+#[test]
 #[ignore = "needs Python"]
 fn no_color_is_read() {
     let python = testkit::python();
