@@ -1,4 +1,7 @@
 //! Sending management API requests and classifying their responses.
+//!
+//! The wording of an error changes between RabbitMQ versions, so a response is classified by its
+//! status, and by further requests where that is ambiguous.
 
 use std::{
     fmt,
@@ -23,11 +26,14 @@ use hyper_util::{
 };
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::{ClientConfig, RootCertStore};
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{
+    Deserialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 use url::Url;
 
-use super::address::Target;
+use super::{address::Target, responses::User};
 use crate::{
     error::{Error, ErrorKind, Result},
     security::{Credentials, Tls, line_break_advice},
@@ -41,32 +47,22 @@ pub(super) struct Http {
     /// It follows no redirect and uses no proxy, either of which could receive the credentials.
     client: Arc<Client<HttpsConnector<HttpConnector>, String>>,
     base: Url,
+    vhost: String,
     login: Credentials,
     timeout: Duration,
     shown: Arc<str>,
 }
 
-/// A response that is not an error of the API.
-pub(super) enum Answer<T> {
-    Found(T),
-    /// The resource does not exist.
-    Missing,
-    /// The page is past the last one.
-    OutOfRange,
+struct Reply {
+    status: StatusCode,
+    is_json: bool,
+    body: Vec<u8>,
 }
 
-impl<T> Answer<T> {
-    /// # Errors
-    /// `NotFound`.
-    pub(super) fn found(self, operation: &str, http: &Http) -> Result<T> {
-        match self {
-            Self::Found(it) => Ok(it),
-            Self::Missing | Self::OutOfRange => Err(http.error(
-                ErrorKind::NotFound,
-                operation,
-                "no such virtual host, or it has not started yet",
-            )),
-        }
+impl Reply {
+    /// Another server's 404 is not JSON.
+    fn is_not_found(&self) -> bool {
+        self.status == StatusCode::NOT_FOUND && self.is_json
     }
 }
 
@@ -87,6 +83,7 @@ impl Http {
         Ok(Self {
             client: Arc::new(client),
             base: target.base.clone(),
+            vhost: target.vhost.clone(),
             login: target.login.clone(),
             timeout,
             shown: target.to_string().into(),
@@ -100,50 +97,77 @@ impl Http {
         path: &[&str],
         query: &[(&str, &str)],
     ) -> Result<T> {
-        self.request(operation, path, query).await?.found(operation, self)
+        self.parse(operation, self.request(operation, path, query).await?).await
     }
 
-    /// Reads a resource that may be missing.
+    /// Reads a resource of the virtual host that may be missing.
     pub(super) async fn find<T: DeserializeOwned>(
         &self,
         operation: &str,
         path: &[&str],
         query: &[(&str, &str)],
     ) -> Result<Option<T>> {
-        Ok(match self.request(operation, path, query).await? {
-            Answer::Found(it) => Some(it),
-            Answer::Missing | Answer::OutOfRange => None,
-        })
+        let reply = self.request(operation, path, query).await?;
+        if !reply.is_not_found() {
+            return self.parse(operation, reply).await.map(Some);
+        }
+        // A missing or forbidden virtual host gets the same 404. Every other has this exchange.
+        let path = ["exchanges", &self.vhost, "amq.default"];
+        let IgnoredAny = self.get(operation, &path, &[("disable_stats", "true")]).await?;
+        Ok(None)
     }
 
-    /// Sends a request within the timeout.
-    pub(super) async fn request<T: DeserializeOwned>(
+    /// Reads a page after the first. `None` if the list has become too short to have it, which is
+    /// the only fault of a request that was valid for the first page.
+    pub(super) async fn later_page<T: DeserializeOwned>(
         &self,
         operation: &str,
         path: &[&str],
         query: &[(&str, &str)],
-    ) -> Result<Answer<T>> {
-        let url = self.url(operation, path, query)?;
-        let (status, is_json, body) =
-            self.with_timeout(operation, self.read(operation, url)).await?;
-        match status.as_u16() {
-            200..=299 => match serde_json::from_slice(&body) {
-                Ok(it) => Ok(Answer::Found(it)),
-                Err(error) if is_json && !error.is_syntax() => {
-                    let why = format!("unexpected response format: {error}");
-                    Err(self.error(ErrorKind::Decode, operation, &why).with_quoted_source(error))
-                }
-                Err(_) => Err(self.foreign(operation, status)),
-            },
-            404 if ErrorBody::of(&body).hides_virtual_host() => {
-                let why = "the user has no access to the virtual host; grant it with \
-                           `rabbitmqctl set_permissions`";
-                Err(self.error(ErrorKind::Refused, operation, why))
-            }
-            404 if is_json => Ok(Answer::Missing),
-            400 if ErrorBody::of(&body).error == "page_out_of_range" => Ok(Answer::OutOfRange),
-            _ => Err(self.refused(operation, status, &ErrorBody::of(&body))),
+    ) -> Result<Option<T>> {
+        let reply = self.request(operation, path, query).await?;
+        if reply.status == StatusCode::BAD_REQUEST && reply.is_json {
+            return Ok(None);
         }
+        self.parse(operation, reply).await.map(Some)
+    }
+
+    /// Sends a request within the timeout.
+    async fn request(
+        &self,
+        operation: &str,
+        path: &[&str],
+        query: &[(&str, &str)],
+    ) -> Result<Reply> {
+        let url = self.url(operation, path, query)?;
+        self.with_timeout(operation, self.read(operation, url)).await
+    }
+
+    async fn parse<T: DeserializeOwned>(&self, operation: &str, reply: Reply) -> Result<T> {
+        if reply.is_not_found() || reply.status == StatusCode::UNAUTHORIZED {
+            let user = self.user(operation).await?;
+            return Err(self.denied(operation, &reply, user.as_ref()));
+        }
+        let Reply { status, is_json, body } = reply;
+        if !status.is_success() {
+            return Err(self.refused(operation, status, &ErrorBody::of(&body)));
+        }
+        serde_json::from_slice(&body).map_err(|error| {
+            if !is_json || error.is_syntax() {
+                return self.foreign(operation, status);
+            }
+            let why = format!("unexpected response format: {error}");
+            self.error(ErrorKind::Decode, operation, &why).with_quoted_source(error)
+        })
+    }
+
+    /// `None` if the API does not let this user log in.
+    async fn user(&self, operation: &str) -> Result<Option<User>> {
+        let Reply { status, body, .. } = self.request(operation, &["whoami"], &[]).await?;
+        if status.is_server_error() {
+            return Err(self.refused(operation, status, &ErrorBody::of(&body)));
+        }
+        Ok(serde_json::from_slice(&body).ok().filter(|_| status.is_success()))
     }
 
     /// The `Date` header of the response, whatever its status.
@@ -201,7 +225,7 @@ impl Http {
         response.map_err(|error| self.failed(operation, error.is_connect(), error))
     }
 
-    async fn read(&self, operation: &str, url: Url) -> Result<(StatusCode, bool, Vec<u8>)> {
+    async fn read(&self, operation: &str, url: Url) -> Result<Reply> {
         let mut response = self.send(operation, url).await?;
         let status = response.status();
         let is_json = is_json(&response);
@@ -217,27 +241,50 @@ impl Http {
             }
             body.extend_from_slice(&chunk);
         }
-        Ok((status, is_json, body))
+        Ok(Reply { status, is_json, body })
     }
 
-    /// The error for an unsuccessful status.
+    /// The error for a 401 or a 404. Each has several causes, which only the `user` tells apart.
+    fn denied(&self, operation: &str, reply: &Reply, user: Option<&User>) -> Error {
+        let reason = ErrorBody::of(&reply.body).shown();
+        let is_administrator = |user: &User| user.tags.iter().any(|tag| tag == "administrator");
+        let (kind, why) = match user {
+            // An administrator has access to every virtual host.
+            _ if reply.is_not_found() && user.is_none_or(is_administrator) => {
+                (ErrorKind::NotFound, "no such virtual host, or it has not started yet".to_owned())
+            }
+            _ if reply.is_not_found() => (
+                ErrorKind::Refused,
+                "the virtual host does not exist, or the user has no access to it; check its name, \
+                 and grant access with `rabbitmqctl set_permissions`"
+                    .to_owned(),
+            ),
+            Some(_) => (
+                ErrorKind::Refused,
+                format!(
+                    "{reason}; give the user the tag (`rabbitmqctl set_user_tags`) or access to the \
+                     virtual host"
+                ),
+            ),
+            // Only the wording tells a user without any tag from a wrong password. If it changes,
+            // the advice below covers both.
+            None if reason == "Not management user" => (
+                ErrorKind::Refused,
+                format!("{reason}; give the user the tag (`rabbitmqctl set_user_tags`)"),
+            ),
+            None => {
+                let advice = line_break_advice(self.login.password())
+                    .unwrap_or("check the user and password, and that the user has a management tag");
+                (ErrorKind::Authentication, format!("authentication failed ({reason}); {advice}"))
+            }
+        };
+        self.error(kind, operation, &why)
+    }
+
+    /// The error for any other unsuccessful status.
     fn refused(&self, operation: &str, status: StatusCode, body: &ErrorBody) -> Error {
         let reason = body.shown();
         match status.as_u16() {
-            401 if body.is_of_access() => self.error(
-                ErrorKind::Refused,
-                operation,
-                &format!(
-                    "{reason}; give the user the tag (`rabbitmqctl set_user_tags`) or access to \
-                     the virtual host"
-                ),
-            ),
-            401 => {
-                let advice = line_break_advice(self.login.password());
-                let advice = advice.unwrap_or("check the user and password");
-                let why = format!("authentication failed ({reason}); {advice}");
-                self.error(ErrorKind::Authentication, operation, &why)
-            }
             403 => {
                 self.error(ErrorKind::Refused, operation, &format!("access was refused: {reason}"))
             }
@@ -283,7 +330,7 @@ impl Http {
         self.error(kind, operation, &format!("{last}{advice}")).with_quoted_source(error)
     }
 
-    pub(super) fn error(&self, kind: ErrorKind, operation: &str, why: &str) -> Error {
+    fn error(&self, kind: ErrorKind, operation: &str, why: &str) -> Error {
         Error::new(kind, format!("cannot {operation} at {self}: {why}"))
     }
 }
@@ -306,18 +353,6 @@ struct ErrorBody {
 impl ErrorBody {
     fn of(body: &[u8]) -> Self {
         serde_json::from_slice(body).unwrap_or_default()
-    }
-
-    /// RabbitMQ 4.3 answers 404 for a forbidden virtual host. A missing object has another `error`.
-    fn hides_virtual_host(&self) -> bool {
-        self.error == "not_found" && self.reason == "Not Found"
-    }
-
-    /// Whether the credentials are valid but lack access. RabbitMQ uses 401 for this instead of
-    /// 403.
-    fn is_of_access(&self) -> bool {
-        let reason = self.reason.to_ascii_lowercase();
-        reason.contains("virtual host") || (reason.starts_with("not ") && reason.ends_with(" user"))
     }
 
     fn shown(&self) -> String {

@@ -73,7 +73,7 @@ const COLUMNS: &str = "name,type,durable,auto_delete,exclusive,state,arguments,p
 /// | [`Tls`](ErrorKind::Tls) | certificate verification failed |
 /// | [`Authentication`](ErrorKind::Authentication) | wrong user or password |
 /// | [`Refused`](ErrorKind::Refused) | the user lacks the tag (`management`, `monitoring`, `administrator`) or access to the virtual host |
-/// | [`NotFound`](ErrorKind::NotFound) | no such virtual host |
+/// | [`NotFound`](ErrorKind::NotFound) | no such virtual host. Only an `administrator` is told so, and other users get `Refused` |
 /// | [`Config`](ErrorKind::Config) | the server is not a management API |
 /// | [`TooLarge`](ErrorKind::TooLarge) | the response exceeds the size limit |
 /// | [`Decode`](ErrorKind::Decode) | the response format is not that of RabbitMQ 3.10 to 4 |
@@ -245,14 +245,13 @@ impl Management {
                 [("page", &*page), ("page_size", &*size), ("sort", "name"), ("columns", COLUMNS)];
             let query = [&query[..], options].concat();
             let operation = "read the queues";
-            let answer =
-                self.http.request::<Page>(operation, &["queues", &self.vhost], &query).await?;
-            let page = match answer {
-                http::Answer::Found(page) => page,
-                // Queues were deleted since the previous page.
-                http::Answer::OutOfRange if number > 1 => break,
-                other => other.found(operation, &self.http)?,
+            let path = ["queues", &self.vhost];
+            let page: Option<Page> = match number {
+                1 => Some(self.http.get(operation, &path, &query).await?),
+                _ => self.http.later_page(operation, &path, &query).await?,
             };
+            // Queues were deleted since the previous page.
+            let Some(page) = page else { break };
             let is_last = page.items.is_empty() || number >= page.page_count;
             queues.extend(page.items);
             if is_last {
