@@ -6,6 +6,7 @@ mod advice;
 mod broker;
 mod checkout;
 mod console;
+mod current_brokers;
 mod database;
 mod draining;
 mod environment;

@@ -23,6 +23,9 @@ use crate::{
     },
 };
 
+/// From 4.4.1, RabbitMQ closes a connection that has over 4,000 pending replies on a channel.
+const MAX_PIPELINED: usize = 1_000;
+
 pub(crate) async fn exchange(connection: &Arc<Connection>, spec: &ExchangeSpec) -> Result<()> {
     one(connection, Declaration::Exchange(spec)).await.map(drop)
 }
@@ -55,10 +58,14 @@ pub(crate) async fn all(
             }
         }
     }
-    call_all(connection, requests).await.map_err(|(position, error)| DeclarationError {
-        position,
-        error: explain(declarations[position], error),
-    })?;
+    let mut requests = requests.into_iter();
+    for first in (0..requests.len()).step_by(MAX_PIPELINED) {
+        let batch = requests.by_ref().take(MAX_PIPELINED).collect();
+        call_all(connection, batch).await.map_err(|(offset, error)| {
+            let position = first + offset;
+            DeclarationError { position, error: explain(declarations[position], error) }
+        })?;
+    }
     invalid
 }
 

@@ -161,7 +161,7 @@ impl ChannelIds {
         let (cause, remedy) = match self.withheld.load(Ordering::Relaxed) {
             0 => (
                 format!("channel_max allows {}", self.max),
-                "use another client, or raise channel_max on the broker and in the URL",
+                "use another client, or raise channel_max in rabbitmq.conf, and in the URL if that sets it",
             ),
             withheld => (
                 format!("the broker refused more than {}", self.max - withheld),
@@ -171,7 +171,7 @@ impl ChannelIds {
         Error::new(
             ErrorKind::LimitReached,
             format!(
-                "cannot {action}: no channel left ({cause}); publishing uses one, as does each consumer, stream consumer and requester. Close some, {remedy}"
+                "cannot {action}: no channel left ({cause}); publishing uses one, as does each consumer, partition, stream consumer and requester. Close some, {remedy}"
             ),
         )
     }
