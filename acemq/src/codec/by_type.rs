@@ -67,7 +67,7 @@ pub struct ByType<T, C> {
     types: HashMap<String, Readers<T, C>>,
     otherwise: Option<Box<Otherwise<T>>>,
     /// Appended to the error for an unregistered type.
-    advice: fn(&str) -> String,
+    advice: Box<dyn Fn(&str) -> String + Send + Sync>,
     native_type: Option<String>,
     decompression_limit: fn(&C, Option<&str>) -> Option<usize>,
     /// Those of the types that have a codec of their own.
@@ -93,7 +93,7 @@ impl<T, C> ByType<T, C> {
             codec,
             types: HashMap::new(),
             otherwise: None,
-            advice: |_| String::new(),
+            advice: Box::new(|_| String::new()),
             native_type: None,
             decompression_limit: |_, _| None,
             other_limits: Vec::new(),
@@ -198,8 +198,8 @@ impl<T, C> ByType<T, C> {
         self
     }
 
-    pub(crate) fn advising(self, advice: fn(&str) -> String) -> Self {
-        Self { advice, ..self }
+    pub(crate) fn advising(self, advice: impl Fn(&str) -> String + Send + Sync + 'static) -> Self {
+        Self { advice: Box::new(advice), ..self }
     }
 
     /// Notes what only a [`Decode`] of some payload type can tell.

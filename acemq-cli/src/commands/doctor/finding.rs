@@ -127,20 +127,32 @@ pub(super) fn print(findings: &[Finding], output: &Output) -> Result {
         table.row([finding.status.label(), finding.check, &finding.message].map(str::to_owned));
     }
     output.table(&table, "")?;
-    let mut advised: Vec<_> =
-        findings.iter().filter_map(|finding| Some((finding, finding.advice.as_ref()?))).collect();
-    advised.sort_by_key(|(finding, _)| finding.status);
-    if !advised.is_empty() {
+    let mut by_urgency = Vec::from_iter(findings);
+    by_urgency.sort_by_key(|finding| finding.status);
+    // Findings with the same subject and advice share one paragraph.
+    let mut paragraphs = Vec::<(_, Status, Vec<&String>)>::new();
+    for finding in by_urgency {
+        let Some(advice) = &finding.advice else { continue };
+        let heading = (finding.subject.as_deref().unwrap_or(finding.check), advice);
+        match paragraphs.iter_mut().find(|(known, ..)| *known == heading) {
+            Some((.., commands)) => {
+                let new =
+                    Vec::from_iter(finding.commands.iter().filter(|it| !commands.contains(it)));
+                commands.extend(new);
+            }
+            None => paragraphs.push((heading, finding.status, finding.commands.iter().collect())),
+        }
+    }
+    if !paragraphs.is_empty() {
         output.line("")?;
     }
-    for (finding, advice) in advised {
-        let about = finding.subject.as_deref().unwrap_or(finding.check);
-        let line = match finding.status {
+    for ((about, advice), status, commands) in paragraphs {
+        let line = match status {
             Status::Problem => Line::new().bad(about),
             _ => Line::new().doubtful(about),
         };
         output.line(line.text(": ").text(advice))?;
-        for command in &finding.commands {
+        for command in commands {
             output.line(Line::new().text("  ").strong(command))?;
         }
     }

@@ -21,6 +21,7 @@
 //! - `retries` warns if a quorum queue or the scheduler uses classic delay queues.
 //! - `routes`: a missing or unbound `.dlq` is a problem, and so are delayed messages without a
 //!   binding to return by. A missing exchange is a warning while its delay queues are empty.
+//! - `delivery limit` warns of a quorum queue that has one, and no dead-letter exchange.
 //! - `policies` and `ordering` are described in their modules.
 //! - `writes`: a read-only database is a problem.
 //! - `search path` warns if the outbox or saga table is in a later schema of the `search_path`.
@@ -46,6 +47,7 @@
 
 mod broker;
 mod clock;
+mod delivery_limit;
 mod failures;
 mod finding;
 mod ordered_policy;
@@ -92,9 +94,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Diagnose the broker and the database, and suggest fixes
 ///
-/// Checks the broker version, alarms, permissions, consumers, dead letters, queue policies,
-/// ordered queues, the outbox, sagas, purging, old snapshots and clocks. Reads no messages and
-/// changes no queues or rows.
+/// Checks the broker version, alarms, permissions, consumers, dead letters and their routes, queue
+/// policies, delivery limits, ordered queues, the outbox, sagas, purging, old snapshots and clocks.
+/// Reads no messages and changes no queues or rows.
 /// Checks that need a missing management API or database are reported as unknown.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]

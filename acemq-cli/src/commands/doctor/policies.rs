@@ -5,15 +5,17 @@
 //! queue also needs the `overflow` `reject-publish`.
 //!
 //! The same limits are only warnings as queue arguments, because those were chosen for this queue.
-//! A length limit that rejects, and a delivery limit on a quorum dead-letter queue, are warnings
-//! too. The result is unknown if statistics are disabled, or the queue is only seconds old.
+//! A length limit that rejects, a delivery limit on a quorum dead-letter queue, and the broker's
+//! delayed retry on a delay queue are warnings too. The result is unknown if statistics are
+//! disabled, or the queue is only seconds old.
 
-use acemq::management::QueueDetails;
+use acemq::{HeaderValue, management::QueueDetails, topology::names::delay_of};
 
 use super::{
     finding::{Finding, Status, some_of},
     settings::{
         SCHEDULE_DUE, argument, delay_target, delivery_limit, is_at_least_once, rejects_overflow,
+        value,
     },
 };
 use crate::{commands::dlq::home_of, output::counted};
@@ -90,6 +92,15 @@ fn hazards(queue: &QueueDetails, version: &str) -> Vec<Hazard> {
         let text =
             "overflow is not reject-publish, so a broker restart can lose messages".to_owned();
         found.push(Hazard { status: Status::Problem, setting: "overflow", text });
+    }
+    let setting = "delayed-retry-type";
+    if let Some(kind) = value(queue, setting).and_then(HeaderValue::as_str)
+        && kind != "disabled"
+        && queue.kind == "quorum"
+        && delay_of(&queue.name).is_some()
+    {
+        let text = format!("{setting}={kind} holds back the retries that a reader returns");
+        found.push(Hazard { status: Status::Warning, setting, text });
     }
     if let Some(limit) = home_of(&queue.name).and_then(|_| delivery_limit(queue, version)) {
         let text =

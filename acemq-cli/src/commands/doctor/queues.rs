@@ -9,6 +9,7 @@ use acemq::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{
+    delivery_limit,
     failures::{failures_queues, subscription_of},
     finding::{Finding, Status, some_of},
     ordering, pipelines, policies, replication, retries, routes,
@@ -98,6 +99,9 @@ pub(super) async fn check(
         }
         let version = mq.broker_version().unwrap_or_default();
         findings.extend(policies::check(&selected, &version));
+        let mut without_markers = selected.clone();
+        without_markers.retain(|queue| !marks_partitions(queue, listed));
+        findings.extend(delivery_limit::check(&without_markers, &version));
         if let Some(management) = management {
             findings.extend(routes::check(&selected, listed, &failures, management).await);
             findings.extend(ordering::check(&selected, management, &version, is_cluster).await);

@@ -49,8 +49,9 @@ pub(super) struct List {
     /// Only instances unchanged for this long
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     unchanged_for: Option<Duration>,
-    /// Only instances with this text in the id, input, outputs or failures, ignoring case; a whole
-    /// id also finds a finished instance
+    /// Only instances with this text in the id, input, outputs or failures, ignoring case. Covers
+    /// 10,000 instances per saga and status, and exits with 1 if there are more; a whole id finds
+    /// any instance
     #[arg(long, value_name = "TEXT", conflicts_with = "unchanged_for")]
     search: Option<Term>,
     /// Maximum number of rows

@@ -1,5 +1,6 @@
 //! The on-call commands: `acemq doctor`, `acemq dlq` and `acemq retries`.
 
+mod advice;
 mod checklist;
 mod dead_letters;
 mod doctor;
