@@ -97,7 +97,7 @@
 //! Under snapshot isolation, a transaction fails if it changes a row that another has changed since its first
 //! read. PostgreSQL does this above `READ COMMITTED`. MariaDB does it with `innodb_snapshot_isolation`, which
 //! is on by default from 11.6.2 (error 1020). A saga's `notify` and `cancel`, timers, and the `add` of a
-//! repeated id can then fail with a transient error. A relay sets its own isolation level, and your
+//! repeated id or of an ordering key that another transaction has used can then fail with a transient error. A relay sets its own isolation level, and your
 //! transactions keep the server's default.
 //!
 //! MySQL's default authentication, `caching_sha2_password`, needs TLS, which sqlx uses if the server offers it.
@@ -141,7 +141,7 @@
 //! | Extra columns that are nullable, generated, or filled by a default or a PostgreSQL trigger | None. For a `bigserial`, grant its sequence to writers. An identity column needs no grant. |
 //! | Extra `NOT NULL` columns, such as a tenant, or shorter text columns | The relay and the CLI work, but your own code has to insert the rows. |
 //! | Another primary key | `id` needs a unique index. |
-//! | Partitioned by `created_at`, with the key (`id`, `created_at`) | `add` looks for the id before it inserts, so concurrent adds and `statement()` can store an id twice. A delayed record needs a partition for its due time. |
+//! | Partitioned by `created_at`, with the key (`id`, `created_at`) | `add` looks for the id before it inserts, so concurrent adds and `statements()` can store an id twice. A delayed record needs a partition for its due time. |
 //! | `created_at` without microseconds | Records with equal times are published by id. An ordered relay warns. |
 //! | `locked_until` without microseconds | `add` refuses a delayed record, which could be published early. |
 //! | `created_at` is nullable | The relay has to read past all delayed records. |
@@ -201,11 +201,12 @@ pub use crate::{
         checkpoints::SqlStreamCheckpoints,
         idempotency::{SqlIdempotency, counts::IdempotencyCounts},
         outbox::{
-            RecordStatement, SqlOutbox,
+            SqlOutbox,
             entries::OutboxEntry,
             inspection::OutboxInspection,
             operations::RecordState,
             republish::{Republish, RepublishPreview},
+            statements::RecordStatement,
         },
         saga::SqlSagaStore,
         schemas::SqlSchemaRegistry,

@@ -84,6 +84,18 @@ impl Database {
             Kind::Sqlite(_) => "TIMESTAMP",
         };
         self.run(&POSTGRES.replace("TIMESTAMPTZ", time)).await;
+        self.with_keys_table().await;
+    }
+
+    pub(crate) async fn with_keys_table(&self) {
+        let (id, stamp) = match self.kind {
+            Kind::Postgres(_) => ("", "TIMESTAMPTZ"),
+            Kind::MariaDb(_) => ("COLLATE utf8mb4_nopad_bin", "DATETIME(6)"),
+            Kind::MySql(_) => ("COLLATE utf8mb4_0900_bin", "DATETIME(6)"),
+            Kind::Sqlite(_) => ("", "TIMESTAMP"),
+        };
+        let columns = format!("id VARCHAR(255) {id} PRIMARY KEY, stamp {stamp} NOT NULL");
+        self.run(&format!("CREATE TABLE acemq_outbox_keys ({columns})")).await;
     }
 
     /// Adds 300 compensated instances of `order` from 2020, and the later `order/latest`.

@@ -28,7 +28,7 @@ use crate::database::driver::Driver;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Case {
-    /// Records, id conflicts, timers, batches, checkpoints and sagas give the same results as on sqlx.
+    /// Records, id conflicts, ordering keys, timers, batches, checkpoints and sagas give the same results as on sqlx.
     Statements,
     /// A claim gives up on a key that another transaction holds.
     LockWait,
@@ -143,7 +143,10 @@ impl Check {
                 Self::Handler { fault, in_anyhow } => {
                     Box::pin(handlers::check(&fixture, fault, in_anyhow)).await?;
                 }
-                Self::Outbox => Box::pin(stores::outbox(&fixture)).await?,
+                Self::Outbox => {
+                    Box::pin(stores::outbox(&fixture)).await?;
+                    Box::pin(stores::stamps(&fixture)).await?;
+                }
                 Self::Claims => Box::pin(stores::claims(&fixture)).await?,
                 Self::Saga => Box::pin(stores::saga(&fixture)).await?,
                 Self::LockWait => Box::pin(stores::lock_wait(&fixture)).await?,

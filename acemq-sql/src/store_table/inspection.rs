@@ -18,10 +18,11 @@ use super::{Inspected, StoreSql, StoreTable};
 use crate::connection::{location::Location, postgres_layout::read_layout};
 use crate::{
     connection::{failure::failed, link::Link, session::Session},
-    database::{Catalog, DialectOf, SqlDatabase},
+    database::{Catalog, Dialect as _, DialectOf, SqlDatabase},
     sql::{
         layout::Layout,
         statement::{Planned, Statement},
+        syntax::Syntax as _,
     },
 };
 
@@ -143,6 +144,13 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             }
         };
         let mut layout = found.map_err(failed(|| self.context("inspect the table")))?;
+        if let Some((suffix, column)) = S::COMPANION {
+            let companion = table.with_suffix(suffix);
+            let find = DialectOf::<DB>::syntax(&companion, &layout).find_readable(column);
+            let found = link.fetch(Statement::new(&find.into()).inlined()).await;
+            let found = found.map_err(failed(|| self.context("inspect the table")))?;
+            layout.has_companion = !found.is_empty();
+        }
         let layout = S::shape(&mut layout).check(table, layout, &self.schema_statements())?;
         let mut hasher = DefaultHasher::new();
         layout.hash(&mut hasher);

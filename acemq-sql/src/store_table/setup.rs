@@ -76,7 +76,7 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             // Without autocommit, the pool's other sessions might not see the new table.
             self.check_settings(&mut Session::new(&self.pool), operation, false).await?;
         }
-        for statement in self.schema_statements() {
+        for statement in S::schema(&self.table, &self.options) {
             let object = Object::of(&statement, &self.table);
             let Err(cause) = self.create_missing(&object, &statement).await else { continue };
             let error = self.not_created(&object, &statement, cause);

@@ -226,6 +226,8 @@ pub trait OutboxStore: Send + Sync + 'static {
 
     /// Deletes records published more than `older_than` ago and returns their number. Unpublished
     /// records are kept. The relay itself never deletes rows.
+    ///
+    /// A SQL outbox also deletes the stamps of the ordering keys that have been idle for that long.
     fn purge_published(&self, _older_than: Duration) -> impl Future<Output = Result<u64>> + Send {
         async { Err(unsupported("purge the published records")) }
     }

@@ -250,6 +250,7 @@ impl<DB: Database> Tables for Sql<DB> {
             for table in Table::ALL {
                 self.execute(format!("DROP TABLE {}", table.of(&self.run))).await?;
             }
+            self.execute(format!("DROP TABLE {}_keys", Table::Outbox.of(&self.run))).await?;
             Ok(())
         })
     }

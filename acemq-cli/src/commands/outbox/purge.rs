@@ -16,7 +16,7 @@ const PURGED: Change = Change { done: "purged", noun: "published record" };
 /// Delete old published records
 ///
 /// Never deletes unpublished records. Deletes in batches of 1,000 with pauses, to avoid blocking
-/// the application.
+/// the application. Also deletes the stamps of the ordering keys that have been idle for that long.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Purge {

@@ -66,6 +66,7 @@ async fn doctor_finds_failing_stuck_and_stale_records() {
             database.with_table().await;
             database.add("orders", 3).await;
             database.run("ALTER TABLE acemq_outbox RENAME TO outgoing").await;
+            database.run("ALTER TABLE acemq_outbox_keys RENAME TO outgoing_keys").await;
             let findings = site.json(5, "doctor --saga-table gone");
             finding(&findings, "outbox", "unknown");
             finding(&findings, "sagas", "problem");

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use acemq::{HandlerError, Message};
 use serde_json::{Value, json};
-use sqlx::{Connection as _, MySqlConnection, PgConnection, SqliteConnection};
+use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection, SqliteConnection};
 
 use super::{PATIENCE, relay};
 use crate::{
@@ -15,25 +15,50 @@ use crate::{
 
 const PAGE: &str = include_str!("../../../../docs/operations/relay.md");
 const ROWS: u32 = 50;
+const KEY: &str = "order/17";
 
-/// The SQL block whose first line names the database.
-fn documented(database: &str) -> &'static str {
-    let mut blocks = PAGE.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next());
-    blocks
-        .find(|sql| sql.lines().next().is_some_and(|line| line.contains(database)))
-        .expect(database)
+/// The SQL blocks whose first line has this text.
+fn blocks(title: &str) -> impl Iterator<Item = &'static str> {
+    let blocks = PAGE.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next());
+    blocks.filter(move |sql| sql.lines().next().is_some_and(|line| line.contains(title)))
 }
 
-/// Inserts the bodies from 0 in one transaction. Their ids sort the other way.
+fn documented(title: &str) -> &'static str {
+    blocks(title).next().expect(title)
+}
+
+fn documented_stamp(database: &str) -> &'static str {
+    blocks(database).find(|sql| sql.starts_with("-- The stamp")).expect(database)
+}
+
+/// Inserts the bodies from 0 in one transaction. Their ids sort the other way. The second half has
+/// the ordering key `KEY`, whose stamp is ahead of the clock and about to carry into the seconds.
 async fn insert(database: &Database, queue: &str, headers: &Value) {
     macro_rules! through {
         ($connection:ty, $name:literal) => {{
             let mut connection = <$connection>::connect(&database.url).await.unwrap();
             let mut transaction = connection.begin().await.unwrap();
+            let ahead =
+                "INSERT INTO acemq_outbox_keys VALUES ('order/17', '2100-01-01 23:59:59.999990')";
+            sqlx::raw_sql(ahead).execute(&mut *transaction).await.unwrap();
+            let mut keyed = documented("The record").to_owned();
+            if $name != "PostgreSQL" {
+                keyed = (1..=6).fold(keyed, |sql, number| sql.replace(&format!("${number}"), "?"));
+            }
             for number in 0..ROWS {
-                let insert = sqlx::query(documented($name)).bind(format!("{:02}", ROWS - number));
+                let has_key = number >= ROWS / 2;
+                let mut headers = headers.clone();
+                if has_key {
+                    headers["x-acemq-ordering-key"] = KEY.into();
+                    let stamp = sqlx::query(documented_stamp($name)).bind(KEY);
+                    stamp.execute(&mut *transaction).await.unwrap();
+                }
+                let sql = if has_key { &*keyed } else { documented($name) };
+                let insert = sqlx::query(AssertSqlSafe(sql)).bind(format!("{:02}", ROWS - number));
                 let insert = insert.bind("").bind(queue).bind(number.to_string());
-                insert.bind(headers.to_string()).execute(&mut *transaction).await.unwrap();
+                let insert = insert.bind(headers.to_string());
+                let insert = if has_key { insert.bind(KEY) } else { insert };
+                insert.execute(&mut *transaction).await.unwrap();
             }
             transaction.commit().await.unwrap();
         }};
@@ -51,7 +76,6 @@ async fn insert(database: &Database, queue: &str, headers: &Value) {
 async fn documented_insert_keeps_order_and_sets_properties() {
     let headers = json!({
         "x-acemq-type": "order.placed",
-        "x-acemq-ordering-key": "order/17",
         "x-acemq-property-priority": 7,
         "x-acemq-property-expiration": 600_000,
         "x-acemq-property-timestamp": 1_800_000_000,

@@ -101,5 +101,6 @@ impl Database {
             Kind::Sqlite(_) => RAILS.to_owned(),
         })
         .await;
+        self.with_keys_table().await;
     }
 }

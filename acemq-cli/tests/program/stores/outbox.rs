@@ -187,6 +187,30 @@ async fn added_and_retried_record_is_published_once() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL, MariaDB and MySQL"]
+async fn missing_keys_table_is_reported_until_schema_is_applied() {
+    const MISSING: &str = "acemq_outbox_keys is missing";
+    let add = "outbox add --queue orders --ordering-key o-1 {}";
+    for database in Database::all().await {
+        database.with_table().await;
+        database.run("DROP TABLE acemq_outbox_keys").await;
+        let [finding] = &database.findings("outbox", "")[..] else { panic!("one finding") };
+        assert_eq!(finding["status"], "warning");
+        assert!(finding.to_string().contains(MISSING), "{finding}");
+        let status = database.command("outbox status").ended().done();
+        assert!(status.stderr.contains(MISSING), "{status:?}");
+        let refused = database.command(add).ended();
+        assert_eq!(refused.code, Some(5), "{refused:?}");
+        let names = ["acemq_outbox_keys", "acemq outbox schema"];
+        assert!(names.iter().all(|name| refused.stderr.contains(name)), "{refused:?}");
+
+        database.command("outbox schema --apply").ended().done();
+        database.command(add).ended().done();
+        assert_eq!(database.findings("outbox", "")[0]["status"], "ok");
+    }
+}
+
 #[tokio::test]
 async fn stuck_threshold_follows_relay_max_attempts() {
     let database = Database::sqlite();

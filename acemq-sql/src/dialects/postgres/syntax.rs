@@ -3,6 +3,7 @@
 use super::text::literal;
 use crate::sql::{
     layout::{ColumnKind, Layout, Times},
+    outbox::stamps::KEYS,
     statement::Batch,
     syntax::Syntax,
     table::Table,
@@ -34,6 +35,18 @@ pub(super) struct PostgresSyntax<'t> {
 impl PostgresSyntax<'_> {
     pub(super) fn id_type(&self) -> &'static str {
         if self.layout.is("id", ColumnKind::Uuid) { "uuid" } else { "text" }
+    }
+
+    pub(super) fn keys_table(&self) -> String {
+        self.table.with_suffix(KEYS).quoted(Self::QUOTE)
+    }
+
+    /// A time with a zone, in the type of the table's columns.
+    pub(super) fn stored(&self, time: &str) -> String {
+        match self.layout.times {
+            Times::Zoned | Times::Session => time.to_owned(),
+            Times::Zoneless => format!("({time} AT TIME ZONE 'UTC')"),
+        }
     }
 
     /// Sent before a statement that must follow an index.
@@ -70,6 +83,15 @@ impl Syntax for PostgresSyntax<'_> {
              (SELECT relnamespace FROM pg_class WHERE oid = to_regclass({}))",
             literal(name),
             literal(&self.table())
+        )
+    }
+
+    fn find_readable(&self, column: &str) -> String {
+        format!(
+            "SELECT 1::bigint FROM pg_attribute WHERE attrelid = to_regclass({}) AND attname = {} \
+             AND has_column_privilege(attrelid, attnum, 'SELECT')",
+            literal(&self.table()),
+            literal(column)
         )
     }
 
@@ -117,6 +139,14 @@ impl Syntax for PostgresSyntax<'_> {
 
     fn before(&self, span: &str) -> String {
         format!("{} - {span} * INTERVAL '1 microsecond'", self.now())
+    }
+
+    fn or_latest_stamp(&self, time: &str) -> String {
+        let latest = format!(
+            "(SELECT max(stamp) FROM {} WHERE stamp > statement_timestamp())",
+            self.keys_table()
+        );
+        format!("GREATEST({time}, {})", self.stored(&latest))
     }
 
     fn age(&self, time: &str) -> String {
@@ -169,7 +199,7 @@ pub(super) fn compared(times: Times) -> &'static str {
 
 /// A time in microseconds since the epoch; a time without a zone counts as UTC. Null for infinity,
 /// which would otherwise fail the whole statement.
-fn read(column: &str) -> String {
+pub(super) fn read(column: &str) -> String {
     format!(
         "CASE WHEN isfinite({column}) \
          THEN (extract(epoch FROM {column}) * 1000000)::bigint END"

@@ -1,6 +1,8 @@
 //! SQL expressions for SQLite.
 
-use crate::sql::{layout::Layout, statement::Batch, syntax::Syntax, table::Table};
+use crate::sql::{
+    layout::Layout, outbox::stamps::KEYS, statement::Batch, syntax::Syntax, table::Table,
+};
 
 /// Milliseconds, padded to the six digits that other libraries write.
 pub(super) const NOW: &str = "strftime('%Y-%m-%d %H:%M:%f000', 'now')";
@@ -8,6 +10,12 @@ pub(super) const NOW: &str = "strftime('%Y-%m-%d %H:%M:%f000', 'now')";
 pub(super) struct SqliteSyntax<'t> {
     pub(super) table: &'t Table,
     pub(super) layout: &'t Layout,
+}
+
+impl SqliteSyntax<'_> {
+    pub(super) fn keys_table(&self) -> String {
+        self.table.with_suffix(KEYS).quoted(Self::QUOTE)
+    }
 }
 
 impl Syntax for SqliteSyntax<'_> {
@@ -18,6 +26,11 @@ impl Syntax for SqliteSyntax<'_> {
     fn find_index(&self, name: &str) -> String {
         let schema = self.table.prefix(Self::QUOTE);
         format!("SELECT 1 FROM {schema}sqlite_master WHERE name = '{name}' COLLATE NOCASE")
+    }
+
+    fn find_readable(&self, column: &str) -> String {
+        let (schema, table) = (self.table.schema().unwrap_or("main"), self.table.name());
+        format!("SELECT 1 FROM pragma_table_info('{table}', '{schema}') WHERE name = '{column}'")
     }
 
     // Writers poll for the lock instead of queueing, and the pool's busy timeout bounds the wait.
@@ -56,6 +69,10 @@ impl Syntax for SqliteSyntax<'_> {
 
     fn before(&self, span: &str) -> String {
         later(&format!("-{span}"))
+    }
+
+    fn or_latest_stamp(&self, time: &str) -> String {
+        format!("max({time}, COALESCE((SELECT max(stamp) FROM {}), ''))", self.keys_table())
     }
 
     // JDBC stores milliseconds, and a Go driver appends a zone name.

@@ -1,8 +1,9 @@
 //! Builds the `INSERT` statements for outbox records.
 
 use std::{
+    ops::Range,
     sync::Arc,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::store::Due};
@@ -10,22 +11,25 @@ use uuid::Uuid;
 
 use super::{
     rows::{KnownColumns, SettingColumns},
-    template::Template,
+    stamps::{Stamping, stamped_by},
+    template::{Template, with_values},
 };
 use crate::sql::{
     body,
     layout::{ColumnKind, Layout},
     statement::{Parameters, Statement},
     syntax::Syntax,
-    time::{micros, not_before},
+    time::{MAX_DURATION, micros, not_before},
 };
 
 /// Keeps an insert far below the databases' parameter limits.
 const MAX_ROWS: usize = 1_000;
-/// The size limit of an insert's values. A larger record is inserted alone.
+/// The size limit of an insert's rows. A larger record is inserted alone.
 const MAX_BYTES: u64 = 1 << 20;
-/// An upper bound on the size of a statement without its values.
+/// An upper bound on the size of a statement without its rows, or of one row's with its key and stamp.
 const STATEMENT_OVERHEAD: u64 = 4_096;
+/// An upper bound on what a key adds to a statement that lists it twice, in hexadecimal.
+const KEY_BYTES: u64 = 1_100;
 
 /// The statements that run in the writer's transaction.
 #[derive(Debug)]
@@ -33,6 +37,7 @@ pub struct Insert {
     immediate: Template,
     /// Sets `created_at` and `locked_until` to the due time, which every relay already honours.
     delayed: Template,
+    stamping: Stamping,
     /// The fractional digits of `locked_until`, if declared.
     due_precision: Option<u64>,
     /// `$1` id. Deletes a delayed record that no relay has claimed.
@@ -76,6 +81,34 @@ pub(crate) type Values = Vec<String>;
 const BODY: usize = 3;
 const HEADERS: usize = 6;
 const TIME: usize = 7;
+const SECOND_TIME: usize = 9;
+
+/// The values of a record that the table can hold.
+pub(crate) struct Row {
+    values: Values,
+    /// Their size on the wire.
+    bytes: u64,
+}
+
+impl Row {
+    /// Gives the record a reserved time, unless it has its own. A delayed record is not due before its
+    /// key's stamp.
+    pub(crate) fn stamp<P: Parameters>(&mut self, record: &OutboxRecord, stamp: SystemTime) {
+        let times = match record.due() {
+            None if record.explicit_time().is_none() => vec![P::time(stamp)],
+            Some(due) if record.ordering_key().is_some() => {
+                let (time, delay) = time_and_delay(due);
+                let time = P::time(time.max(stamp));
+                // Without a delay, the insert's own time must not move it behind later records.
+                let delay = if delay == 0 { -micros(MAX_DURATION) } else { delay }.to_string();
+                vec![time.clone(), delay.clone(), time, delay]
+            }
+            _ => return,
+        };
+        self.bytes += times.iter().map(|time| P::sent_bytes(time)).sum::<u64>();
+        self.values.splice(TIME.., times);
+    }
+}
 
 #[derive(Debug)]
 struct LimitedColumn {
@@ -89,6 +122,7 @@ impl Insert {
     pub(crate) fn new<S: Syntax>(
         immediate: Template,
         delayed: Template,
+        stamping: Stamping,
         syntax: &S,
         layout: &Layout,
     ) -> Self {
@@ -116,6 +150,7 @@ impl Insert {
         Self {
             immediate,
             delayed,
+            stamping,
             due_precision: layout.column("locked_until").and_then(|column| column.precision),
             cancel: format!("{delete} WHERE {id_is} AND {unpublished} AND {IS_DELAYED}").into(),
             settings: format!(
@@ -147,41 +182,107 @@ impl Insert {
             && error.as_database_error().is_some_and(|error| error.is_unique_violation())
     }
 
-    /// The insert of one record for another client. It ignores a known id.
-    pub(crate) fn one<P: Parameters>(&self, record: &OutboxRecord) -> Result<(String, Values)> {
-        let values = values::<P>(record);
-        self.check::<P>(record, &values)?;
-        let one = &self.template(record).one;
-        Ok((format!("{one}{}", self.ignore_duplicates.unwrap_or_default()), values))
+    /// The statements that add one record, for another client. They ignore a known id.
+    pub(crate) fn for_client<P: Parameters>(
+        &self,
+        record: &OutboxRecord,
+    ) -> Result<Vec<(String, Values)>> {
+        let row = self.row::<P>(record)?;
+        let ignore = self.ignore_duplicates.unwrap_or_default();
+        let Some(key) = stamped_by(record) else {
+            return Ok(vec![(format!("{}{ignore}", self.template(record).one), row.values)]);
+        };
+        let upsert = self.stamping.upsert.as_ref();
+        let upsert = upsert.map(|sql| (sql.replace("$8", "$1"), vec![key.to_owned()]));
+        let (insert, values) = self.with_key(record, row, key);
+        Ok(upsert.into_iter().chain([(format!("{insert}{ignore}"), values)]).collect())
     }
 
-    /// Groups records into inserts. Validates all of them before any is sent.
-    pub(crate) fn batches<'r, P: Parameters>(
+    /// Raises the stamp of `key` and inserts one record with it, in one round trip. Also returns how
+    /// many rows that affects at least, if the record is new.
+    pub(crate) fn stamped(&self, record: &OutboxRecord, row: Row, key: &str) -> (Statement, u64) {
+        let (insert, values) = self.with_key(record, row, key);
+        let (sql, rows) = match &self.stamping.upsert {
+            Some(upsert) => (format!("{upsert}; {insert}").into(), 2),
+            None => (Arc::clone(insert), 1),
+        };
+        (with_values(Statement::new(&sql), vec![values]), rows)
+    }
+
+    fn with_key(&self, record: &OutboxRecord, row: Row, key: &str) -> (&Arc<str>, Values) {
+        let mut values = row.values;
+        if record.due().is_none() {
+            values[TIME] = key.to_owned();
+            return (&self.stamping.immediate, values);
+        }
+        values.insert(SECOND_TIME, key.to_owned());
+        values.insert(TIME, key.to_owned());
+        (&self.stamping.delayed, values)
+    }
+
+    /// See [`Stamping::raise`] and [`Stamping::raise_to`].
+    pub(crate) fn raise<P: Parameters>(
         &self,
-        records: &'r [OutboxRecord],
-    ) -> Result<Vec<(&'r [OutboxRecord], Statement)>> {
+        keys: &[&str],
+        step: usize,
+        floor: Option<SystemTime>,
+    ) -> Statement {
+        let keys = keys.iter().map(|&key| key.to_owned()).collect();
+        let raise = |sql| Statement::new(sql).list(keys).limit(step);
+        match floor {
+            Some(floor) => raise(&self.stamping.raise_to).text(P::time(floor)),
+            None => raise(&self.stamping.raise),
+        }
+    }
+
+    /// Also stays below the 1,000 values from which MariaDB turns a list into a join, which could lock
+    /// other rows.
+    pub(crate) fn keys_per_statement(&self) -> usize {
+        usize::try_from(self.max_bytes() / KEY_BYTES).unwrap_or_default().max(1)
+    }
+
+    /// Groups the `rows` of `records` into inserts, each with the positions of its records.
+    pub(crate) fn batches(
+        &self,
+        records: &[OutboxRecord],
+        rows: Vec<Row>,
+    ) -> Vec<(Range<usize>, Statement)> {
         let mut batches = Vec::new();
-        let limit = self.max_statement.unwrap_or(u64::MAX).saturating_sub(STATEMENT_OVERHEAD);
-        let limit = limit.min(MAX_BYTES);
+        let limit = self.max_bytes();
         let mut first = 0;
-        let mut rows = Vec::new();
+        let mut values = Vec::new();
         let mut bytes = 0;
-        for (n, record) in records.iter().enumerate() {
-            let values = values::<P>(record);
-            let more = self.check::<P>(record, &values)?;
+        for (n, (record, row)) in records.iter().zip(rows).enumerate() {
+            let more = row.bytes + self.template(record).bytes_per_row();
             let is_alike = record.due().is_some() == records[first].due().is_some();
-            if rows.len() == MAX_ROWS || (bytes + more > limit && n > first) || !is_alike {
-                let statement = self.template(&records[first]).statement(std::mem::take(&mut rows));
-                batches.push((&records[first..n], statement));
+            if values.len() == MAX_ROWS || (bytes + more > limit && n > first) || !is_alike {
+                let template = self.template(&records[first]);
+                batches.push((first..n, template.statement(std::mem::take(&mut values))));
                 (first, bytes) = (n, 0);
             }
-            rows.push(values);
+            values.push(row.values);
             bytes += more;
         }
-        if !rows.is_empty() {
-            batches.push((&records[first..], self.template(&records[first]).statement(rows)));
+        if !values.is_empty() {
+            batches.push((first..records.len(), self.template(&records[first]).statement(values)));
         }
-        Ok(batches)
+        batches
+    }
+
+    /// The insert of one row as it is.
+    pub(crate) fn single(&self, record: &OutboxRecord, row: Row) -> Statement {
+        self.template(record).statement(vec![row.values])
+    }
+
+    /// Validates a record.
+    pub(crate) fn row<P: Parameters>(&self, record: &OutboxRecord) -> Result<Row> {
+        let values = values::<P>(record);
+        Ok(Row { bytes: self.check::<P>(record, &values)?, values })
+    }
+
+    /// What the rows of one statement may take.
+    fn max_bytes(&self) -> u64 {
+        self.max_statement.unwrap_or(u64::MAX).saturating_sub(STATEMENT_OVERHEAD).min(MAX_BYTES)
     }
 
     /// Whether the id column can hold `id`. Comparing it with another value is an error.
@@ -252,13 +353,18 @@ fn values<P: Parameters>(record: &OutboxRecord) -> Values {
         record.explicit_time().map(P::time).unwrap_or_default(),
     ];
     if let Some(due) = record.due() {
-        let (time, delay) = match due {
-            Due::At(time) => (time, Duration::ZERO),
-            Due::After(delay) => (UNIX_EPOCH, delay),
-        };
-        let time = P::time(not_before(time));
-        let delay = micros(delay).to_string();
+        let (time, delay) = time_and_delay(due);
+        let (time, delay) = (P::time(time), delay.to_string());
         values.splice(TIME.., [time.clone(), delay.clone(), time, delay]);
     }
     values
+}
+
+/// The delay is in microseconds.
+fn time_and_delay(due: Due) -> (SystemTime, i64) {
+    let (time, delay) = match due {
+        Due::At(time) => (time, Duration::ZERO),
+        Due::After(delay) => (UNIX_EPOCH, delay),
+    };
+    (not_before(time), micros(delay))
 }

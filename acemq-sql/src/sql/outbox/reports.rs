@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     builder::Builder,
-    rows::{CountColumns, StuckColumns},
+    rows::{CountColumns, StuckColumns, WaitingColumns},
     syntax::OutboxSyntax,
     terms::{Terms, created_at},
     variant::{Leasing, Published},
@@ -95,6 +95,17 @@ impl<S: OutboxSyntax> Builder<'_, S> {
         let (old, order) = self.published_before("$1")?;
         let rows = format!("SELECT 1 AS one FROM {table} WHERE {old} ORDER BY {order} LIMIT $2");
         Some(format!("{scan}SELECT count(*) FROM ({rows}) AS oldest").into())
+    }
+
+    pub(super) fn waiting_until(&self) -> Arc<str> {
+        let Self { syntax, table, scan, .. } = self;
+        let Terms { unpublished, oldest_first, .. } = &self.terms;
+        let columns = WaitingColumns {
+            created_at: &syntax.time("created_at"),
+            headers: &syntax.text("headers"),
+        };
+        let rows = format!("{unpublished} AND created_at <= $1");
+        format!("{scan}SELECT {columns} FROM {table} WHERE {rows} {oldest_first} LIMIT $2").into()
     }
 
     /// Relays claim the oldest rows, so only those are scanned.

@@ -10,7 +10,7 @@ pub(super) fn statement<S: Syntax>(
     max_attempts: u32,
     has_millis: bool,
 ) -> String {
-    let Terms { unpublished, horizon, .. } = terms;
+    let Terms { unpublished, horizon, scheduled, .. } = terms;
     // Both scans use the index of all unpublished rows. On the partial index of those with attempts
     // left, PostgreSQL would read past the horizon.
     let first_rows = |columns: &str, range: &str| {
@@ -18,7 +18,7 @@ pub(super) fn statement<S: Syntax>(
         let order = terms.oldest_first.trim_end_matches(", id");
         format!("(SELECT {columns} FROM {t} WHERE {unpublished}{range} {order} LIMIT $1)")
     };
-    let has_attempts = format!("attempts < {max_attempts}");
+    let has_attempts = format!("attempts < {max_attempts} AND is_scheduled = 0");
     let oldest = |condition: &str| format!("min(CASE WHEN {condition} THEN created_at END)");
     let age = match has_millis {
         true => syntax.age_of_millis(&oldest(&has_attempts)),
@@ -26,9 +26,12 @@ pub(super) fn statement<S: Syntax>(
             syntax.age(&oldest(&format!("{has_attempts} AND {}", syntax.is_finite("created_at"))))
         }
     };
-    let scheduled = match &terms.past_horizon {
+    let later = match &terms.past_horizon {
         Some(range) => {
-            format!("(SELECT count(*) FROM {} AS later)", first_rows("created_at", range))
+            let later = first_rows("created_at", range);
+            format!(
+                "count(CASE WHEN is_scheduled = 1 THEN 1 END) + (SELECT count(*) FROM {later} AS later)"
+            )
         }
         None => syntax.integer("0"),
     };
@@ -36,8 +39,10 @@ pub(super) fn statement<S: Syntax>(
         backlog: &format!("count(CASE WHEN {has_attempts} THEN 1 END)"),
         oldest: &age,
         stuck: &format!("count(CASE WHEN attempts >= {max_attempts} THEN 1 END)"),
-        scheduled: &scheduled,
+        scheduled: &later,
     };
-    let head = first_rows("attempts, created_at", horizon);
+    let is_scheduled = syntax.flag(scheduled);
+    let head =
+        first_rows(&format!("attempts, created_at, {is_scheduled} AS is_scheduled"), horizon);
     format!("{}{}SELECT {columns} FROM {head} AS head", syntax.prelude(), S::SCAN)
 }

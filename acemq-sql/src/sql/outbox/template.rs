@@ -11,17 +11,17 @@ use crate::sql::statement::Statement;
 #[derive(Debug)]
 pub(crate) struct Template {
     /// The complete statement for one row.
-    pub(super) one: Arc<str>,
+    pub(crate) one: Arc<str>,
     many: Many,
 }
 
 /// How a statement takes the values of several rows.
 #[derive(Debug)]
 enum Many {
-    /// A list of rows, whose values the dialect inlines. `untimed` replaces `row` if the last value, the
-    /// explicit time, is empty: the server would otherwise convert the time of each row to text and back.
+    /// A list of rows, whose values the dialect inlines. A row is `untimed` if its last value, the
+    /// explicit time, is empty. With one text for both, the server would convert each time to text and back.
     #[cfg(feature = "_mysql")]
-    Inlined { head: String, row: String, untimed: String },
+    Inlined { head: String, timed: String, untimed: String },
     /// A list of rows with anonymous parameters. SQLite finds each numbered one by a linear search.
     #[cfg(feature = "sqlite")]
     Anonymous { head: String, row: String, tail: String },
@@ -31,11 +31,11 @@ enum Many {
 }
 
 impl Template {
-    /// `head`, then `row` or `untimed` for each record.
+    /// `head`, then `row` for a single record, or `timed` or `untimed` for each of several.
     #[cfg(feature = "_mysql")]
-    pub(crate) fn inlined(head: String, row: String, untimed: String) -> Self {
-        let one = format!("{head}{}", first_row(&row)).into();
-        Self { one, many: Many::Inlined { head, row, untimed } }
+    pub(crate) fn inlined(head: String, row: &str, timed: String, untimed: String) -> Self {
+        let one = format!("{head}{}", first_row(row)).into();
+        Self { one, many: Many::Inlined { head, timed, untimed } }
     }
 
     /// `head`, then `row` for each record, then `tail`.
@@ -59,6 +59,19 @@ impl Template {
         Self { one: format!("{head} VALUES ({one}){tail}").into(), many: Many::Arrays(many.into()) }
     }
 
+    /// An upper bound on the text that each row adds to a statement whose size is limited.
+    pub(super) fn bytes_per_row(&self) -> u64 {
+        match &self.many {
+            // The values are counted by themselves, so their `?` make up for a position and a comma.
+            #[cfg(feature = "_mysql")]
+            Many::Inlined { timed, untimed, .. } => timed.len().max(untimed.len()) as u64,
+            #[cfg(feature = "sqlite")]
+            Many::Anonymous { .. } => 0,
+            #[cfg(feature = "_postgres")]
+            Many::Arrays(_) => 0,
+        }
+    }
+
     /// `rows` has the values of at least one row.
     pub(super) fn statement(&self, rows: Vec<Vec<String>>) -> Statement {
         if rows.len() == 1 {
@@ -66,10 +79,10 @@ impl Template {
         }
         match &self.many {
             #[cfg(feature = "_mysql")]
-            Many::Inlined { head, row, untimed } => {
+            Many::Inlined { head, timed, untimed } => {
                 let at = |(position, values): (usize, &Vec<String>)| {
                     let row =
-                        if values.last().is_some_and(String::is_empty) { untimed } else { row };
+                        if values.last().is_some_and(String::is_empty) { untimed } else { timed };
                     numbered(
                         &row.replace('#', &position.to_string()),
                         "$",
@@ -99,7 +112,7 @@ impl Template {
     }
 }
 
-fn with_values(statement: Statement, rows: Vec<Vec<String>>) -> Statement {
+pub(super) fn with_values(statement: Statement, rows: Vec<Vec<String>>) -> Statement {
     rows.into_iter().flatten().fold(statement, Statement::text)
 }
 

@@ -21,7 +21,8 @@ pub struct Terms {
     pub(crate) free: String,
     /// Delayed, and not yet due.
     pub(crate) scheduled: String,
-    /// A further condition, with its `AND`, that ends a scan before the scheduled rows.
+    /// A further condition, with its `AND`, that ends a scan before the scheduled rows. Those
+    /// that are due before a record that is ahead of the clock remain.
     pub(crate) horizon: String,
     /// The opposite condition, if the table can have scheduled rows.
     pub(crate) past_horizon: Option<String>,
@@ -63,6 +64,12 @@ impl Terms {
                  FROM {t} WHERE {unpublished} ORDER BY {}created_at DESC LIMIT 1)",
                 leading.replace(',', " DESC,")
             )
+        });
+        // After a step of the clock, a key's records are also ahead of it, and due at once. MariaDB
+        // would not end the index range at a subquery that contains another.
+        let end = end.map(|end| match layout.has_companion {
+            true => syntax.or_latest_stamp(&end),
+            false => end,
         });
         let range = |operator| end.as_ref().map(|end| format!(" AND created_at {operator} {end}"));
         let (body, encoding) = syntax.body(variant.body);

@@ -64,10 +64,26 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         if relay.is_some() && self.table.options().notify {
             DialectOf::<DB>::check_listening(self.table.pool(), self.table.table()).await?;
         }
+        let mut warnings = sql.warnings(self.stamps.table(), relay);
+        if sql.has_stamps {
+            match self.check_keys_table().await {
+                Err(error) if error.kind() == ErrorKind::Config => warnings.push(error.to_string()),
+                checked => checked?,
+            }
+        }
         Ok(OutboxInspection {
             language: sql.variant.language,
             has_publish_times: sql.last_published.is_some(),
-            warnings: sql.warnings(relay),
+            warnings,
         })
+    }
+
+    /// Validates the table of ordering keys.
+    ///
+    /// # Errors
+    /// Fails if that table is missing or incompatible, or on a database error.
+    #[doc(hidden)]
+    pub async fn check_keys_table(&self) -> Result<()> {
+        self.stamps.inspected("inspect the table").await.map(drop)
     }
 }

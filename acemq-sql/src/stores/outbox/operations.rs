@@ -118,10 +118,14 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     pub async fn purge_published_with(
         &self,
         older_than: Duration,
-        progress: impl FnMut(u64) + Send,
+        mut progress: impl FnMut(u64) + Send,
     ) -> Result<u64> {
         let operation = "purge published records";
-        self.table.purge(operation, |sql| sql.purge.as_ref(), Some(older_than), progress).await
+        let purge =
+            self.table.purge(operation, |sql| sql.purge.as_ref(), Some(older_than), &mut progress);
+        let purged = purge.await?;
+        self.purge_stamps(older_than, || progress(purged)).await?;
+        Ok(purged)
     }
 
     /// Like [`retry_all`](acemq::outbox::OutboxStore::retry_all), but calls `progress` with the running

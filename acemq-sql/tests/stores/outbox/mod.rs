@@ -11,6 +11,8 @@ mod mariadb {
 
     #[path = "mysql_alone.rs"]
     mod alone;
+    #[path = "stamps/mod.rs"]
+    mod stamps;
     #[path = "suite/mod.rs"]
     mod suite;
 }
@@ -22,6 +24,8 @@ mod mysql {
 
     #[path = "mysql_alone.rs"]
     mod alone;
+    #[path = "stamps/mod.rs"]
+    mod stamps;
 }
 
 #[cfg(feature = "_postgres")]
@@ -31,6 +35,8 @@ mod postgres {
 
     #[path = "postgres_alone.rs"]
     mod alone;
+    #[path = "stamps/mod.rs"]
+    mod stamps;
     #[path = "suite/mod.rs"]
     mod suite;
 }
@@ -41,6 +47,8 @@ mod sqlite {
 
     #[path = "sqlite_alone.rs"]
     mod alone;
+    #[path = "stamps/mod.rs"]
+    mod stamps;
     #[path = "suite/mod.rs"]
     mod suite;
 }

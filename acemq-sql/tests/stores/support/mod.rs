@@ -109,7 +109,7 @@ pub(crate) mod mariadb {
 #[path = "."]
 pub(crate) mod mysql {
     use testkit::MySqlDatabase as ServerDatabase;
-    pub(crate) use testkit_macros::mysql_test as test;
+    pub(crate) use testkit_macros::{mysql_test as server_test, mysql_test as test};
 
     pub(crate) use self::shared::*;
 

@@ -31,8 +31,8 @@ async fn table_of_later_schema_is_used_with_warning_until_schema_is_set() {
     add(&Outbox::new(pool.clone()), "found").await;
     Idempotency::new(pool.clone()).create_table_if_absent().await.unwrap();
     assert_eq!(database.count("pg_tables WHERE schemaname = 'billing'").await, 0);
-    for table in ["acemq_outbox", "acemq_idempotency"] {
-        let words = ["WARN", &format!("public.{table}"), &format!("billing.{table}"), "`schema`"];
+    for table in ["acemq_outbox", "acemq_outbox_keys", "acemq_idempotency"] {
+        let words = ["WARN", &format!("public.{table},"), &format!("billing.{table}"), "`schema`"];
         assert_eq!(log.lines_with(&words).len(), 1, "{table}");
     }
 
@@ -41,5 +41,5 @@ async fn table_of_later_schema_is_used_with_warning_until_schema_is_set() {
     Outbox::new(pool.clone()).create_table_if_absent().await.unwrap();
     assert_eq!(first.pending_count().await.unwrap(), 2);
     assert_eq!(database.count("billing.acemq_outbox").await, 1);
-    assert_eq!(log.lines_with(&["WARN", "acemq_sql"]).len(), 2);
+    assert_eq!(log.lines_with(&["WARN", "acemq_sql"]).len(), 3);
 }

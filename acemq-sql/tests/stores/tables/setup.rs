@@ -12,8 +12,9 @@ use super::database::{self, Checkpoints, Database, Db, Idempotency, Outbox, Pool
 
 pub(super) const SOON: Duration = Duration::from_secs(60);
 
-const TABLES: [&str; 6] = [
+const TABLES: [&str; 7] = [
     "acemq_outbox",
+    "acemq_outbox_keys",
     "acemq_idempotency",
     "acemq_saga",
     "acemq_stream_checkpoint",

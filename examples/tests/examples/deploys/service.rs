@@ -188,7 +188,6 @@ async fn write<F: Fields>(
     (account, cents, event): (i32, i32, Type),
 ) -> anyhow::Result<()> {
     let mut tx = pool.begin().await?;
-    // The row lock puts an account's records in commit order.
     let next = format!(
         "INSERT INTO accounts VALUES ({account}, 1) {ON_KNOWN_ACCOUNT} entries = accounts.entries + 1"
     );

@@ -6,16 +6,16 @@ use std::{
 };
 
 use acemq::outbox::ClaimRequest;
-use serde_json::Value;
 
 use super::choice::{Choice, MIN_PAGE_ROWS, Sequence};
 use crate::{
     connection::{rows::RowRef, session::Session},
     database::SqlDatabase,
     sql::{
-        outbox::{ORDERING_KEY, OutboxSql, rows::KeyedColumns},
+        outbox::{OutboxSql, rows::KeyedColumns},
         statement::Statement,
     },
+    stores::outbox::row::ordering_key,
 };
 
 /// The records of one key are published one by one, so this bounds the round trips of a batch.
@@ -114,9 +114,4 @@ impl Scan {
         keys.sort_unstable_by_key(|(_, rows)| Reverse(rows.blocked));
         keys.into_iter().map(|(key, _)| key).take(EXCLUDED_PER_SCAN)
     }
-}
-
-fn ordering_key(headers: &str) -> Option<String> {
-    let headers: Value = serde_json::from_str(headers).ok()?;
-    headers.get(ORDERING_KEY)?.as_str().map(str::to_owned)
 }

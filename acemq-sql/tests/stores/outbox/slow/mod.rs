@@ -2,3 +2,5 @@
 
 #[cfg(all(feature = "_mysql", feature = "_postgres"))]
 mod deployments;
+#[cfg(feature = "_mysql")]
+mod packet;

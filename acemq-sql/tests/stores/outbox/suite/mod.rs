@@ -3,7 +3,6 @@
 mod adding;
 mod bodies;
 mod claiming;
-mod clock_steps;
 mod clocks;
 mod delayed;
 mod faults;

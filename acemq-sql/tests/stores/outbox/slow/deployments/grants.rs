@@ -3,7 +3,7 @@
 use std::{assert_matches, time::Duration};
 
 use acemq::{
-    ErrorKind, OutboxRelay,
+    Envelope, ErrorKind, OutboxRecord, OutboxRelay,
     outbox::{Discard, OutboxStore, RelayOrder},
 };
 use acemq_sql::{SqlDatabase, SqlOutbox};
@@ -29,6 +29,16 @@ async fn documented_grants_suffice_on_postgres() {
         let warnings = SqlOutbox::new(pool).inspect(None).await.unwrap().warnings;
         assert_eq!(warnings.concat().contains("row-level security"), is_warned, "{warnings:?}");
     }
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn documented_grants_suffice_on_mariadb() {
+    let server = OwnMySql::start_mariadb();
+    let root = MySqlPool::connect(&server.root_url()).await.unwrap();
+    execute(&root, "DROP USER IF EXISTS ''@localhost").await;
+    let url = |user: &str| server.root_url().replace("root@", &format!("{user}@"));
+    with_documented_grants(&root, 3, url).await;
 }
 
 #[tokio::test]
@@ -87,6 +97,17 @@ async fn with_documented_grants<DB: SqlDatabase>(
         let relay = OutboxRelay::builder(&mq, relaying.clone()).order(order).build();
         assert_eq!(relay.drain().await.unwrap(), 2);
     }
+    assert_eq!(relaying.inspect(Some(RelayOrder::Strict)).await.unwrap().warnings, [""; 0]);
+    let keyed = |key| {
+        let envelope = Envelope::new("placed").with_ordering_key(key).unwrap();
+        OutboxRecord::new("", "orders", "text/plain", "", &envelope).unwrap()
+    };
+    let mut transaction = writer.begin().await.unwrap();
+    adding.add(&mut transaction, &keyed("a")).await.unwrap();
+    adding.add_all(&mut transaction, &[keyed("a"), keyed("b")]).await.unwrap();
+    transaction.commit().await.unwrap();
+    let relay = OutboxRelay::builder(&mq, relaying.clone()).order(RelayOrder::PerOrderingKey);
+    assert_eq!(relay.build().drain().await.unwrap(), 3);
     add(&writer, &adding, 1).await;
     execute(owner, "UPDATE acemq_outbox SET attempts = 10").await;
     let status = SqlOutbox::new(user("Status").await);
@@ -94,7 +115,8 @@ async fn with_documented_grants<DB: SqlDatabase>(
     let stuck = status.stuck(1).await.unwrap().remove(0);
     assert_eq!(relaying.retry_all().await.unwrap(), 1);
     let purging = SqlOutbox::new(user("Purging").await);
-    assert_eq!(purging.purge_published(Duration::ZERO).await.unwrap(), 4);
+    assert_eq!(purging.purge_published(Duration::ZERO).await.unwrap(), 7);
+    assert!(owner.fetch_all("SELECT 1 FROM acemq_outbox_keys").await.unwrap().is_empty());
     assert_eq!(purging.discard(&stuck.id).await.unwrap(), Discard::Removed);
     assert_eq!(status.pending_count().await.unwrap(), 0);
     mq.close().await.unwrap();
@@ -107,6 +129,13 @@ async fn with_documented_grants<DB: SqlDatabase>(
     let error = adding.add(&mut transaction, &record_to("a", "audit")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
     transaction.rollback().await.unwrap();
+
+    // Without a grant on the keys' table, a relay warns and carries on.
+    execute(owner, "REVOKE SELECT ON acemq_outbox_keys FROM for_status").await;
+    let ungranted = SqlOutbox::new(Pool::<DB>::connect(&url("for_status")).await.unwrap());
+    let warnings = ungranted.inspect(None).await.unwrap().warnings;
+    assert_matches!(&warnings[..], [it] if it.contains("acemq_outbox_keys is missing or hidden"));
+    assert_eq!(ungranted.sample(9).await.unwrap().backlog, 0);
 
     // With the grants of earlier releases, a repeat cannot be compared. It is ignored with a warning.
     let revoke =

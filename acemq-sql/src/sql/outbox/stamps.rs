@@ -1,0 +1,81 @@
+//! The table that holds the last stamp of each ordering key, and its statements.
+//!
+//! A keyed record's `created_at` is its key's stamp, which every add raises: to the database's time,
+//! or by a microsecond if that is not later. The row stays locked until the commit, so stamps are in
+//! commit order. They commit with their records, so they also survive the same failovers and restores.
+
+use std::sync::Arc;
+
+use acemq::OutboxRecord;
+
+use super::rows::StampColumns;
+use crate::sql::{
+    shape::{Access, Shape, text, time},
+    syntax::Syntax,
+};
+
+/// Appended to the outbox's name.
+pub(crate) const KEYS: &str = "_keys";
+
+/// The longest ordering key of an envelope.
+const MAX_KEY_BYTES: usize = 255;
+
+pub(crate) static SHAPE: Shape = Shape {
+    role: "ordering key",
+    columns: &[text("id", MAX_KEY_BYTES as u64), time("stamp")],
+    access: Access::Store { key: 1 },
+};
+
+/// The row that holds a key's stamp. A key from a foreign row may not fit the column. It then shares
+/// the stamp of its prefix, which only makes the writers of both take turns.
+pub(crate) fn row_id(key: &str) -> &str {
+    let key = key.split('\0').next().unwrap_or_default();
+    &key[..key.floor_char_boundary(MAX_KEY_BYTES)]
+}
+
+/// The row whose stamp a record gets. A record with an explicit time keeps that.
+pub(crate) fn stamped_by(record: &OutboxRecord) -> Option<&str> {
+    let keeps_time = record.due().is_none() && record.explicit_time().is_some();
+    record.ordering_key().filter(|_| !keeps_time).map(row_id)
+}
+
+/// The statements that raise stamps in the writer's transaction.
+#[derive(Debug)]
+pub(crate) struct Stamping {
+    /// `$8` key. Precedes the insert of one record, if a statement cannot write to both tables.
+    pub(crate) upsert: Option<String>,
+    /// Inserts one record with its key's stamp. The key `$8` replaces the explicit time.
+    pub(crate) immediate: Arc<str>,
+    /// The same for a delayed record. The key precedes each of its two times.
+    pub(crate) delayed: Arc<str>,
+    /// `$1` keys, `$2` microseconds. Raises each stamp by `$2`, and at least to that long after the
+    /// database's time. Locks the rows in the order of `$1`, and returns their stamps.
+    pub(crate) raise: Arc<str>,
+    /// Like `raise`, but at least to the time `$3`.
+    pub(crate) raise_to: Arc<str>,
+}
+
+/// The statements of a purge, on the keys' table.
+#[derive(Debug)]
+pub struct StampSql {
+    /// `$1` minimum age, `$2` limit, `$3` offset. Returns the oldest stamps.
+    pub(crate) oldest: Arc<str>,
+    /// `$1` ids, `$2` versions. Deletes the rows that are neither changed nor locked.
+    pub(crate) delete: Arc<str>,
+}
+
+impl StampSql {
+    /// `version` is a row's id and stamp as one text.
+    pub(crate) fn new<S: Syntax>(syntax: &S, version: &str, delete: String) -> Self {
+        let columns =
+            StampColumns { id: &syntax.text("id"), stamp: &syntax.time("stamp"), version };
+        let oldest = format!(
+            "{}{}SELECT {columns} FROM {} AS k WHERE stamp <= {} ORDER BY k.stamp LIMIT $2 OFFSET $3",
+            syntax.prelude(),
+            S::SCAN,
+            syntax.table(),
+            syntax.before("$1")
+        );
+        Self { oldest: oldest.into(), delete: delete.into() }
+    }
+}

@@ -1,0 +1,169 @@
+//! Raises the stamps of a batch of records, and purges the stamps that order nothing any more.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    time::{Duration, SystemTime},
+};
+
+use acemq::{Error, ErrorKind, OutboxRecord, Result};
+use tokio::time::{Instant, sleep};
+
+use super::{SqlOutbox, row::ordering_key};
+use crate::{
+    connection::{
+        failure::{failed_in_transaction, failed_needing},
+        link::Link,
+        rows::RowRef,
+        session::Session,
+    },
+    database::{DialectOf, SqlDatabase},
+    sql::{
+        outbox::{
+            OutboxSql,
+            insert::Insert,
+            rows::{StampColumns, WaitingColumns},
+            stamps::{row_id, stamped_by},
+        },
+        statement::{Parameters, Planned, Statement},
+        time::micros,
+    },
+};
+
+/// Keeps the delete below a MiB, even if every key is as long as possible.
+const PURGE_BATCH_ROWS: usize = 500;
+/// Bounds what a batch reads of a backlog. The stamps behind these records wait for a later purge.
+const MAX_WAITING_ROWS: usize = 10_000;
+const PURGE: &str = "purge old stamps";
+
+struct OldStamp {
+    id: String,
+    stamp: SystemTime,
+    version: String,
+}
+
+impl<DB: SqlDatabase> SqlOutbox<DB> {
+    /// Locks the records' keys in sorted order, and reserves a microsecond for each record after the
+    /// stamps of all of them. Returns the last of those times, or `None` if no record has a key.
+    pub(super) async fn reserve_stamps(
+        &self,
+        insert: &Insert,
+        connection: &mut Link<'_, DB>,
+        records: &[OutboxRecord],
+    ) -> Result<Option<SystemTime>> {
+        let keys = Vec::from_iter(BTreeSet::from_iter(records.iter().filter_map(stamped_by)));
+        let mut stamps = BTreeSet::new();
+        for keys in keys.chunks(insert.keys_per_statement()) {
+            let floor = stamps.last().copied();
+            stamps.extend(self.raise(insert, connection, keys, records.len(), floor).await?);
+        }
+        let last = stamps.last().copied();
+        // A key was ahead of the clock, or its previous writer has made this one wait. The records
+        // keep the order of the slice only if the other keys catch up with it.
+        if stamps.len() > 1 {
+            for keys in keys.chunks(insert.keys_per_statement()) {
+                self.raise(insert, connection, keys, 0, last).await?;
+            }
+        }
+        Ok(last)
+    }
+
+    /// Raises the stamps by `step` microseconds, and at least to `floor` or else to the clock.
+    async fn raise(
+        &self,
+        insert: &Insert,
+        connection: &mut Link<'_, DB>,
+        keys: &[&str],
+        step: usize,
+        floor: Option<SystemTime>,
+    ) -> Result<Vec<SystemTime>> {
+        let context = || self.stamps.context("raise the stamps");
+        let raise = insert.raise::<DB::Dialect>(keys, step, floor);
+        let rows = connection.fetch(self.adding.plan(raise, Planned::Uncached)).await;
+        let rows = rows.map_err(failed_in_transaction("SELECT, INSERT and UPDATE", context));
+        let stamps: Option<Vec<_>> =
+            self.stamps.mark_outage(rows)?.iter().map(|row| row.time(0)).collect();
+        stamps.filter(|stamps| stamps.len() == keys.len()).ok_or_else(|| {
+            let text = format!(
+                "{}: a stamp is missing or not a time; check the table's rows, row-level security \
+                 and triggers",
+                context()
+            );
+            Error::new(ErrorKind::Store, text)
+        })
+    }
+
+    /// Deletes the stamps of at least this age, except those of keys with an unpublished record.
+    /// Calls `progress` after each batch.
+    ///
+    /// Stamps are read before records, and deleted only if they are unchanged. An add that the read of
+    /// the records has missed has therefore raised or locked its stamp, which stays.
+    pub(super) async fn purge_stamps(
+        &self,
+        older_than: Duration,
+        mut progress: impl FnMut() + Send,
+    ) -> Result<()> {
+        let failed = || failed_needing("SELECT, UPDATE and DELETE", || self.stamps.context(PURGE));
+        let mut kept = 0;
+        loop {
+            let started = Instant::now();
+            let outbox = self.table.prepared(PURGE).await?.1;
+            if outbox.variant.language.is_some() {
+                return Ok(());
+            }
+            let (mut session, sql) = match self.stamps.prepared(PURGE).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+                prepared => prepared?,
+            };
+            let oldest = Statement::new(&sql.oldest).inlined().integer(micros(older_than));
+            let rows = session.fetch(oldest.limit(PURGE_BATCH_ROWS).limit(kept)).await;
+            let mut old: Vec<_> = rows.map_err(failed())?.iter().filter_map(old_stamp).collect();
+            let read = old.len();
+            let is_checked = self.drop_those_in_use(&mut session, &outbox, &mut old).await?;
+            let mut deleted = 0;
+            if !old.is_empty() {
+                let (ids, versions) = old.into_iter().map(|row| (row.id, row.version)).unzip();
+                let delete = Statement::new(&sql.delete).inlined().list(ids).list(versions);
+                deleted = session.run(delete).await.map_err(failed())?;
+            }
+            acemq::report_purged(deleted);
+            progress();
+            if read < PURGE_BATCH_ROWS || !is_checked {
+                return Ok(());
+            }
+            kept += (read as u64).saturating_sub(deleted);
+            // Yields the connection and the locks. On SQLite, other writers would otherwise starve.
+            drop(session);
+            sleep(started.elapsed()).await;
+        }
+    }
+
+    /// Removes the stamps that an unpublished record may still need. Returns `false` if the backlog
+    /// is too long to tell for all of them.
+    async fn drop_those_in_use(
+        &self,
+        session: &mut Session<DB>,
+        sql: &OutboxSql,
+        old: &mut Vec<OldStamp>,
+    ) -> Result<bool> {
+        let Some(newest) = old.last() else { return Ok(true) };
+        let until = DialectOf::<DB>::time(newest.stamp);
+        let waiting = Statement::new(&sql.waiting_until).inlined().text(until);
+        let rows = session.fetch(waiting.limit(MAX_WAITING_ROWS)).await;
+        let rows = rows.map_err(failed_needing("SELECT", || self.table.context(PURGE)))?;
+        let keys = rows.iter().filter_map(|row| ordering_key(&row.text(WaitingColumns::headers)?));
+        let in_use: HashSet<String> = keys.map(|key| row_id(&key).to_owned()).collect();
+        old.retain(|row| !in_use.contains(&row.id));
+        let Some(last) = rows.iter().nth(MAX_WAITING_ROWS - 1) else { return Ok(true) };
+        let unread_from = last.time(WaitingColumns::created_at);
+        old.retain(|row| unread_from.is_some_and(|time| row.stamp < time));
+        Ok(false)
+    }
+}
+
+fn old_stamp<DB: SqlDatabase>(row: RowRef<'_, DB>) -> Option<OldStamp> {
+    Some(OldStamp {
+        id: row.text(StampColumns::id)?,
+        stamp: row.time(StampColumns::stamp)?,
+        version: row.text(StampColumns::version)?,
+    })
+}
