@@ -205,6 +205,7 @@ impl OutboxStore for MemoryOutboxStore {
                 Ok(row.record.clone()),
             ));
         }
+        claimed.sort_by_cached_key(|it| rows.by_id.get(it.claim().id()).map(RecordRow::sort_key));
         Ok(claimed)
     }
 

@@ -42,6 +42,8 @@
 
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use super::keyed_batch::KeyedBatch;
 pub use super::{due::Due, lock::RelayLock, record::StoredRecord, signal::OutboxSignal};
 use super::{order::RelayOrder, record::OutboxRecord};
 use crate::error::{Error, Result};

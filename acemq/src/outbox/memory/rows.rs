@@ -10,6 +10,8 @@ use tokio::time::Instant;
 use crate::{
     error::Result,
     outbox::{
+        keyed_batch::KeyedBatch,
+        order::RelayOrder,
         record::OutboxRecord,
         store::{ClaimRequest, RecordClaim},
         timer::warn_already_fired,
@@ -86,12 +88,13 @@ impl Rows {
         *self.last_added.insert(next)
     }
 
-    /// The ids that a claim may take now, oldest first.
+    /// The ids that a claim may take now. Those of each sequence are oldest first.
     pub(super) fn claimable_ids(&self, request: ClaimRequest, now: SystemTime) -> Vec<String> {
         let mut blocked = HashSet::new();
-        let mut ids = Vec::new();
+        let mut chosen_of_key = HashMap::new();
+        let mut batch = KeyedBatch::new(request.limit());
         for sort_key in self.waiting.union(&self.exhausted) {
-            if ids.len() == request.limit() {
+            if batch.is_full() {
                 break;
             }
             let Some(row) = self.by_id.get(&sort_key.1) else { continue };
@@ -99,13 +102,18 @@ impl Rows {
             if sequence.is_some_and(|sequence| blocked.contains(&sequence)) {
                 continue;
             }
-            if row.is_free(now) && !self.exhausted.contains(sort_key) {
-                ids.push(sort_key.1.clone());
+            let chosen = match sequence.filter(|_| request.order == RelayOrder::PerOrderingKey) {
+                Some(key) => chosen_of_key.entry(key).or_insert(0),
+                None => &mut 0,
+            };
+            let is_free = row.is_free(now) && !self.exhausted.contains(sort_key);
+            if is_free && batch.offer(*chosen, sort_key.1.clone()) {
+                *chosen += 1;
             } else {
                 blocked.extend(sequence);
             }
         }
-        ids
+        batch.into_records()
     }
 
     /// The rows with attempts left, in publishing order.

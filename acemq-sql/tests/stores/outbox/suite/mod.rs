@@ -2,6 +2,7 @@
 
 mod adding;
 mod bodies;
+mod busy_keys;
 mod claiming;
 mod clocks;
 mod delayed;

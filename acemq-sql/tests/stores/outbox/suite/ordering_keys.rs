@@ -71,13 +71,14 @@ async fn scan_passes_long_backlog_of_blocked_key() {
 }
 
 #[database::test]
-async fn hot_ordering_key_ends_batch_after_100_records() {
+async fn batch_has_at_most_100_records_of_a_key() {
     let database = Database::create().await;
     let outbox = database.outbox().await;
     let records = keyed((0..150).map(|n| format!("a{n:03}")).chain(["b".to_owned()])).await;
     add(&database, &outbox, &records).await;
-    assert_eq!(claim(&outbox, 1_000).await.len(), 100);
-    assert_eq!(ids(&claim(&outbox, 1_000).await), ["b"]);
+    let batch = claim(&outbox, 1_000).await;
+    assert_eq!(ids(&batch)[99..], ["a099", "b"]);
+    assert!(claim(&outbox, 1_000).await.is_empty());
 }
 
 #[database::test]
