@@ -40,7 +40,8 @@ pub enum RelayState {
     Starting,
     /// Polling for records and publishing them.
     Active,
-    /// Waiting to take over from the active relay, in an ordered mode.
+    /// Waiting to take over from the active relay, in an ordered mode. Health is degraded while a
+    /// record has waited for longer than the lease.
     StandingBy,
     /// The broker or the store failed. The relay retries with exponential backoff, without using up
     /// any record's attempts. An ordered relay stays in this state until its successor has published
@@ -57,6 +58,8 @@ pub(super) struct Status {
     pub(super) failed: AtomicU64,
     /// The age of the last published record, or 0 once the outbox is empty.
     lag_millis: AtomicU64,
+    /// The age of the oldest record in a standby's last sample, if it exceeds the lease.
+    overdue: Mutex<Option<Duration>>,
     /// Describes the stuck records that the last check found.
     stuck: Mutex<Option<String>>,
     /// A record that has failed again, unless another was published since.
@@ -73,6 +76,7 @@ impl Status {
             published: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             lag_millis: AtomicU64::new(0),
+            overdue: Mutex::default(),
             stuck: Mutex::default(),
             refusal: RecentFault::lasting(REFUSAL_REPORTED_FOR),
             slow_claim: RecentFault::lasting(lease.saturating_mul(SLOW_CLAIM_REPORTED_LEASES)),
@@ -97,6 +101,10 @@ impl Status {
     pub(super) fn set_lag(&self, lag: Duration) {
         let millis = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
         self.lag_millis.store(millis, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_overdue(&self, age: Option<Duration>) {
+        *self.overdue.lock() = age;
     }
 
     pub(super) fn set_stuck(&self, records: &[StuckRecord]) {
@@ -127,9 +135,14 @@ impl Status {
                     None => behind,
                 })
             }
-            RelayState::StandingBy => {
-                Condition::Up(Some("standing by: another relay is active".to_owned()))
-            }
+            RelayState::StandingBy => match *self.overdue.lock() {
+                Some(age) => Condition::Degraded(format!(
+                    "standing by, but the active relay has left a record unpublished for {} s; if \
+                     its own health names no cause, it may be frozen, so restart it",
+                    age.as_secs()
+                )),
+                None => Condition::Up(Some("standing by: another relay is active".to_owned())),
+            },
             RelayState::Active | RelayState::Starting => {
                 let stuck = self.stuck.lock().clone().map(Condition::Degraded);
                 self.slow_claim

@@ -2,10 +2,17 @@
 
 use std::time::Duration;
 
-use acemq::{ErrorKind, outbox::OutboxStore};
+use acemq::{
+    ErrorKind, OutboxRelay, Queue,
+    outbox::{OutboxStore, RelayState},
+    testing::MemoryBroker,
+};
 use testkit::eventually;
 
-use super::database::{self, Database, Outbox};
+use super::{
+    add,
+    database::{self, Database, Outbox, PAST},
+};
 
 const SOON: Duration = Duration::from_secs(20);
 const NOW: Duration = Duration::ZERO;
@@ -105,4 +112,36 @@ async fn release_returns_only_after_lock_is_free() {
         eventually("the unlock is sent", SOON, async || proxy.under_way() > 0).await;
         proxy.restore().await;
     });
+}
+
+#[database::test]
+async fn standby_of_frozen_leader_is_degraded_until_it_takes_over() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders")).await.unwrap();
+    let record = mq.publisher::<u8>("", "orders").record(&1).ordering_key("a").await.unwrap();
+    add(&database, &outbox, &[record]).await;
+    // A frozen process keeps its lock file, and claims nothing.
+    let frozen = outbox.lead(NOW).await.unwrap().unwrap();
+    let health = async || format!("{:?}", mq.health().await);
+    let standby = async || {
+        let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+        eventually("it stands by", SOON, async || relay.state() == RelayState::StandingBy).await;
+        relay
+    };
+
+    let relay = standby().await;
+    assert!(!health().await.contains("Degraded"), "{}", health().await);
+    relay.close().await.unwrap();
+
+    database.execute(&format!("UPDATE acemq_outbox SET created_at = {PAST}")).await;
+    let relay = standby().await;
+    let report = health().await;
+    assert!(report.contains("Degraded") && report.contains("frozen"), "{report}");
+
+    frozen.release().await;
+    let has_recovered = async || relay.published() == 1 && !health().await.contains("Degraded");
+    eventually("it has taken over", SOON, has_recovered).await;
+    mq.close().await.unwrap();
 }
