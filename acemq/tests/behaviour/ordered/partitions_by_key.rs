@@ -12,11 +12,11 @@ use acemq::{
     Client, HandlerError, Message,
     partition::{PartitionedConsumer, Partitions},
 };
-use testkit::eventually;
-use tokio::time::timeout;
+use testkit::{Proxy, eventually};
+use tokio::{sync::watch, time::timeout};
 
 use super::{Log, key_of, number_of, partitions_of, payload};
-use crate::{consumer::fixture::SOON, on_every_broker, support::Broker};
+use crate::{consumer::fixture::SOON, on_every_broker, on_every_rabbitmq, support::Broker};
 
 const KEYS: u32 = 6;
 const EACH: u32 = 5;
@@ -111,5 +111,64 @@ on_every_broker! {
         timeout(SOON, resuming).await.expect("it is stuck");
         finish(mq, &orders, &consumer).await;
         log.in_order(KEYS, EACH);
+    }
+}
+
+/// How far the test of a resume during a close has come.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Stage {
+    Started,
+    FirstFails,
+    SecondFails,
+    Fixed,
+    Resubscribed,
+}
+
+on_every_rabbitmq! {
+    // promise: OR-2
+    async fn resume_while_channel_closes_repeats_no_effect(broker: Broker) {
+        let mut proxy = Proxy::in_front_of(&broker.url).await;
+        let mq = acemq::connect(proxy.url_for(&broker.url)).await.unwrap();
+        let orders = mq.partitions(partitions_of(&broker, "orders", 1), 1).await.unwrap();
+        for key in ["first", "second"] {
+            orders.publisher::<String>().send(key, &payload(key, 0)).await.unwrap();
+        }
+        let (log, (stage, stages)) = (Log::default(), watch::channel(Stage::Started));
+        let handler = {
+            let log = log.clone();
+            move |message: Message<String>| {
+                let (log, mut stages) = (log.clone(), stages.clone());
+                async move {
+                    let is_fixed = *stages.borrow() >= Stage::Fixed;
+                    let (end, result) = match key_of(message.payload()) {
+                        _ if is_fixed => (Stage::Resubscribed, log.handle(message).await),
+                        "first" => (Stage::FirstFails, Err("out of stock".into())),
+                        _ => (Stage::SecondFails, Err("out of stock".into())),
+                    };
+                    stages.wait_for(|stage| *stage >= end).await.unwrap();
+                    result
+                }
+            }
+        };
+        let consumer = orders.consumer::<String>().concurrency(2).start(handler).await.unwrap();
+        let partition = consumer.partition(0).unwrap();
+        eventually("both run", SOON, async || partition.counters().in_flight == 2).await;
+        proxy.stall();
+        stage.send_replace(Stage::FirstFails);
+        let is_closing =
+            async || partition.counters().in_flight == 1 && partition.halted().is_empty();
+        eventually("the partition waits for its last handler", SOON, is_closing).await;
+        stage.send_replace(Stage::SecondFails);
+        let waits_for_broker = async || !partition.halted().is_empty() && proxy.under_way() > 0;
+        eventually("the close waits for the broker", SOON, waits_for_broker).await;
+
+        stage.send_replace(Stage::Fixed);
+        let (resumed, ()) = tokio::join!(biased; partition.resume(), proxy.restore());
+        resumed.unwrap();
+        stage.send_replace(Stage::Resubscribed);
+        eventually("both are handled", SOON, async || consumer.counters().acknowledged == 2).await;
+        assert_eq!((log.numbers("first"), log.numbers("second")), (vec![0], vec![0]));
+        mq.delete_exchange(orders.name()).await.unwrap();
+        mq.close().await.unwrap();
     }
 }
