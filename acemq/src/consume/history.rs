@@ -99,6 +99,14 @@ impl TimedOut {
         received.redelivered && self.has_occurred.load(Ordering::Relaxed)
     }
 
+    /// Whether this is the redelivery of such a message.
+    pub(super) fn includes(&self, received: &Received) -> bool {
+        self.may_include(received) && {
+            let wanted = fingerprint(received);
+            self.entries.lock().iter().any(|(fingerprint, _)| *fingerprint == wanted)
+        }
+    }
+
     /// The number of in-place attempts, if this is the redelivery of such a message.
     pub(super) fn take(&self, received: &Received) -> Option<u32> {
         if !received.redelivered || self.entries.lock().is_empty() {

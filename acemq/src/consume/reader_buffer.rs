@@ -63,6 +63,8 @@ pub(super) enum Answer {
     },
     /// It was unread, and has been nacked.
     Withdrawn,
+    /// While it was unread, the reader has used up the consumer timeout on its earlier delivery.
+    TimedOut,
 }
 
 pub(super) struct Unread<T> {
@@ -302,6 +304,12 @@ impl Answer {
                 Verdict::GivenBack { may_crash: by_panic }
             }
             Self::Withdrawn => Verdict::Withdrawn,
+            // The next run in place fails at once, with the number of attempts made so far.
+            Self::TimedOut if job.in_place.is_some() => Verdict::Unread,
+            Self::TimedOut => {
+                job.source.take_timed_out(received);
+                Verdict::broker_timeout()
+            }
         }
     }
 }

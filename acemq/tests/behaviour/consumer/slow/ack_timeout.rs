@@ -6,12 +6,13 @@ use std::{
     time::Duration,
 };
 
-use acemq::{Consumer, HandlerError, Message, RetryPolicy};
-use testkit::{BrokerOptions, BrokerVersion, Node};
-use tokio::time::timeout;
+use acemq::{Consumer, ConsumerBuilder, HandlerError, Message, RetryPolicy, consume::OnFailure};
+use futures_util::StreamExt as _;
+use testkit::{BrokerOptions, BrokerVersion, Node, eventually};
+use tokio::time::{sleep, timeout};
 
 use super::{
-    fixture::{Fixture, next, recorder, settled},
+    fixture::{Fixture, SOON, next, recorder, settled},
     losses::{is_recovering, reason, wait_for_resubscribe},
 };
 use crate::support::Broker;
@@ -135,4 +136,36 @@ async fn exceeded_ack_timeout_of_rabbitmq_3_is_recovered() {
 #[ignore = "needs RabbitMQ"]
 async fn exceeded_ack_timeout_of_rabbitmq_4_is_recovered() {
     outlives_the_ack_timeout(BrokerVersion::V4).await;
+}
+
+/// The redelivery is decoded while the late job still has part of its timeout left.
+// promise: BX-9
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn job_that_is_read_late_and_times_out_on_rabbitmq_3_runs_once() {
+    let broker = impatient(BrokerVersion::V3).await;
+    let in_place = OnFailure::retry_in_place(2, Duration::from_millis(1)).then_skip();
+    // Each run of the slow job outlasts the timeout, and so uses one attempt.
+    for (on_failure, runs) in [(None, 1), (Some(in_place), 2)] {
+        let fixture = Fixture::new(&Broker::rabbitmq(broker.url())).await;
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue);
+        let builder = on_failure.into_iter().fold(builder, ConsumerBuilder::reject_failures);
+        let mut jobs = builder.deliveries().await.unwrap();
+        let consumer = jobs.consumer();
+        fixture.send("slow").await;
+        // The reader is busy with something else.
+        sleep(Duration::from_millis(700)).await;
+        for _ in 0..runs {
+            let (_, _unsettled) = timeout(SOON, jobs.next()).await.unwrap().unwrap();
+            let returned = consumer.counters().returned;
+            let has_timed_out = async || consumer.counters().returned > returned;
+            eventually("the job has timed out", SOON, has_timed_out).await;
+        }
+        let dlq = fixture.dead_letters();
+        tokio::select! {
+            _ = jobs.next() => panic!("the job runs again with {on_failure:?}"),
+            () = fixture.eventually_ready(&dlq, 1) => {}
+        }
+        fixture.mq.close().await.unwrap();
+    }
 }
