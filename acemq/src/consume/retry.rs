@@ -79,6 +79,9 @@ impl AckToken<'_> {
         let Self { cx, settings, .. } = *self;
         let waits = &self.consumer.retry_waits;
         let attempt = received.envelope.attempt();
+        if let Some(refusal) = requested.and_then(|delay| self.refusal_of_wait(delay, reason)) {
+            return self.park(received, &refusal).await;
+        }
         let (copy, delay) = match requested {
             Some(delay) => {
                 let rest = match self.is_suspect {
@@ -115,6 +118,9 @@ impl AckToken<'_> {
         reason: &str,
         delay: Duration,
     ) -> Settlement {
+        if let Some(refusal) = self.refusal_of_wait(delay, reason) {
+            return self.park(received, &refusal).await;
+        }
         tracing::debug!(
             queue = %self.cx.queue, message_id = received.envelope.id(), reason, ?delay,
             "a message is snoozed"
@@ -122,6 +128,22 @@ impl AckToken<'_> {
         let waiting = Waiting::new(received, reason, delay);
         let copy = self.wait_for_part(received, copies::same_attempt, &waiting).await;
         self.replace(received, copy, reason, Settlement::Snoozed).await
+    }
+
+    /// Why a message must not wait for `delay`: its duplicate could succeed and be forgotten meanwhile.
+    fn refusal_of_wait(&self, delay: Duration, reason: &str) -> Option<String> {
+        let retention = self.consumer.processor.retention().filter(|kept| *kept < delay)?;
+        Some(format!(
+            "it asked to wait {delay:?}, but its inbox remembers a message for {retention:?}, so it \
+             could take effect after its duplicate; raise the inbox's `retention`, or shorten the \
+             wait: {reason}"
+        ))
+    }
+
+    async fn park(&self, received: &Received, reason: &str) -> Settlement {
+        let (target, frame_max) = (parking_queue(&self.cx.queue), self.cx.client.frame_max());
+        let copy = copies::with_reason(received, &target, reason, frame_max);
+        self.dead_letter(received, copy, reason, Settlement::Parked).await
     }
 
     /// Lets a message that has returned early wait for the rest. No handler, interceptor or counter

@@ -16,6 +16,7 @@ mod group;
 mod idempotency;
 mod interceptors;
 pub(crate) mod layer_rollback;
+mod long_waits;
 mod losses;
 mod mistakes;
 mod moved;
