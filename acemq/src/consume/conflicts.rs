@@ -12,10 +12,6 @@ use crate::{
 };
 
 pub(super) const NO_PREFETCH: &str = "the prefetch is 0; it must be at least 1";
-pub(super) const DROPS_HELD_MESSAGES: &str = "its quorum queue has a delivery limit but no \
-    dead-letter exchange, so a few restarts would drop a failing message and those behind it; declare \
-    the queue with `dead_letters()`, or, if it exists already, set a dead-letter exchange by policy \
-    and stop declaring the queue in this service";
 
 /// The reason of the first condition that holds.
 fn first<const N: usize>(conditions: [(bool, &'static str); N]) -> Option<&'static str> {
@@ -49,7 +45,6 @@ impl Settings {
     }
 
     fn invalid_option(&self) -> Option<&'static str> {
-        let declared = self.client.recorded_topology().declared(&self.queue);
         let breaker = self.breaker.as_deref();
         let invalid = first([
             (self.queue.is_empty(), "the queue has no name"),
@@ -66,7 +61,15 @@ impl Settings {
                  recognize again; add an `idempotency_key`, or `allow_missing_ids` if every \
                  publisher sets an id",
             ),
-            (declared.is_some_and(|queue| self.drops_held_messages(&queue)), DROPS_HELD_MESSAGES),
+            (
+                self.assumes_single_consumer && !self.is_ordered(),
+                "`assume_single_consumer()` has no effect without ordering; remove it",
+            ),
+            (
+                self.assumes_dead_letter_policy && !self.holds_failures(),
+                "`assume_dead_letter_policy()` has no effect without ordering or `retry_forever`; \
+                 remove it",
+            ),
             (
                 self.crash_limit.is_some_and(|limit| limit <= SUSPECT),
                 "`crash_limit` must be at least 3",

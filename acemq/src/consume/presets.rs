@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{builder::ConsumerBuilder, conflicts::DROPS_HELD_MESSAGES};
+use super::builder::ConsumerBuilder;
 use crate::{connection::Client, handler::OnFailure, retry::RetryPolicy, topology::Queue};
 
 /// The default prefetch of 20 can time out in turn within RabbitMQ's consumer timeout of 30 minutes.
@@ -59,8 +59,9 @@ impl Presets {
             settings.fault = Some("it has an ordering key but an unordered queue; add `ordered`");
         } else if is_queue_changed && !settings.declares {
             settings.fault = Some("`queue` has no effect with `declare(false)`; remove one");
-        } else if !queue.dead_letters && settings.drops_held_messages(&queue.spec) {
-            settings.fault = Some(DROPS_HELD_MESSAGES);
+        } else if let Some(conflict) = settings.conflict_with_queue(&queue.spec, queue.dead_letters)
+        {
+            settings.fault = Some(conflict);
         }
         (queue, consumer)
     }

@@ -65,6 +65,19 @@ impl State {
             spec.name.clone()
         };
         let fail = |kind, why: &str| Err(queue_error(kind, "declare", &name, why));
+        // RabbitMQ compares an existing queue's arguments before it validates them.
+        if self.queues.contains_key(name.as_str()) {
+            let existing = self.queue_for(link, &name, "declare")?;
+            if existing.owner.is_some() != spec.exclusive {
+                return fail(ErrorKind::Refused, "exclusive differs from its first declaration");
+            }
+            if let Some(conflict) = arguments::conflict(spec, existing) {
+                let Conflict { argument, declared, existing } = &conflict;
+                let why = conflict_text(argument, declared, existing);
+                return Err(queue_error(ErrorKind::Conflict, "declare", &name, &why)
+                    .with_conflict(conflict));
+            }
+        }
         let rules = match arguments::of_queue(&spec.arguments) {
             Ok(rules) => rules,
             Err((kind, why)) => return fail(kind, &why),
@@ -74,19 +87,7 @@ impl State {
             return fail(ErrorKind::Config, why);
         }
         if self.queues.contains_key(name.as_str()) {
-            let existing = self.queue_for(link, &name, "declare")?;
-            if existing.owner.is_some() != spec.exclusive {
-                return fail(ErrorKind::Refused, "exclusive differs from its first declaration");
-            }
-            return match arguments::conflict(spec, existing) {
-                None => Ok(existing.inspect()),
-                Some(conflict) => {
-                    let Conflict { argument, declared, existing } = &conflict;
-                    let why = conflict_text(argument, declared, existing);
-                    Err(queue_error(ErrorKind::Conflict, "declare", &name, &why)
-                        .with_conflict(conflict))
-                }
-            };
+            return Ok(self.queue_for(link, &name, "declare")?.inspect());
         }
         if spec.name.starts_with("amq.") {
             return fail(ErrorKind::Refused, "the prefix amq. is reserved for the broker");

@@ -160,7 +160,7 @@ on_every_broker! {
         let words = (0..20).flat_map(|n| ["a", "b", "c"].map(|key| format!("{key}{n:02}")));
         let mut words: Vec<String> = words.collect();
         send(&fixture, &words.join(" ")).await;
-        let builder = consumer(&fixture).ordered_by_header("key").concurrency(2);
+        let builder = consumer(&fixture).assume_single_consumer().ordered_by_header("key").concurrency(2);
         let running = calls.start(builder, 10, MOMENT).await.unwrap();
         settled(&running, 60).await;
         let batches = calls.all();
@@ -219,7 +219,10 @@ async fn batch_panic_or_timeout_isolates_one_message() {
 #[tokio::test(start_paused = true)]
 async fn failed_batch_halts_only_failing_key() {
     let (fixture, calls) = in_memory("a1 fail b1 a2 f2 b2").await;
-    let builder = consumer(&fixture).ordered_by_header("key").on_failure(OnFailure::stop());
+    let builder = consumer(&fixture)
+        .assume_single_consumer()
+        .ordered_by_header("key")
+        .on_failure(OnFailure::stop());
     // It does not wait for a fourth key, because the three have more messages.
     let running = calls.start(builder, 4, SOON).await.unwrap();
     sleep(MOMENT).await;
@@ -313,7 +316,8 @@ async fn reconnect_does_not_overtake_or_repeat_batch() {
     let (broker, calls) = (Broker::memory(), Calls::held());
     let fixture = Fixture::new(&broker).await;
     send(&fixture, "a1 b1 a2 b2").await;
-    let builder = consumer(&fixture).ordered_by_header("key").concurrency(2);
+    let builder =
+        consumer(&fixture).assume_single_consumer().ordered_by_header("key").concurrency(2);
     let builder = builder.idempotent(MemoryIdempotencyStore::new());
     let running = calls.start(builder, 2, NEVER).await.unwrap();
     calls.begun(1).await;

@@ -181,7 +181,8 @@ async fn subscription_logs_and_counts_rejects_and_adds_no_queue() {
 #[tokio::test(start_paused = true)]
 async fn ordered_consumer_rejects_in_order_or_halts() {
     let service = Service::new(&Broker::memory()).await;
-    let ordered = |policy| service.consumer(policy).ordered_by_key().concurrency(4);
+    let ordered =
+        |policy| service.consumer(policy).assume_single_consumer().ordered_by_key().concurrency(4);
     let halting = service.start(ordered(OnFailure::stop()), &["always", "healthy"]).await;
     eventually("it halts", SOON, async || halting.halted().len() == 1).await;
     halting.close().await.unwrap();

@@ -88,7 +88,8 @@ async fn panic_before_handler_keeps_delivery_and_order() {
         fixture.send("o-2").await;
         let (record, mut seen) = recorder::<String>();
         let builder = fixture.mq.consumer::<String>(&*fixture.queue);
-        let builder = if is_ordered { builder.ordered_by_key() } else { builder };
+        let builder =
+            if is_ordered { builder.assume_single_consumer().ordered_by_key() } else { builder };
         let consumer = builder.start(record).await.unwrap();
         for order in expected {
             assert_eq!(next(&mut seen).await.payload(), order);

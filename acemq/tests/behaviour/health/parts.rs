@@ -181,6 +181,7 @@ async fn halted_keys_are_named_in_health() {
     }
     let consumer = mq
         .consumer::<String>("orders")
+        .assume_single_consumer()
         .ordered_by_header("key")
         .on_failure(OnFailure::stop())
         .start(refuse)

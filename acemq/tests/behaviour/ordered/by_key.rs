@@ -41,7 +41,7 @@ on_every_broker! {
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
         let consumer = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(100).concurrency(8);
-        let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
+        let consumer = consumer.assume_single_consumer().ordered_by_header("x-key").start(handler).await.unwrap();
         settled(&consumer, 300).await;
         log.in_order(10, 30);
         let most = log.most_at_once();
@@ -70,9 +70,9 @@ on_every_broker! {
             let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
             let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(3);
             let builder = if by_payload {
-                builder.ordered_by(|payload: &String| key_of(payload).to_owned())
+                builder.assume_single_consumer().ordered_by(|payload: &String| key_of(payload).to_owned())
             } else {
-                builder.ordered_by_key()
+                builder.assume_single_consumer().ordered_by_key()
             };
             let consumer = builder.start(handler).await.unwrap();
             settled(&consumer, 60).await;
@@ -106,7 +106,7 @@ on_every_broker! {
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
         let consumer = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
-        let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
+        let consumer = consumer.assume_single_consumer().ordered_by_header("x-key").start(handler).await.unwrap();
         eventually("all are settled", SOON, async || {
             let counters = consumer.counters();
             (counters.rejected, counters.acknowledged, counters.in_flight) == (6, 2, 0)
@@ -127,7 +127,7 @@ on_every_broker! {
         }
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
-        let builder = fixture.mq.consumer::<String>(&*fixture.queue).ordered_by(|payload: &String| {
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).assume_single_consumer().ordered_by(|payload: &String| {
             assert_ne!(payload, "panics", "on purpose");
             key_of(payload).to_owned()
         });
@@ -148,7 +148,7 @@ on_every_broker! {
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
         let builder = fixture.mq.consumer::<String>(&*fixture.queue).codec(Brittle);
-        let builder = builder.ordered_by(|payload: &String| key_of(payload).to_owned());
+        let builder = builder.assume_single_consumer().ordered_by(|payload: &String| key_of(payload).to_owned());
         let consumer = builder.start(handler).await.unwrap();
         settled(&consumer, 2).await;
         let dead = fixture.take(&fixture.dead_letters()).await;
@@ -168,7 +168,7 @@ on_every_broker! {
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
         let builder = fixture.mq.consumer::<String>(&*fixture.queue);
-        let builder = builder.ordered_by(|payload: &String| key_of(payload).to_owned());
+        let builder = builder.assume_single_consumer().ordered_by(|payload: &String| key_of(payload).to_owned());
         let consumer = builder.start(handler).await.unwrap();
         settled(&consumer, 2).await;
         eventually("it is parked", SOON, async || consumer.counters().parked == 1).await;
@@ -191,7 +191,7 @@ on_every_broker! {
             .consumer::<String>(&*fixture.queue)
             .concurrency(4)
             .idempotent(MemoryIdempotencyStore::new())
-            .ordered_by_header("x-key")
+            .assume_single_consumer().ordered_by_header("x-key")
             .start(handler)
             .await
             .unwrap();
@@ -221,7 +221,7 @@ on_every_broker! {
             .concurrency(4)
             .idempotent(store.clone())
             .in_progress_wait(Duration::from_millis(20))
-            .ordered_by_header("x-key")
+            .assume_single_consumer().ordered_by_header("x-key")
             .start(handler)
             .await
             .unwrap();
@@ -249,7 +249,7 @@ on_every_broker! {
             }
         };
         let consumer = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
-        let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
+        let consumer = consumer.assume_single_consumer().ordered_by_header("x-key").start(handler).await.unwrap();
         let mut first = [
             crate::consumer::fixture::next(&mut begins).await,
             crate::consumer::fixture::next(&mut begins).await,
@@ -268,7 +268,7 @@ on_every_broker! {
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
         let again = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
-        let again = again.ordered_by_header("x-key").start(handler).await.unwrap();
+        let again = again.assume_single_consumer().ordered_by_header("x-key").start(handler).await.unwrap();
         settled(&again, 18).await;
         for key in ["0", "1"] {
             assert_eq!(log.numbers(key), Vec::from_iter(1..10));
@@ -284,7 +284,7 @@ on_every_broker! {
         for polls in [0, 1, 3, 7, 20, 60] {
             let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
             let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
-            let consumer = builder.ordered_by_header("x-key").start(handler).await.unwrap();
+            let consumer = builder.assume_single_consumer().ordered_by_header("x-key").start(handler).await.unwrap();
             for _ in 0..polls {
                 tokio::task::yield_now().await;
             }
@@ -294,7 +294,7 @@ on_every_broker! {
         }
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
         let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
-        let consumer = builder.ordered_by_header("x-key").start(handler).await.unwrap();
+        let consumer = builder.assume_single_consumer().ordered_by_header("x-key").start(handler).await.unwrap();
         eventually("everything was handled", SOON, async || {
             let all = (0..4).all(|key| log.numbers(&key.to_string()).contains(&9));
             all && consumer.counters().in_flight == 0 && fixture.ready(&fixture.queue).await == 0
@@ -334,7 +334,11 @@ async fn redelivery_does_not_overlap_first_delivery() {
             }
         }
     };
-    let consumer = mq.consumer::<String>("orders").concurrency(4).ordered_by_header("x-key");
+    let consumer = mq
+        .consumer::<String>("orders")
+        .concurrency(4)
+        .assume_single_consumer()
+        .ordered_by_header("x-key");
     let consumer = consumer.start(handler).await.unwrap();
     eventually("the first is handled", SOON, async || log.handled().len() == 1).await;
     broker.drop_connections();
@@ -355,7 +359,8 @@ async fn redelivery_does_not_overlap_first_delivery() {
 async fn conflicting_ordering_settings_are_rejected() {
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     mq.declare_queue(&acemq::Queue::new("orders").dead_letters()).await.unwrap();
-    let ordered = || mq.consumer::<String>("orders").ordered_by_header("x-key");
+    let ordered =
+        || mq.consumer::<String>("orders").assume_single_consumer().ordered_by_header("x-key");
     let retries = acemq::RetryPolicy::fixed(2, Duration::from_secs(1));
     let cases = [
         (ordered().retry(retries), "would reorder"),
@@ -403,7 +408,8 @@ async fn transient_decode_error_blocks_later_messages() {
     };
     let is_back = Arc::new(Mutex::new(false));
     let builder = mq.consumer::<String>("orders").codec(Away(Arc::clone(&is_back)));
-    let builder = builder.ordered_by(|payload: &String| key_of(payload).to_owned());
+    let builder =
+        builder.assume_single_consumer().ordered_by(|payload: &String| key_of(payload).to_owned());
     let consumer = builder.start(handler).await.unwrap();
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(log.handled(), [""; 0]);

@@ -9,7 +9,8 @@ use crate::{consumer::fixture::SOON, on_every_broker};
 on_every_broker! {
     async fn ordered_consumer_reads_classic_and_exclusive_queues_also_after_a_pause(broker: Broker) {
         let mq = broker.client().await;
-        for kind in [Queue::classic, Queue::exclusive] {
+        let single_active: fn(Queue) -> Queue = |queue: Queue| queue.classic().single_active_consumer();
+        for kind in [single_active, Queue::exclusive] {
             let name = broker.name("orders");
             mq.declare_queue(&kind(Queue::new(&*name))).await.unwrap();
             let log = Log::default();

@@ -4,11 +4,7 @@ use acemq::{Client, Consumer, ErrorKind, HandlerError, Message, Queue};
 use testkit::eventually;
 
 use super::{Log, partitions_of, payload};
-use crate::{
-    consumer::fixture::{SOON, recorder, settled},
-    on_every_broker,
-    support::Broker,
-};
+use crate::{consumer::fixture::SOON, on_every_broker, support::Broker};
 
 async fn fail(_: Message<String>) -> Result<(), HandlerError> {
     Err(HandlerError::from("out of stock"))
@@ -116,27 +112,6 @@ on_every_broker! {
         assert_eq!(log.lines_with(&["WARN"]).len(), 2);
         let both = mq.partitions(new, 1).without_delivery_limit().shared_with_family().await;
         assert_eq!(both.unwrap_err().kind(), ErrorKind::Config);
-    }
-
-    async fn sharing_a_queue_warns_only_without_single_active_consumer(broker: Broker) {
-        let mq = broker.client().await;
-        let (log, _guard) = testkit::logs::of_this_thread();
-        let queue = || Queue::new(broker.name("orders")).dead_letters();
-        for (queue, warnings) in [
-            (queue(), 1),
-            (queue().classic(), 1),
-            (queue().single_active_consumer(), 0),
-            (queue().classic().single_active_consumer(), 0),
-            (queue().ordered(), 0),
-        ] {
-            let name = mq.declare_queue(&queue).await.unwrap().name;
-            let start = || mq.consumer::<String>(&*name).ordered_by_key().start(recorder().0);
-            let first = start().await.unwrap();
-            mq.send_to_queue(&name, "a:0").await.unwrap();
-            settled(&first, 1).await;
-            let _second = start().await.unwrap();
-            assert_eq!(log.lines_with(&["WARN", &name]).len(), warnings, "{queue:?}");
-        }
     }
 
     async fn health_reports_requeues_of_halted_message(broker: Broker) {

@@ -62,7 +62,7 @@ on_every_broker! {
         send_all(&fixture.mq.publisher("", &*fixture.queue), 3, 5).await;
         let fails = Fails::at("1:2");
         let consumer = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
-        let consumer = consumer.ordered_by_header("x-key").start(fails.handler()).await.unwrap();
+        let consumer = consumer.assume_single_consumer().ordered_by_header("x-key").start(fails.handler()).await.unwrap();
         eventually("the others are done", SOON, async || consumer.counters().acknowledged == 12).await;
         eventually("all of the key is held", SOON, async || {
             consumer.halted().first().is_some_and(|halted| halted.held == 3)
@@ -106,7 +106,7 @@ on_every_broker! {
             .mq
             .consumer::<String>(&*fixture.queue)
             .concurrency(2)
-            .ordered_by_header("x-key")
+            .assume_single_consumer().ordered_by_header("x-key")
             .on_failure(OnFailure::retry_in_place(3, MOMENT))
             .start(handler)
             .await
@@ -131,7 +131,7 @@ on_every_broker! {
             .mq
             .consumer::<String>(&*fixture.queue)
             .concurrency(4)
-            .ordered_by_header("x-key")
+            .assume_single_consumer().ordered_by_header("x-key")
             .on_failure(OnFailure::retry_in_place(2, MOMENT).then_skip())
             .start(fails.handler())
             .await
@@ -162,7 +162,7 @@ on_every_broker! {
             }
         };
         let consumer = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
-        let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
+        let consumer = consumer.assume_single_consumer().ordered_by_header("x-key").start(handler).await.unwrap();
         eventually("the other key is done", SOON, async || consumer.counters().acknowledged == 4).await;
         eventually("it halts", SOON, async || !consumer.halted().is_empty()).await;
         assert!(consumer.halted()[0].reason.contains("the handler panicked: "));
@@ -191,7 +191,7 @@ on_every_broker! {
             }
         };
         let consumer = fixture.mq.consumer::<String>(&*fixture.queue);
-        let consumer = consumer.ordered_by_header("x-key").start(handler).await.unwrap();
+        let consumer = consumer.assume_single_consumer().ordered_by_header("x-key").start(handler).await.unwrap();
         settled(&consumer, 1).await;
         log.in_order(1, 4);
         assert_eq!((consumer.counters().rejected, consumer.counters().parked), (2, 1));
@@ -205,7 +205,7 @@ on_every_broker! {
         let fails = Fails::at("0:2");
         let start = async || {
             let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
-            builder.ordered_by_header("x-key").start(fails.handler()).await.unwrap()
+            builder.assume_single_consumer().ordered_by_header("x-key").start(fails.handler()).await.unwrap()
         };
         let consumer = start().await;
         eventually("the other key is done", SOON, async || consumer.counters().acknowledged == 8).await;
@@ -231,7 +231,7 @@ on_every_broker! {
             .consumer::<String>(&*fixture.queue)
             .concurrency(4)
             .declare(false)
-            .ordered_by_header("x-key")
+            .assume_single_consumer().ordered_by_header("x-key")
             .on_failure(OnFailure::skip())
             .start(fails.handler())
             .await
@@ -253,7 +253,7 @@ on_every_broker! {
         let consumer = fixture
             .mq
             .consumer::<String>(&*fixture.queue)
-            .ordered_by_header("x-key")
+            .assume_single_consumer().ordered_by_header("x-key")
             .on_failure(OnFailure::retry_in_place(5, Duration::from_secs(3_600)))
             .start(fails.handler())
             .await
@@ -280,7 +280,8 @@ async fn reconnect_retries_halted_key() {
     let publisher = mq.publisher::<String>("", "orders");
     send_all(&publisher, 1, 3).await;
     let fails = Fails::at("0:1");
-    let consumer = mq.consumer::<String>("orders").ordered_by_header("x-key");
+    let consumer =
+        mq.consumer::<String>("orders").assume_single_consumer().ordered_by_header("x-key");
     let consumer = consumer.start(fails.handler()).await.unwrap();
     eventually("it halts", SOON, async || !consumer.halted().is_empty()).await;
     fails.fix();

@@ -128,6 +128,17 @@ async fn ordered_consumer_with_several_handlers_warns_once_about_missing_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn ordered_batches_warn_once_about_missing_key() {
+    let (log, _guard) = testkit::logs::of_this_thread();
+    let (broker, mq) = client().await;
+    let router = Router::new().on_event(async |_: Vec<Message<Placed>>| anyhow::Ok(()));
+    let batches = mq.subscribe("batches", router).ordered().batch(100, Duration::from_millis(20));
+    let _batches = batches.await.unwrap();
+    send_without_keys(&broker, &mq).await;
+    assert_eq!(log.lines_with(&["WARN", "no ordering key", "batch"]).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn consumer_that_needs_no_key_does_not_warn() {
     let (log, _guard) = testkit::logs::of_this_thread();
     let (broker, mq) = client().await;

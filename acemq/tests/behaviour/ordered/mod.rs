@@ -2,6 +2,7 @@
 
 mod by_key;
 mod classic;
+mod competing;
 mod declaring;
 mod delivery_limit;
 mod failing;

@@ -44,7 +44,7 @@ on_every_broker! {
             move |message| log.clone().handle(message)
         };
         let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(16);
-        let consumer = builder.ordered_by_key().start(handler).await.unwrap();
+        let consumer = builder.assume_single_consumer().ordered_by_key().start(handler).await.unwrap();
         settled(&consumer, 48).await;
         log.in_order(4, 12);
         assert!(log.most_at_once() > 1);
@@ -61,7 +61,7 @@ on_every_broker! {
             move |batch| log.clone().handle_batch(batch)
         };
         let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(2);
-        let batches = builder.ordered_by_key().batch(10, Duration::from_millis(50));
+        let batches = builder.assume_single_consumer().ordered_by_key().batch(10, Duration::from_millis(50));
         let consumer = batches.start(handler).await.unwrap();
         settled(&consumer, 48).await;
         log.in_order(6, 8);
@@ -90,7 +90,7 @@ on_every_broker! {
             }
         };
         let builder = fixture.mq.consumer::<String>(&*fixture.queue).concurrency(4);
-        let consumer = builder.ordered_by_key().start(handler).await.unwrap();
+        let consumer = builder.assume_single_consumer().ordered_by_key().start(handler).await.unwrap();
         settled(&consumer, 4).await;
         eventually("the empty key halts", SOON, async || !consumer.halted().is_empty()).await;
         let halted = consumer.halted();
@@ -115,7 +115,8 @@ async fn batch_keeps_filling_while_few_messages_wait_behind_its_keys() {
         sizes.send(batch.len()).unwrap();
         std::future::ready(Ok(()))
     };
-    let builder = fixture.mq.consumer::<String>(&*fixture.queue).ordered_by_key();
+    let builder =
+        fixture.mq.consumer::<String>(&*fixture.queue).assume_single_consumer().ordered_by_key();
     let _consumer = builder.batch(4, Duration::from_secs(3_600)).start(handler).await.unwrap();
     for key in ["a", "b", "a", "c", "d"] {
         fixture.mq.send_to_queue(&fixture.queue, "event").ordering_key(key).await.unwrap();

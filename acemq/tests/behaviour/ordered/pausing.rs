@@ -26,7 +26,7 @@ on_every_broker! {
         let fixture = Fixture::new(&broker).await;
         let gate = Gate::closed();
         let builder = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(10).concurrency(2);
-        let consumer = builder.ordered_by_header("x-key").start(gate.handler()).await.unwrap();
+        let consumer = builder.assume_single_consumer().ordered_by_header("x-key").start(gate.handler()).await.unwrap();
         send_all(&fixture.mq.publisher("", &*fixture.queue), 2, 3).await;
         eventually("one of each key runs", SOON, async || gate.begun().len() == 2).await;
         fixture.eventually_ready(&fixture.queue, 0).await;
@@ -54,7 +54,7 @@ on_every_broker! {
     // promise: OR-4
     async fn retry_in_place_does_not_delay_pause(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
-        let builder = fixture.mq.consumer::<String>(&*fixture.queue).ordered_by_header("x-key");
+        let builder = fixture.mq.consumer::<String>(&*fixture.queue).assume_single_consumer().ordered_by_header("x-key");
         let consumer = builder
             .on_failure(OnFailure::retry_in_place(2, SOON * 10))
             .start(async |_: acemq::Message<String>| {
@@ -74,7 +74,7 @@ on_every_broker! {
         let log = Log::default();
         let handler = { let log = log.clone(); move |message| log.clone().handle(message) };
         let builder = fixture.mq.consumer::<String>(&*fixture.queue).prefetch(2).concurrency(4);
-        let consumer = builder.ordered_by_header("x-key").start(handler).await.unwrap();
+        let consumer = builder.assume_single_consumer().ordered_by_header("x-key").start(handler).await.unwrap();
         let publisher = fixture.mq.publisher("", &*fixture.queue);
         let changing = async {
             for prefetch in [3, 5, 20, 50] {
@@ -90,7 +90,7 @@ on_every_broker! {
     async fn order_breaking_operations_are_rejected(broker: Broker) {
         let fixture = Fixture::new(&broker).await;
         let gate = Gate::open();
-        let ordered = || fixture.mq.consumer::<String>(&*fixture.queue).ordered_by_header("x-key");
+        let ordered = || fixture.mq.consumer::<String>(&*fixture.queue).assume_single_consumer().ordered_by_header("x-key");
         let error = ordered().start(gate.handler()).group(2).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Config);
         assert!(error.to_string().contains("`Client::partitions`"), "{error}");

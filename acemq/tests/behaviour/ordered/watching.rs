@@ -107,7 +107,7 @@ on_every_broker! {
         };
         let consumer = mq
             .consumer::<String>(&*fixture.queue)
-            .ordered_by_header("x-key")
+            .assume_single_consumer().ordered_by_header("x-key")
             .on_failure(OnFailure::retry_in_place(3, MOMENT))
             .start(handler)
             .await
@@ -142,6 +142,7 @@ async fn in_place_attempts_and_halts_are_counted() {
     let consumer = fixture
         .mq
         .consumer::<String>(&*fixture.queue)
+        .assume_single_consumer()
         .ordered_by_key()
         .on_failure(OnFailure::retry_in_place(3, MOMENT))
         .start(fails_unless_fine)
@@ -187,6 +188,7 @@ async fn each_in_place_attempt_has_own_span() {
     let consumer = fixture
         .mq
         .consumer::<String>(&*fixture.queue)
+        .assume_single_consumer()
         .ordered_by_key()
         .on_failure(OnFailure::retry_in_place(2, MOMENT))
         .start(fails_unless_fine)
@@ -214,7 +216,8 @@ async fn halted_keys_gauge_tracks_resume_and_close() {
     let mq = acemq::connect(broker.url()).await.unwrap();
     mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
     let start = async || {
-        let consumer = mq.consumer::<String>("orders").ordered_by_header("x-key");
+        let consumer =
+            mq.consumer::<String>("orders").assume_single_consumer().ordered_by_header("x-key");
         consumer.start(fails_unless_fine).await.unwrap()
     };
     let consumer = start().await;

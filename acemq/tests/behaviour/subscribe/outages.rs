@@ -103,7 +103,12 @@ async fn every_kind_of_consumer_waits_without_using_an_attempt() {
         replica(&mq, "subscription", &store, &handled).await.unwrap(),
         consumer("plain").start(accept).await.unwrap(),
         consumer("batch").batch(3, SOON).start(accept_all).await.unwrap(),
-        consumer("by-payload").ordered_by(|it| it.0.to_string()).start(accept).await.unwrap(),
+        consumer("by-payload")
+            .assume_single_consumer()
+            .ordered_by(|it| it.0.to_string())
+            .start(accept)
+            .await
+            .unwrap(),
     ];
     for (consumer, number) in consumers.iter().flat_map(|it| [(it, 1), (it, 2), (it, 3)]) {
         send_to(&mq, consumer.queue(), Changed('a', number)).await;

@@ -57,7 +57,7 @@ async fn attempts_and_replay_are_children_of_publish() {
 #[tokio::test]
 async fn in_place_attempts_are_children_of_publish() {
     on(memory(), async |_, fixture @ Fixture { mq, queue }, traces| {
-        let ordered = mq.consumer(queue).ordered_by_key();
+        let ordered = mq.consumer(queue).assume_single_consumer().ordered_by_key();
         let _consumer =
             ordered.on_failure(OnFailure::retry_in_place(2, DELAY)).start(fail).await.unwrap();
         fixture.send("o-1").await;

@@ -91,7 +91,9 @@ async fn unhealthy_components_fire_alerts_until_they_recover() {
         async { called.await.map_err(HandlerError::from) }
     };
     let breaker = mq.consumer("breaker").retry(RetryPolicy::fixed(100, SECOND));
-    let ordered = |queue, policy| mq.consumer(queue).ordered_by_key().on_failure(policy);
+    let ordered = |queue, policy| {
+        mq.consumer(queue).assume_single_consumer().ordered_by_key().on_failure(policy)
+    };
     let halted = ordered("halted", OnFailure::retry_in_place(1, SECOND));
     let halted = halted.start(handler.clone()).await.unwrap();
     let retrying = ordered("retrying", OnFailure::retry_forever(30 * SECOND));

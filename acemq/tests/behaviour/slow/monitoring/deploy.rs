@@ -114,7 +114,7 @@ async fn scrape_of_troubled_service() -> Vec<Series> {
     let hang = async |_: Message<u32>| std::future::pending::<Result<(), HandlerError>>().await;
     let unavailable = Spy::on(MemoryIdempotencyStore::new());
     unavailable.fail(&[Call::Claim]);
-    let ordered = mq.consumer("halted").ordered_by_key().prefetch(1);
+    let ordered = mq.consumer("halted").assume_single_consumer().ordered_by_key().prefetch(1);
     let _consumers = [
         mq.consumer("failing").retry(RetryPolicy::fixed(2, SECOND)).start(fail).await.unwrap(),
         mq.consumer("no-dlq").declare(false).start(reject).await.unwrap(),

@@ -152,13 +152,18 @@ async fn start(mq: &Client, service: &Service) -> Result<Arc<Consumer>> {
     let Config { ref queue, crash_limit, .. } = service.0;
     let builder = || limited(mq.consumer::<i32>(queue), crash_limit);
     let retrying = builder().retry(RetryPolicy::exponential(5, second, 60 * second));
-    let forever = builder().ordered_by_key().on_failure(OnFailure::retry_forever(30 * second));
+    let forever = builder()
+        .assume_single_consumer()
+        .ordered_by_key()
+        .on_failure(OnFailure::retry_forever(30 * second));
     let (state, wait) = (Arc::clone(service), Duration::from_millis(20));
     let one = |service, message| handle(service, vec![message]);
     let starting = match service.0.kind {
         Kind::Plain => retrying.with_state(state).start(one),
         Kind::Concurrent => retrying.concurrency(8).with_state(state).start(one),
-        Kind::Ordered => builder().ordered_by_key().with_state(state).start(one),
+        Kind::Ordered => {
+            builder().assume_single_consumer().ordered_by_key().with_state(state).start(one)
+        }
         Kind::RetryForever => forever.with_state(state).start(one),
         Kind::RetryForeverInBatches => forever.batch(10, wait).with_state(state).start(handle),
         Kind::Idempotent => {
