@@ -37,6 +37,16 @@ pub trait SagaSearch: Send + Sync {
         limit: usize,
     ) -> Query<'a, Vec<SagaInstance>>;
 
+    /// Returns up to `limit` instances that have been due for `overdue_after`, the least recently
+    /// changed first.
+    fn overdue<'a>(
+        &'a self,
+        saga: &'a str,
+        status: SagaStatus,
+        overdue_after: Duration,
+        limit: usize,
+    ) -> Query<'a, Vec<SagaInstance>>;
+
     /// Counts up to `limit` instances that were completed or compensated more than `age` ago.
     fn purgeable(&self, age: Duration, limit: u64) -> Query<'_, u64>;
 
@@ -121,6 +131,8 @@ struct Sql {
     names: String,
     /// `$1` status, `$2` minimum time since the last update. Ends with that condition.
     instances: String,
+    /// `$1` status, `$2` minimum time since it fell due, `$3` limit, `$4` saga.
+    overdue: String,
     /// `$1` minimum age, `$2` limit.
     purgeable: String,
     /// `$1` status, `$2` limit.
@@ -157,6 +169,12 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
             ),
             instances: format!(
                 "{} FROM {t} AS s WHERE status = $1 AND updated_at <= {}",
+                instance_columns(&syntax),
+                syntax.before("$2")
+            ),
+            overdue: format!(
+                "{} FROM {t} AS s WHERE status = $1 AND due_at <= {} AND saga = $4 \
+                 ORDER BY s.updated_at, s.instance LIMIT $3",
                 instance_columns(&syntax),
                 syntax.before("$2")
             ),
@@ -240,6 +258,21 @@ impl<DB: SqlDatabase> SagaSearch for Searched<DB, Sql> {
             let newest = query(newest).text(status.as_str()).integer(micros(unchanged_for));
             let newest = newest.limit(limit).text(saga.unwrap_or_default());
             let rows = self.select(&sql.prelude, newest).await?;
+            rows.iter().map(|row| read(row).map(SagaInstance::from_stored)).collect()
+        })
+    }
+
+    fn overdue<'a>(
+        &'a self,
+        saga: &'a str,
+        status: SagaStatus,
+        overdue_after: Duration,
+        limit: usize,
+    ) -> Query<'a, Vec<SagaInstance>> {
+        Box::pin(async move {
+            let sql = self.table.inspected("search").await?;
+            let overdue = query(&sql.overdue).text(status.as_str()).integer(micros(overdue_after));
+            let rows = self.select(&sql.prelude, overdue.limit(limit).text(saga)).await?;
             rows.iter().map(|row| read(row).map(SagaInstance::from_stored)).collect()
         })
     }
