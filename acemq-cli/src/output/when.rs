@@ -40,8 +40,8 @@ pub(crate) fn elapsed(duration: Duration) -> String {
 /// A past or future time with its distance from now.
 pub(crate) fn when(at: SystemTime) -> String {
     match at.elapsed() {
-        Ok(age) => format!("{} ({} ago)", timestamp(at), elapsed(age)),
-        Err(ahead) => format!("{} (in {})", timestamp(at), elapsed(ahead.duration())),
+        Ok(age) => format!("{} ({} ago)", timestamp_in_seconds(at), elapsed(age)),
+        Err(ahead) => format!("{} (in {})", timestamp_in_seconds(at), elapsed(ahead.duration())),
     }
 }
 

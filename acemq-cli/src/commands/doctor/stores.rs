@@ -211,9 +211,10 @@ async fn outbox(
                 "waiting record",
                 ", and none was published recently",
             );
-            findings.push(
-                silent.advise("start a relay (such as `acemq relay`), or check the relay's log"),
-            );
+            findings.push(silent.advise(match failing {
+                0 => "start a relay (such as `acemq relay`), or check the relay's log",
+                _ => "records may wait behind a failing record; otherwise check the relay's log",
+            }));
         } else if findings.is_empty() {
             // Otherwise the oldest may be one that failed.
             let rest = format!(", the oldest for {}", elapsed(oldest));

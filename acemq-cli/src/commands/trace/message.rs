@@ -186,10 +186,10 @@ impl<'a> Message<'a> {
         let Stored { table, state, attempts, .. } = *record;
         let place = sources.place(table);
         let database = &sources.names[table.database];
-        let failure = record
-            .last_error
-            .as_ref()
-            .map(|error| format!("{} failed: {error}", counted(attempts.into(), "attempt")));
+        let failure = record.last_error.as_ref().map(|error| match attempts {
+            0 => format!("retried after this error: {error}"),
+            _ => format!("{} failed: {error}", counted(attempts.into(), "attempt")),
+        });
         let max_attempts = sources.max_attempts.map(|attempts| attempts.to_string());
         let flags =
             Vec::from_iter(max_attempts.iter().flat_map(|attempts| ["--max-attempts", attempts]));
