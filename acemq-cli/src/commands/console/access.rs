@@ -5,8 +5,9 @@ use std::{
     path::Path,
 };
 
-use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use axum::http::{HeaderMap, header, uri::Authority};
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 
 use super::shared::random_id;
 use crate::{
@@ -23,6 +24,7 @@ pub(super) struct Access {
     pub(super) token: String,
     /// A token from a file outlives the process, so it is never printed.
     pub(super) is_token_generated: bool,
+    /// Derived from the token, so that an open form stays valid for as long as its session.
     pub(super) csrf: String,
 }
 
@@ -32,13 +34,11 @@ impl Access {
         hosts: &[Authority],
         token: Option<String>,
     ) -> Result<Self> {
-        Ok(Self {
-            address,
-            hosts: hosts.to_vec(),
-            is_token_generated: token.is_none(),
-            token: token.map_or_else(random_id, Ok)?,
-            csrf: random_id()?,
-        })
+        let is_token_generated = token.is_none();
+        let token = token.map_or_else(random_id, Ok)?;
+        let key = hmac::Key::new(hmac::HMAC_SHA256, token.as_bytes());
+        let csrf = BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&key, b"csrf"));
+        Ok(Self { address, hosts: hosts.to_vec(), token, is_token_generated, csrf })
     }
 
     /// The URL to open. With a generated token, it signs a browser in.

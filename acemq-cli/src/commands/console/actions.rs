@@ -30,7 +30,7 @@ use crate::{
 };
 
 const PREVIEW_LIFETIME: Duration = Duration::from_secs(15 * 60);
-/// How many previews, and how many finished actions, stay in memory.
+/// How many previews stay in memory. An action that was started always does.
 const KEPT: usize = 32;
 
 /// The queue, table, saga or instance that an action changes.
@@ -133,7 +133,7 @@ pub(super) enum State {
     Outdated,
     Running,
     Done,
-    /// Done for the previewed messages, which may not be all that match.
+    /// Done for only some of the previewed items, or for a preview that lacked some that match.
     Partial(Arc<Failure>),
     Stopped,
     Failed(Arc<Failure>),
@@ -189,10 +189,13 @@ pub(super) struct Preview {
     /// The reasons of the selected dead letters.
     pub(super) reasons: Vec<Row>,
     pub(super) warnings: Vec<String>,
-    /// The page to return to.
+    /// The page to return to once the action has had an effect.
     pub(super) back: String,
-    /// The page on which [`Task::typed`] can be changed. Its URL has a query.
+    /// The page to return to otherwise, which then shows the typed text or the ticks again. Its URL
+    /// has a query.
     pub(super) form: Option<String>,
+    /// The key under which the browser keeps the typed text until the action is done.
+    pub(super) draft_key: Option<String>,
 }
 
 pub(super) struct Action {
@@ -285,7 +288,7 @@ impl Actions {
             *action.state.lock() = State::Outdated;
         }
         all.push(Arc::clone(&action));
-        forget_oldest(&mut all, |state| !state.has_started());
+        forget_oldest_previews(&mut all);
         Ok(action)
     }
 
@@ -322,7 +325,6 @@ impl Actions {
         let mut all = self.all.lock();
         *action.state.lock() = state;
         all.retain(|other| !(other.is_read() && other.id == action.id));
-        forget_oldest(&mut all, |state| state.has_started() && !matches!(state, State::Running));
     }
 
     pub(super) fn find(&self, id: &str) -> Option<Arc<Action>> {
@@ -330,8 +332,16 @@ impl Actions {
     }
 
     pub(super) fn running_on(&self, queue: &str) -> Option<Arc<Action>> {
-        let subject = Subject::Queue(queue.to_owned());
-        self.all.lock().iter().find(|action| action.runs_on(&subject)).cloned()
+        self.running(&Subject::Queue(queue.to_owned()))
+    }
+
+    /// The action that is running on the subject of this one.
+    pub(super) fn running_beside(&self, action: &Action) -> Option<Arc<Action>> {
+        self.running(&action.task.subject())
+    }
+
+    fn running(&self, subject: &Subject) -> Option<Arc<Action>> {
+        self.all.lock().iter().find(|action| action.runs_on(subject)).cloned()
     }
 
     /// The actions that were started, newest first.
@@ -346,11 +356,11 @@ impl Actions {
     }
 }
 
-fn forget_oldest(all: &mut Vec<Arc<Action>>, among: impl Fn(&State) -> bool) {
-    let mut excess =
-        all.iter().filter(|action| among(&action.state())).count().saturating_sub(KEPT);
+fn forget_oldest_previews(all: &mut Vec<Arc<Action>>) {
+    let is_preview = |action: &Action| !action.state().has_started();
+    let mut excess = all.iter().filter(|action| is_preview(action)).count().saturating_sub(KEPT);
     all.retain(|action| {
-        let is_forgotten = excess > 0 && among(&action.state());
+        let is_forgotten = excess > 0 && is_preview(action);
         excess -= usize::from(is_forgotten);
         !is_forgotten
     });

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{
-    access::Access, actions::Actions, audit::Audit, history::PastAction, proxy::Proxy,
+    access::Access, actions::Actions, audit::Audit, history::History, proxy::Proxy,
     readings::Readings, shared::copy, snapshot::Snapshot, stores::Stores,
 };
 use crate::{
@@ -37,8 +37,8 @@ pub(super) struct App {
     pub(super) is_demo: bool,
     pub(super) mq: Client,
     pub(super) actions: Actions,
-    /// The actions before this start, newest first.
-    pub(super) history: Vec<PastAction>,
+    /// The actions before this start.
+    pub(super) history: History,
     pub(super) readings: Mutex<Readings>,
     pub(super) snapshots: Mutex<BTreeMap<String, Indexed>>,
     /// Held by the search that reads the delay queues, because a second reader would be refused.
@@ -74,6 +74,12 @@ pub(super) fn is_watched(named: &[String], queue: &str) -> bool {
 impl App {
     pub(super) fn may_act(&self) -> bool {
         self.audit.is_some()
+    }
+
+    /// Naming a dead-letter queue also allows replays to its work queue.
+    pub(super) fn may_replay_to(&self, queue: &str) -> bool {
+        is_watched(&self.queues, queue)
+            || self.queues.iter().any(|name| home_of(name) == Some(queue))
     }
 
     pub(super) fn indexed(&self, queue: &str) -> Indexed {

@@ -1,9 +1,9 @@
 //! Counts the open saga instances of a table. The overview, the tabs and the badges all use it, so
 //! each instance is in the same single group everywhere.
 //!
-//! The groups are `unresolved`, `halted`, `stranded` and `retrying`, and otherwise the status. A
-//! corrupt instance counts as stranded if it is among the 200 least or most recently changed of its
-//! saga and status. The pages mark a count that a limit has cut short with `+`.
+//! The groups are `unresolved`, `halted`, `stranded`, `retrying` and `overdue`, and otherwise the
+//! status. A corrupt instance counts as stranded if it is among the 200 least or most recently
+//! changed of its saga and status. The pages mark a count that a limit has cut short with `+`.
 
 use std::{collections::BTreeSet, iter::Sum};
 
@@ -12,11 +12,14 @@ use acemq_sql::search::Tally;
 
 use super::stores::Stores;
 use crate::{
-    commands::saga::trouble::{FINISHED, Trouble, UNFINISHED, by_urgency},
+    commands::saga::{
+        diagnosis::diagnose,
+        trouble::{FINISHED, Trouble, UNFINISHED, by_urgency},
+    },
     failure::Result,
 };
 
-/// How many instances each query reads.
+/// How many instances each query reads, except for the later pages of a list.
 pub(super) const READ: usize = 200;
 /// The kinds of trouble that no status reveals.
 const MARKED: [Trouble; 3] = [Trouble::Halted, Trouble::Stranded, Trouble::Retrying];
@@ -25,14 +28,20 @@ const MARKED: [Trouble; 3] = [Trouble::Halted, Trouble::Stranded, Trouble::Retry
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Group {
     Trouble(Trouble),
+    /// No worker has claimed it when it was due.
+    Overdue,
     Status(SagaStatus),
 }
 
 impl Group {
     pub(super) fn of(instance: &SagaInstance) -> Self {
-        // A finished instance needs no attention, even if its state is corrupt.
-        let trouble = Trouble::of(instance).filter(|_| !FINISHED.contains(&instance.status));
-        trouble.map_or_else(|| Self::of_status(instance.status), Self::Trouble)
+        match Trouble::of(instance) {
+            // A finished instance needs no attention, even if its state is corrupt.
+            _ if FINISHED.contains(&instance.status) => Self::Status(instance.status),
+            Some(trouble) => Self::Trouble(trouble),
+            None if diagnose(instance).overdue.is_some() => Self::Overdue,
+            None => Self::of_status(instance.status),
+        }
     }
 
     fn of_status(status: SagaStatus) -> Self {
@@ -44,6 +53,10 @@ impl Group {
 
     pub(super) fn is_trouble(self) -> bool {
         matches!(self, Self::Trouble(_))
+    }
+
+    pub(super) fn is_healthy(self) -> bool {
+        matches!(self, Self::Status(_))
     }
 }
 
@@ -73,8 +86,14 @@ pub(super) struct Census {
 }
 
 impl Census {
-    /// Counts the unfinished and unresolved instances of one saga, or of all.
-    pub(super) async fn take(stores: &Stores, table: &str, only: Option<&str>) -> Result<Self> {
+    /// Counts the unfinished and unresolved instances of one saga, or of all. Each query reads up
+    /// to `limit` of them.
+    pub(super) async fn take(
+        stores: &Stores,
+        table: &str,
+        only: Option<&str>,
+        limit: usize,
+    ) -> Result<Self> {
         let mut census = Self::default();
         let tallies = stores.tallies(table).await?;
         for tallies in tallies.chunk_by(|a, b| a.saga == b.saga) {
@@ -85,10 +104,11 @@ impl Census {
             }
             for status in UNFINISHED.into_iter().chain([SagaStatus::Unresolved]) {
                 let own = Vec::from_iter(tallies.iter().filter(|tally| tally.status == status));
-                census.add(stores, table, &own).await?;
+                census.add(stores, table, &own, limit).await?;
             }
         }
         by_urgency(&mut census.instances);
+        census.instances.sort_by_cached_key(|instance| Group::of(instance).is_healthy());
         Ok(census)
     }
 
@@ -98,27 +118,39 @@ impl Census {
     }
 
     /// Adds the instances of tallies that have the same saga and status.
-    async fn add(&mut self, stores: &Stores, table: &str, tallies: &[&Tally]) -> Result {
+    async fn add(
+        &mut self,
+        stores: &Stores,
+        table: &str,
+        tallies: &[&Tally],
+        limit: usize,
+    ) -> Result {
         let Some(&&Tally { ref saga, status, .. }) = tallies.first() else { return Ok(()) };
-        let limited = |filter: SagaFilter| filter.status(status).limit(READ);
+        let limited = |filter: SagaFilter| filter.status(status).limit(limit);
         // The database cannot select corrupt instances, or healthy ones.
         let mut found = stores.instances(table, saga, &limited(SagaFilter::new())).await?;
         let mut total = found.len() as u64;
         let mut cut = Vec::new();
-        if found.len() == READ {
+        let overdue: u64 = tallies.iter().map(|tally| tally.overdue).sum();
+        if found.len() == limit {
             total = tallies.iter().map(|tally| tally.count).sum();
             found.extend(stores.newest(table, Some(saga), status, READ).await?);
             for trouble in MARKED.into_iter().filter(|it| it.statuses().contains(&status)) {
                 let marked = stores.instances(table, saga, &limited(trouble.filter())).await?;
-                cut.extend((marked.len() == READ).then_some(trouble));
+                cut.extend((marked.len() == limit).then_some(Group::Trouble(trouble)));
                 found.extend(marked);
+            }
+            if overdue > 0 {
+                let late = stores.overdue(table, saga, status, limit).await?;
+                cut.extend((late.len() == limit).then_some(Group::Overdue));
+                found.extend(late);
             }
             by_urgency(&mut found);
         }
 
         let read = |group| found.iter().filter(|it| Group::of(it) == group).count() as u64;
         let troubles = MARKED.map(|trouble| {
-            let count = match (trouble, cut.contains(&trouble)) {
+            let count = match (trouble, cut.contains(&Group::Trouble(trouble))) {
                 (Trouble::Halted, true) => {
                     Count { known: tallies.iter().map(|tally| tally.halted).sum(), has_more: false }
                 }
@@ -127,9 +159,20 @@ impl Census {
             (Group::Trouble(trouble), count)
         });
         let Count { known: troubled, has_more } = troubles.iter().map(|(_, count)| *count).sum();
+        let overdue = match cut.contains(&Group::Overdue) {
+            // The tallies also count the overdue instances that are in trouble.
+            true if !has_more => {
+                let in_trouble = found.iter().filter(|it| Group::of(it).is_trouble());
+                let in_both = in_trouble.filter(|it| diagnose(it).overdue.is_some()).count();
+                Count { known: overdue.saturating_sub(in_both as u64), has_more }
+            }
+            has_more => Count { known: read(Group::Overdue), has_more },
+        };
         let rest = Group::of_status(status);
-        let known = if has_more { read(rest) } else { total.saturating_sub(troubled) };
-        self.counts.extend(troubles.into_iter().chain([(rest, Count { known, has_more })]));
+        let known =
+            if has_more { read(rest) } else { total.saturating_sub(troubled + overdue.known) };
+        self.counts.extend(troubles);
+        self.counts.extend([(Group::Overdue, overdue), (rest, Count { known, has_more })]);
         self.instances.append(&mut found);
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The actions of earlier runs, from the end of the audit log.
 //!
-//! Up to 100 actions are restored from the last 8 MiB, unless the log is a pipe. The default log is
-//! shared, so only the actions on this console's broker URL are taken from it.
+//! They are restored from the last 8 MiB, unless the log is a pipe. The default log is shared, so
+//! only the actions on this console's broker URL are taken from it.
 
 use std::{
     collections::BTreeMap,
@@ -12,10 +12,16 @@ use std::{
 
 use serde::Deserialize;
 
-/// How many actions are kept.
-const KEPT: usize = 100;
 /// How many bytes are read. An entry with 1,000 UUIDs takes 40 kB.
 const TAIL: u64 = 8 * 1024 * 1024;
+
+#[derive(Default)]
+pub(super) struct History {
+    /// Newest first.
+    pub(super) actions: Vec<PastAction>,
+    /// Whether the log has earlier entries that were not read.
+    pub(super) is_cut: bool,
+}
 
 /// An action as its audit entries describe it.
 #[derive(Deserialize)]
@@ -52,15 +58,11 @@ impl PastAction {
     }
 }
 
-/// The latest actions that are `wanted`, newest first. A pipe or a terminal has none.
-pub(super) fn read(
-    log: &Path,
-    wanted: impl Fn(&PastAction) -> bool,
-) -> io::Result<Vec<PastAction>> {
+/// The latest actions that are `wanted`. A pipe or a terminal has none.
+pub(super) fn read(log: &Path, wanted: impl Fn(&PastAction) -> bool) -> io::Result<History> {
     let metadata = fs::metadata(log)?;
-    let mut actions = Vec::<PastAction>::new();
     if !metadata.is_file() {
-        return Ok(actions);
+        return Ok(History::default());
     }
     let mut file = File::open(log)?;
     file.seek(SeekFrom::Start(metadata.len().saturating_sub(TAIL)))?;
@@ -68,11 +70,12 @@ pub(super) fn read(
     file.take(TAIL).read_to_end(&mut tail)?;
     // The seek or a crash can cut a line.
     let entries = tail.rsplit(|byte| *byte == b'\n').flat_map(serde_json::from_slice::<PastAction>);
+    let mut actions = Vec::new();
     let mut ends = BTreeMap::new();
     for entry in entries {
         if entry.event != "started" {
             ends.insert(entry.id.clone(), entry);
-        } else if wanted(&entry) && actions.len() < KEPT {
+        } else if wanted(&entry) {
             // The second entry names no broker if the connection was lost.
             let end = ends.remove(&entry.id);
             actions.push(match end {
@@ -81,7 +84,7 @@ pub(super) fn read(
             });
         }
     }
-    Ok(actions)
+    Ok(History { actions, is_cut: metadata.len() > TAIL })
 }
 
 #[cfg(test)]
@@ -109,8 +112,8 @@ mod tests {
         });
         fs::write(&log, lines.concat()).unwrap();
         fs::write(folder.path().join("discarded-1.jsonl"), "{}").unwrap();
-        let actions = read(&log, |action| action.broker.as_deref() == Some("ours")).unwrap();
-        let found = actions.iter().map(|action| {
+        let history = read(&log, |action| action.broker.as_deref() == Some("ours")).unwrap();
+        let found = history.actions.iter().map(|action| {
             (&*action.id, action.state(), action.saved_file(folder.path()).is_some())
         });
         assert_eq!(Vec::from_iter(found), [("c", "interrupted", false), ("a", "failed", true)]);

@@ -10,8 +10,8 @@
 //! Named queues limit the dead-letter pages and the history of actions, but not the databases. A
 //! trace therefore still shows the depth of each queue that a record has reached.
 //!
-//! If queues are named, all others are refused, so each partition and `.failures` queue must be
-//! named too.
+//! If queues are named, all others are refused, also as the target of a replay. So each partition
+//! and `.failures` queue must be named too.
 
 mod access;
 mod actions;
@@ -42,8 +42,15 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::arguments::Console;
 use self::{
-    access::Access, actions::Actions, app::App, audit::Audit, demo::Demo, history::PastAction,
-    monitor::Monitor, stores::Stores, worker::Worker,
+    access::Access,
+    actions::Actions,
+    app::App,
+    audit::Audit,
+    demo::Demo,
+    history::{History, PastAction},
+    monitor::Monitor,
+    stores::Stores,
+    worker::Worker,
 };
 use crate::{
     commands::trace::{self, Flags, Sources, Tables},
@@ -121,7 +128,7 @@ impl Console {
         }
     }
 
-    fn history(&self, audit: &Audit, mq: &Client, context: &Context) -> Vec<PastAction> {
+    fn history(&self, audit: &Audit, mq: &Client, context: &Context) -> History {
         // A user's consoles share the default log, and must not offer another broker's messages.
         let broker = mq.consuming().address();
         let is_ours = |action: &PastAction| {
@@ -133,7 +140,7 @@ impl Console {
             context
                 .output
                 .warn(format!("earlier actions are not shown: read {}: {error}", audit.path()));
-            Vec::new()
+            History { is_cut: true, ..History::default() }
         })
     }
 

@@ -1,7 +1,8 @@
 //! Samples the broker and the database in the background, so that the overview never waits.
 //!
-//! Doctor's checks run at every sixth sample, and after each action. A depth counts only ready
-//! messages if the queue has a snapshot, if queues were named, or without the management API.
+//! Doctor's checks run at every sixth sample, after each action, and when outbox records start or
+//! stop failing. A depth counts only ready messages if the queue has a snapshot, if queues were
+//! named, or without the management API.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,8 +19,8 @@ use super::{
     app::{App, Indexed, Request},
     arguments::Console,
     calls::bounded_call,
-    census::Census,
-    readings::Reading,
+    census::{Census, READ},
+    readings::{Backlog, Reading},
     shared::copy,
     snapshot::Snapshot,
     stores::Stores,
@@ -269,14 +270,23 @@ impl Monitor<'_> {
             .try_for_each(|(name, request)| actions.read(name, request == Request::Implied))
     }
 
-    async fn sample_stores(&self, stores: &Stores, is_check_due: bool) {
+    async fn sample_stores(&self, stores: &Stores, mut is_check_due: bool) {
         let was_down = self.app.readings.lock().database_outage().is_some();
         for (table, outbox) in &stores.outboxes {
-            let counts = bounded_call(outbox.counts()).await.map_err(Arc::new);
+            let sample = async {
+                let counts = bounded_call(outbox.counts()).await?;
+                Result::Ok((counts, stores.failing(table, &counts).await?))
+            };
+            let sample = sample.await.map_err(Arc::new);
             let mut readings = self.app.readings.lock();
-            let (_, before) = readings.outboxes.remove(table).and_then(Reading::ok).unzip();
-            let reading =
-                counts.map(|counts| (counts, before.unwrap_or_default().with(counts.pending())));
+            let before = readings.outboxes.remove(table).and_then(Reading::ok);
+            let (was_failing, pending) =
+                before.map(|before| (before.failing > 0, before.pending)).unwrap_or_default();
+            let reading = sample.map(|(counts, failing)| {
+                // Until a retried record has failed again, the checks find that no relay takes it.
+                is_check_due |= was_failing != (failing > 0);
+                Backlog { counts, failing, pending: pending.with(counts.pending()) }
+            });
             readings.outboxes.insert(table.clone(), reading);
         }
         let outage = self.app.readings.lock().database_outage();
@@ -292,7 +302,7 @@ impl Monitor<'_> {
             return;
         }
         for table in stores.saga_tables() {
-            let found = Census::take(stores, &table, None).await;
+            let found = Census::take(stores, &table, None, READ).await;
             self.app.readings.lock().sagas.insert(table, found.map_err(Arc::new));
         }
         let mut findings = Vec::new();

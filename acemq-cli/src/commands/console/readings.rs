@@ -19,7 +19,7 @@ pub(super) type Reading<T> = Result<T, Arc<Failure>>;
 #[derive(Default)]
 pub(super) struct Readings {
     pub(super) queues: Option<Reading<BTreeMap<String, Series>>>,
-    pub(super) outboxes: BTreeMap<String, Reading<(OutboxCounts, Series)>>,
+    pub(super) outboxes: BTreeMap<String, Reading<Backlog>>,
     pub(super) sagas: BTreeMap<String, Reading<Census>>,
     pub(super) broker_findings: Vec<Finding>,
     pub(super) database_findings: Vec<Finding>,
@@ -43,6 +43,14 @@ impl Readings {
         let mut failures = self.outboxes.values().filter_map(|reading| reading.as_ref().err());
         failures.find(|failure| failure.exit() == Exit::Unreachable).cloned()
     }
+}
+
+/// The unpublished records of an outbox.
+pub(super) struct Backlog {
+    pub(super) counts: OutboxCounts,
+    /// Records that have failed and have attempts left.
+    pub(super) failing: u64,
+    pub(super) pending: Series,
 }
 
 /// Recent samples, oldest first.

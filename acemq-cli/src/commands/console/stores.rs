@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use acemq::{
-    outbox::SharedOutboxStore,
+    outbox::{OutboxCounts, OutboxStore as _, SharedOutboxStore},
     saga::{SagaFilter, SagaInstance, SagaInstances, SagaResolution, SagaStatus},
 };
 use acemq_sql::{
@@ -16,7 +16,7 @@ use super::calls::{CALL_TIMEOUT, ChangeError, bounded_call, bounded_change};
 use crate::{
     commands::{
         doctor,
-        saga::{effects::STILL_RUNNING, resume::at_step, trouble},
+        saga::{diagnosis::OVERDUE, effects::STILL_RUNNING, resume::at_step, trouble},
     },
     context::Context,
     database::{Database, TableArguments, at_table, on_database},
@@ -92,6 +92,23 @@ impl Stores {
         named(&self.outboxes, table)
     }
 
+    /// The same outbox, in which every record that has failed once counts as stuck.
+    pub(super) fn failed_once(&self, table: &str) -> Result<SharedOutboxStore> {
+        let place = named(&self.outbox_places, table)?;
+        Ok(on_database!(&self.database, pool => {
+            SharedOutboxStore::new(sql_outbox(pool, place, Some(1))?)
+        }))
+    }
+
+    /// How many records have failed and have attempts left, given the table's other counts.
+    pub(super) async fn failing(&self, table: &str, counts: &OutboxCounts) -> Result<u64> {
+        if counts.pending() == counts.exhausted {
+            return Ok(0);
+        }
+        let failed = bounded_call(self.failed_once(table)?.counts()).await?.exhausted;
+        Ok(failed.saturating_sub(counts.exhausted))
+    }
+
     pub(super) fn saga_tables(&self) -> Vec<String> {
         self.sagas.iter().map(|(name, _)| name.clone()).collect()
     }
@@ -119,6 +136,17 @@ impl Stores {
         limit: usize,
     ) -> Result<Vec<SagaInstance>> {
         bounded_call(self.saga_queries(table)?.newest(saga, status, Duration::ZERO, limit)).await
+    }
+
+    /// Up to `limit` instances that no worker has claimed when due, the least recently updated first.
+    pub(super) async fn overdue(
+        &self,
+        table: &str,
+        saga: &str,
+        status: SagaStatus,
+        limit: usize,
+    ) -> Result<Vec<SagaInstance>> {
+        bounded_call(self.saga_queries(table)?.overdue(saga, status, OVERDUE, limit)).await
     }
 
     /// The sagas of the most recently updated instances.

@@ -7,7 +7,7 @@
 //! not end it.
 //!
 //! An action on a saga instance that has changed since the preview is refused. Resuming all
-//! instances skips such ones, and fails with their number.
+//! instances skips such ones, and reports their number.
 //!
 //! An action runs once, even after a double click or if two operators confirm it. Its preview
 //! expires after 15 minutes. The files of discarded messages are never deleted.
@@ -174,7 +174,10 @@ impl Worker<'_> {
             }
             Task::Read { .. } => Ok(State::Done),
         };
-        let state = ended.unwrap_or_else(State::from);
+        let state = match ended.unwrap_or_else(State::from) {
+            State::Failed(why) if action.progress().0 > 0 => State::Partial(why),
+            state => state,
+        };
         let mut entry = entry(state.name());
         entry["done"] = action.progress().0.into();
         entry["ids"] = Value::from(changed.0.lock().clone());
@@ -402,9 +405,12 @@ fn verdict(outcome: &ReplayOutcome, action: &Action) -> Ended {
         (None, 0) => Ok(State::Done),
         (None, _) if outcome.reason == ReplayReason::Cancelled => Ok(State::Stopped),
         (None, missing) => {
-            let text = format!("skipped {}: no longer in the queue", counted(missing, "message"));
-            let failure = Failure::new(Exit::NotFound, text);
-            Err(failure.help("another operator took them; no other message was changed").into())
+            // AMQP does not reveal a message that a client has fetched and not yet acknowledged.
+            let messages = counted(missing, "message");
+            let text =
+                format!("skipped {messages}: gone from the queue, or held by another client");
+            let help = "a held message returns when that client releases it; read the queue again";
+            Err(Failure::new(Exit::NotFound, text).help(help).into())
         }
     }
 }

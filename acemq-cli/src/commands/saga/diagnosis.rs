@@ -8,7 +8,7 @@ use acemq::saga::{FailureCause, SagaInstance, SagaStatus, SagaStep, SagaStepStat
 use super::way_out::{Pivot, WayOut};
 
 /// An instance that has been due for this long has no worker, or too few.
-pub(super) const OVERDUE: Duration = Duration::from_secs(60);
+pub(crate) const OVERDUE: Duration = Duration::from_secs(60);
 
 /// Refines the stored status, in which an abandoned instance is compensated and a halted one is
 /// running.

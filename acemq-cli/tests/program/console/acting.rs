@@ -63,8 +63,8 @@ async fn stale_snapshot_spares_newer_messages() {
     let (same_id, _) = letter(1);
     scene.fail([(same_id, b"{}".into()), letter(4)]).await;
 
-    let outcome = stale.confirm(&discard_all, "", "failed").await.body;
-    assert!(outcome.contains("1 of 2") && outcome.contains("no longer in the queue"), "{outcome}");
+    let outcome = stale.confirm(&discard_all, "", "partial").await.body;
+    assert!(outcome.contains("1 of 2") && outcome.contains("gone from the queue"), "{outcome}");
     stale.until(&scene.page, "o-4").await;
     assert_eq!(scene.ids(&scene.dlq).await, ["o-1", "o-4"]);
     assert_eq!(stale.audit()[1]["ids"], json!(["o-2"]));

@@ -26,6 +26,7 @@ mod saga_halt;
 mod saga_history;
 mod scene;
 mod services;
+mod slow;
 mod stranded;
 mod trace;
 mod unanswered;

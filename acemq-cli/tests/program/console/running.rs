@@ -31,8 +31,13 @@ pub(super) struct Console {
 }
 
 pub(super) fn command(arguments: &[&str]) -> Command {
-    let mut command = acemq(["console", "--json", "--listen", "0", "--refresh", "300ms"]);
+    let mut command = acemq(["console", "--json"]);
     command.args(arguments);
+    for (flag, usual) in [("--listen", "0"), ("--refresh", "300ms")] {
+        if !arguments.contains(&flag) {
+            command.args([flag, usual]);
+        }
+    }
     // A shared broker may have a management API or not.
     if !arguments.contains(&"--management") {
         command.arg("--no-management");

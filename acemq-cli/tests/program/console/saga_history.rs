@@ -16,7 +16,7 @@ async fn finished_sagas_are_listed_newest_first() {
     database.add_saga_history().await;
     let console = Console::start(scene.command(&[]).env("ACEMQ_DATABASE_URL", &database.url)).await;
 
-    let page = console.until("/sagas?status=compensated", "Showing 200").await.body;
+    let page = console.until("/sagas?status=compensated", "Showing 1 to 200").await.body;
     let places = ["id=latest", "id=old-299", "id=old-298"].map(|id| page.find(id).expect(id));
     assert!(places.is_sorted() && page.contains("most recently finished"), "{page}");
     scene.close().await;

@@ -121,6 +121,13 @@ impl Browser {
         self.on(&format!("//*[@name = '{name}']"), &commands).await;
     }
 
+    /// Replaces the text of a form field with one that no keyboard can type.
+    pub(super) async fn paste(&self, name: &str, text: &str) {
+        self.fill(name, "x").await;
+        self.evaluate("document.activeElement.select()").await;
+        self.evaluate(&format!("document.execCommand('insertText', false, {})", json!(text))).await;
+    }
+
     /// Waits until a form field has this text.
     pub(super) async fn has_value(&self, name: &str, text: &str) {
         self.until(&format!("document.querySelector('[name={name}]')?.value == {}", json!(text)))

@@ -1,4 +1,4 @@
-// Live updates, keyboard shortcuts and the theme switch. Every page also works without this script.
+// Live updates, drafts, keyboard shortcuts and the theme switch. Every page also works without this script.
 "use strict";
 
 const THEME = "acemq-theme";
@@ -15,6 +15,78 @@ function switchTheme() {
     : matchMedia("(prefers-color-scheme: dark)").matches;
   root.dataset.theme = isDark ? "light" : "dark";
   localStorage.setItem(THEME, root.dataset.theme);
+}
+
+/**
+ * @param {ParentNode} page
+ * @returns {(HTMLInputElement | HTMLTextAreaElement)[]}
+ */
+function textFields(page) {
+  const fields = [...page.querySelectorAll("textarea, input:not([type=hidden], [type=checkbox])")];
+  return fields.filter((field) => field instanceof HTMLInputElement || field instanceof HTMLTextAreaElement);
+}
+
+/**
+ * A reason or an edited body stays in this tab until its action is done, so it outlasts the console.
+ * @param {Event} event
+ * @returns {void}
+ */
+function saveDraft({ target }) {
+  const field = textFields(document).find((field) => field === target);
+  if (!field?.dataset.draft) return;
+  // If the storage is full, an older text must not stay.
+  sessionStorage.removeItem(field.dataset.draft);
+  sessionStorage.setItem(field.dataset.draft, field.value);
+}
+
+/**
+ * @param {Event} event
+ * @returns {void}
+ */
+function dropDraft({ target }) {
+  if (target instanceof HTMLElement && target.dataset.drops) sessionStorage.removeItem(target.dataset.drops);
+}
+
+/** @returns {void} */
+function restoreDrafts() {
+  const sent = document.querySelector("[data-sent]")?.getAttribute("data-sent");
+  if (sent) sessionStorage.removeItem(sent);
+  for (const field of textFields(document)) {
+    const text = field.dataset.draft ? sessionStorage.getItem(field.dataset.draft) : null;
+    if (text !== null && text !== field.value) field.value = text;
+  }
+}
+
+/**
+ * Whether the fresh page lacks a field in which the operator has typed.
+ * @param {Element} current
+ * @param {Element} fresh
+ * @returns {boolean}
+ */
+function losesText(current, fresh) {
+  const names = textFields(fresh).map((field) => field.name);
+  const typed = textFields(current).filter((field) => field.value !== (field.dataset.draft ? "" : field.defaultValue));
+  return typed.some((field) => !names.includes(field.name));
+}
+
+/**
+ * Shows a page that was loaded again. An error page never replaces typed text: a notice reports it.
+ * @param {Element} main
+ * @param {Element} fresh
+ * @param {number} status
+ * @returns {void}
+ */
+function show(main, fresh, status) {
+  const notice = document.getElementById("kept");
+  const reason = notice?.querySelector("strong");
+  if (!notice || !reason) return;
+  notice.hidden = status < 400 || !losesText(main, fresh);
+  if (notice.hidden) {
+    update(main, document.importNode(fresh, true));
+    restoreDrafts();
+  } else {
+    reason.textContent = fresh.querySelector("[role=alert] strong")?.textContent ?? "Reload to sign in again.";
+  }
 }
 
 /**
@@ -72,7 +144,7 @@ function keepFresh() {
     request.onloadend = () => {
       const fresh = request.responseXML?.querySelector("main");
       offline.hidden = Boolean(fresh);
-      if (fresh) update(main, document.importNode(fresh, true));
+      if (fresh) show(main, fresh, request.status);
       keepFresh();
     };
     request.send();
@@ -116,8 +188,11 @@ function onChange({ target }) {
 }
 
 addEventListener("change", onChange);
+addEventListener("click", dropDraft);
+addEventListener("input", saveDraft);
 addEventListener("keydown", onKey);
 addEventListener("DOMContentLoaded", () => {
   document.getElementById("theme")?.addEventListener("click", switchTheme);
+  restoreDrafts();
   keepFresh();
 });

@@ -11,7 +11,7 @@ use axum::{
     Extension,
     body::{Body, Bytes},
     extract::Path,
-    http::{StatusCode, header},
+    http::{StatusCode, Uri, header},
     response::{IntoResponse as _, Redirect, Response},
 };
 use futures_util::stream;
@@ -22,26 +22,36 @@ use tokio::task::spawn_blocking;
 use super::{
     history,
     outcome::{self, Row},
-    parts::{block, empty, failure, field, number, post, progress, sentence},
-    request::{Operator, Page, State, form},
+    parts::{block, empty, failure, field, number, page_links, post, progress, sentence},
+    request::{Operator, Page, State, form, query},
     view::View,
 };
 use crate::{
     commands::console::{
         actions::{self, Action, Move, Order, Target, Task},
         app::App,
+        snapshot::PAGE,
         stores::{Resolution, SagaChange},
     },
     failure::Failure,
-    output::timestamp,
+    output::timestamp_in_seconds,
 };
 
 /// How many bytes of a download are in memory.
 const CHUNK: u64 = 256 * 1024;
 
-pub(super) async fn list(app: State) -> View {
+#[derive(Deserialize)]
+struct Paging {
+    page: Option<usize>,
+}
+
+pub(super) async fn list(app: State, uri: Uri) -> Page {
     let mut started = app.actions.started();
     started.retain(|action| !action.is_read());
+    let earlier = &app.history.actions;
+    let pages = (started.len() + earlier.len()).div_ceil(PAGE).max(1);
+    let page = query::<Paging>(&uri)?.page.unwrap_or(1).clamp(1, pages);
+    let rows = started.iter().map(|action| row(action)).chain(earlier.iter().map(history::row));
     let content = html! {
         h1 { "Activity" }
         p.muted {
@@ -50,7 +60,7 @@ pub(super) async fn list(app: State) -> View {
             } @else { "The console is read-only." }
         }
         section.card {
-            @if started.is_empty() && app.history.is_empty() {
+            @if started.is_empty() && earlier.is_empty() {
                 (empty("No actions yet", "Replays, discards, retries and resolutions appear here."))
             } @else {
                 table {
@@ -58,21 +68,22 @@ pub(super) async fn list(app: State) -> View {
                         th { "Action" } th.wide { "On" } th { "State" }
                         th.number { "Done" } th { "When" }
                     } }
-                    tbody {
-                        @for action in &started { (row(action).render()) }
-                        @for action in &app.history { (history::row(action).render()) }
-                    }
+                    tbody { @for row in rows.skip((page - 1) * PAGE).take(PAGE) { (row.render()) } }
                 }
             }
+            @if page == pages && app.history.is_cut {
+                p.muted { "Earlier actions are only in the audit log." }
+            }
+            (page_links(page, page < pages, |page| format!("/actions?page={page}")))
         }
     };
-    View::new("Activity", content).live()
+    Ok(View::new("Activity", content).live())
 }
 
 fn find(app: &App, id: &str) -> Page<Arc<Action>> {
     app.actions.find(id).ok_or_else(|| {
-        let advice =
-            "the console keeps only recent actions; the audit log has all that were started";
+        let advice = "a preview ends when the console restarts, so go back and preview it again; \
+                      the audit log has every action that was started";
         View::problem(StatusCode::NOT_FOUND, "there is no such action", advice)
     })
 }
@@ -103,12 +114,14 @@ fn page(app: &App, action: &Action, rate: Option<&str>) -> View {
     let state = action.state();
     let is_unknown = matches!(state, Unknown(_));
     let preview = &action.preview;
+    let running = app.actions.running_beside(action).filter(|_| matches!(state, Outdated));
+    let sent_draft = preview.draft_key.as_ref().filter(|_| has_had_effect(action));
     let content = html! {
-        section.card.action {
+        section.card.action data-sent=[sent_draft] {
             div.title { h1 { (preview.title) } span #state { (outcome::badge(state.name())) } }
             dl {
                 @for (name, value) in &preview.details { (field(name, Some(value))) }
-                (field("started", action.started_at.get().copied().map(timestamp)))
+                (field("started", action.started_at.get().copied().map(timestamp_in_seconds)))
                 (field("confirmed by", action.user.get()))
                 (field("done", is_unknown.then(|| outcome::done(state.name(), Some(action.progress().0)))))
             }
@@ -133,10 +146,15 @@ fn page(app: &App, action: &Action, rate: Option<&str>) -> View {
                 Running if action.stop.is_cancelled() => p.muted { "Stopping…" },
                 Running => (post(app, &format!("/actions/{id}/stop"), html! { button { "Stop" } })),
                 Outdated => div.notice.warning role="alert" {
-                    strong { "This preview is out of date, so nothing was changed." }
-                    p {
-                        "It expired, or something else ran on the same queue, table or instance. "
-                        "Preview it again."
+                    @if running.is_some() {
+                        strong { "Something else is running on the same queue, table or instance." }
+                        p { "Nothing was changed. Wait until it has finished, then preview this again." }
+                    } @else {
+                        strong { "This preview is out of date, so nothing was changed." }
+                        p {
+                            "It expired, or something else ran on the same queue, table or instance. "
+                            "Preview it again."
+                        }
                     }
                 },
                 Stopped => p { "Stopped. The rest is still in its queue or table." },
@@ -160,14 +178,19 @@ fn page(app: &App, action: &Action, rate: Option<&str>) -> View {
     match state {
         Running => view.refresh(500),
         Previewed => view.live(),
+        Outdated if running.is_some() => view.live(),
         _ => view,
     }
 }
 
-/// Until the action has started, going back leads to its form, with the text that was typed.
+fn has_had_effect(action: &Action) -> bool {
+    action.progress().0 > 0
+}
+
+/// Until the action has had an effect, going back leads to its form, as the operator left it.
 fn back(action: &Action) -> String {
     match &action.preview.form {
-        Some(form) if !action.state().has_started() => format!("{form}&draft={}", action.id),
+        Some(form) if !has_had_effect(action) => format!("{form}&draft={}", action.id),
         _ => action.preview.back.clone(),
     }
 }
@@ -275,9 +298,9 @@ pub(super) async fn confirm(
     if history::find(&app, &id).is_none() {
         let action = find(&app, &id)?;
         let per_second = rate.as_deref().map(str::parse::<NonZeroU32>).transpose();
-        let per_second = per_second.map_err(|error| {
-            let refusal = Failure::usage(format!("invalid rate: {error}"))
-                .help("enter a whole number of at least 1");
+        let per_second = per_second.map_err(|_| {
+            let help = format!("enter a whole number from 1 to {}", number(u32::MAX.into()));
+            let refusal = Failure::usage("invalid rate").help(help);
             page(&app, &action, rate.as_deref()).refusing(View::from(refusal))
         })?;
         app.actions.confirm(Order { action, peer: Some(peer), user, per_second });

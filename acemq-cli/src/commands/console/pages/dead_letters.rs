@@ -8,11 +8,12 @@ use super::{
     parameters::Parameters,
     parts::{act, ago, amount, empty, excerpt, failure, number, post, progress, sentence},
     queues::{causes, period_note},
-    request::{Page, State, home, link, query, queue_path},
+    request::{Page, State, home, left_action, link, query, queue_path},
     view::View,
 };
 use crate::{
     commands::console::{
+        actions::{Move, Task},
         app::{App, Indexed},
         snapshot::{Letter, PAGE, SEARCHED, Selection, Snapshot, Sort, Summary},
     },
@@ -22,10 +23,21 @@ use crate::{
 
 pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Page {
     home(&app, &queue)?;
-    Ok(page(&app, &queue, &query(&uri)?).await)
+    let action = left_action(&app, &uri)?;
+    let ticked = action.as_ref().and_then(|action| match &action.task {
+        Task::Move(previewed) => Some(previewed),
+        _ => None,
+    });
+    Ok(page(&app, &queue, &query(&uri)?, ticked).await)
 }
 
-pub(super) async fn page(app: &App, queue: &str, parameters: &Parameters) -> View {
+/// The rows that `ticked` selects are ticked again.
+pub(super) async fn page(
+    app: &App,
+    queue: &str,
+    parameters: &Parameters,
+    ticked: Option<&Move>,
+) -> View {
     let is_pending = is_pending(app, queue);
     // In this order, a read that has just ended is shown with its result.
     let running = app.actions.running_on(queue);
@@ -33,7 +45,12 @@ pub(super) async fn page(app: &App, queue: &str, parameters: &Parameters) -> Vie
     // Taken once, so that a new sample cannot make the counts and the notice disagree.
     let summarized = snapshot.as_ref().map(|snapshot| (snapshot, snapshot.summary()));
     let letters = match &summarized {
-        Some((snapshot, summary)) => letters(app, queue, snapshot, summary, parameters).await,
+        Some((snapshot, summary)) => {
+            // In another snapshot, a position is that of another message.
+            let ticked = ticked.filter(|ticked| ticked.snapshot == snapshot.id);
+            let ticked = ticked.and_then(|ticked| ticked.selection.positions.as_deref());
+            letters(app, queue, snapshot, summary, parameters, ticked.unwrap_or_default()).await
+        }
         None => {
             let text = "The console lists a snapshot. Reading leaves the messages in the queue.";
             Ok(html! { section.card { (empty("Not read yet", text)) } })
@@ -95,6 +112,7 @@ async fn letters(
     snapshot: &Snapshot,
     summary: &Summary,
     at: &Parameters,
+    ticked: &[i64],
 ) -> Page<Markup> {
     let filter = at.filter();
     if summary.count == 0 && summary.unread == 0 {
@@ -127,8 +145,8 @@ async fn letters(
             } @else if page.letters.is_empty() {
                 (empty("No matches in this snapshot", "Change the filter, or read the queue again."))
             } @else {
-                @if app.may_act() { (toolbar(app, &path, &snapshot.id, &filter, &selection)) }
-                (table(&path, &page.letters, app.may_act(), &filter))
+                @if app.may_act() { (toolbar(app, &path, &snapshot.id, at, &selection)) }
+                (table(&path, &page.letters, app.may_act().then_some(ticked), at))
             }
             nav.pages aria-label="Pages" {
                 @if page.has_previous { a.button rel="prev" data-key="p" href=(link(&path, &previous)) { "Previous" } }
@@ -172,10 +190,10 @@ fn toolbar(
     app: &App,
     path: &str,
     snapshot: &str,
-    filter: &Parameters,
+    at: &Parameters,
     selection: &Selection,
 ) -> Markup {
-    let matching = Parameters { snapshot: Some(snapshot.to_owned()), ..filter.clone() };
+    let matching = Parameters { snapshot: Some(snapshot.to_owned()), ..at.place() };
     let ticked = Parameters { ticked: Some(true), ..matching.clone() };
     let target = |verb: &str, which: &Parameters| link(&format!("{path}/{verb}"), which);
     let all = if selection.is_everything() { "all" } else { "all matching" };
@@ -192,33 +210,33 @@ fn toolbar(
     }
 }
 
-/// With a `filter`, the heading of the times reverses the order.
-fn table(path: &str, letters: &[Letter], has_ticks: bool, filter: &Parameters) -> Markup {
-    let (sort, arrow, title) = match filter.sort.unwrap_or_default() {
+/// Without `ticked`, the rows have no boxes. The heading of the times reverses the order.
+fn table(path: &str, letters: &[Letter], ticked: Option<&[i64]>, at: &Parameters) -> Markup {
+    let (sort, arrow, title) = match at.sort.unwrap_or_default() {
         Sort::Newest => (Some(Sort::Oldest), "↓", "Show the oldest first"),
         Sort::Oldest => (None, "↑", "Show the newest first"),
     };
-    let sorted = link(path, &Parameters { sort, ..filter.clone() });
+    let sorted = link(path, &Parameters { sort, ..at.filter() });
     html! {
         table.letters {
             thead { tr {
-                @if has_ticks { th.tick { input #tick-all type="checkbox" aria-label="Select all on this page"; } }
+                @if ticked.is_some() { th.tick { input #tick-all type="checkbox" aria-label="Select all on this page"; } }
                 th { "Id and type" } th { "Reason and body" } th.number { "Attempt" }
                 th { a href=(sorted) title=(title) { "Failed " (arrow) } }
             } }
-            tbody { @for letter in letters { (row(path, letter, has_ticks)) } }
+            tbody { @for letter in letters { (row(path, letter, ticked, at)) } }
         }
     }
 }
 
-fn row(path: &str, letter: &Letter, has_tick: bool) -> Markup {
-    let href = format!("{path}/{}?position={}", letter.fingerprint, letter.position);
+fn row(path: &str, letter: &Letter, ticked: Option<&[i64]>, at: &Parameters) -> Markup {
+    let href = at.message_href(path, &letter.fingerprint, letter.position);
     html! {
         tr data-id=(href) {
-            @if has_tick {
+            @if let Some(ticked) = ticked {
                 td.tick {
                     input type="checkbox" form="ticked" name="position" value=(letter.position)
-                        aria-label={ "Select " (letter.id) };
+                        checked[ticked.contains(&letter.position)] aria-label={ "Select " (letter.id) };
                 }
             }
             td.key {

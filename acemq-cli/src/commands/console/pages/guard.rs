@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use axum::{
     Extension,
-    body::to_bytes,
+    body::{Bytes, to_bytes},
     extract::{ConnectInfo, Request},
     http::{HeaderMap, Method, StatusCode, header, request::Parts, uri::Authority},
     middleware::Next,
@@ -13,7 +13,7 @@ use axum::{
 use maud::html;
 
 use super::{
-    request::{Operator, State, link},
+    request::{HAS_PAGE, Operator, State, link},
     view::View,
 };
 use crate::commands::console::{access::matches, app::App};
@@ -51,7 +51,7 @@ pub(super) async fn guard(
     let has_session = access.has_session(&parts.headers);
     let body = match to_bytes(body, if has_session { MAX_FORM } else { MAX_SIGN_IN_FORM }).await {
         Ok(body) => body,
-        Err(_) if !has_session => return sign_in(&app, "/", false).into_response(),
+        Err(_) if !has_session => Bytes::new(),
         Err(_) => {
             let advice = "use `acemq dlq replay` for a body of this size";
             return View::problem(StatusCode::PAYLOAD_TOO_LARGE, "the form exceeds 1 MiB", advice)
@@ -61,6 +61,7 @@ pub(super) async fn guard(
     let mut query = pairs(parts.uri.query().unwrap_or_default().as_bytes());
     let mut fields = pairs(&body);
     let token = take(if is_read { &mut query } else { &mut fields }, "token");
+    let is_page = take(&mut query, HAS_PAGE).is_some() || is_read || token.is_some();
     // A path that starts with two slashes would redirect to another host.
     let target = link(&format!("/{}", parts.uri.path().trim_start_matches(['/', '\\'])), &query);
     if token.as_ref().is_some_and(|token| matches(token.trim().as_bytes(), &access.token)) {
@@ -68,8 +69,7 @@ pub(super) async fn guard(
             .into_response();
     }
     if !has_session {
-        // The target of another form is not a page.
-        let target = if is_read || token.is_some() { &*target } else { "/" };
+        let target = if is_page { &*target } else { "/" };
         return sign_in(&app, target, token.is_some()).into_response();
     }
     if !is_read {

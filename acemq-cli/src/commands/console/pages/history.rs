@@ -12,10 +12,11 @@ use super::{
 use crate::{
     commands::console::{app::App, history::PastAction},
     duration::parse_timestamp,
+    output::timestamp_in_seconds,
 };
 
 pub(super) fn find<'a>(app: &'a App, id: &str) -> Option<&'a PastAction> {
-    app.history.iter().find(|action| action.id == id)
+    app.history.actions.iter().find(|action| action.id == id)
 }
 
 pub(super) fn saved_file(app: &App, action: &PastAction) -> Option<PathBuf> {
@@ -47,7 +48,7 @@ pub(super) fn show(app: &App, action: &PastAction) -> View {
             dl {
                 @for (name, value) in &action.details { (field(&name.replace('_', " "), Some(value))) }
                 (field("broker", action.broker.as_ref()))
-                (field("started", Some(&action.time)))
+                (field("started", parse_timestamp(&action.time).map(timestamp_in_seconds)))
                 (field("confirmed by", action.user.as_ref()))
                 (field("done", Some(done)))
             }

@@ -47,14 +47,24 @@ pub(super) async fn render(app: State, request: Request, next: Next) -> Response
         view.refresh = view.refresh.filter(|_| is_get);
         let page =
             prefix::in_page(app.proxy.prefix(), frame(&view, &app, operator, &path).into_string());
-        // Control characters and bidirectional marks could make one id look like another.
-        let page = escape::lines(&page).into_owned();
-        response = (view.status, Html(page)).into_response();
+        response = (view.status, Html(with_visible_controls(&page))).into_response();
     }
     for (name, value) in HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response
+}
+
+/// Control characters and bidirectional marks could make one id look like another, so they are shown
+/// as escapes. A text field keeps them, because its text is submitted again.
+fn with_visible_controls(page: &str) -> String {
+    const FIELDS: [&str; 3] = ["textarea ", "input type=\"text\"", "input type=\"search\""];
+    // Templates escape every `<` in a text or a value, so each part starts with a real tag.
+    let parts = page.split_inclusive('<').map(|part| {
+        let is_field = FIELDS.iter().any(|tag| part.starts_with(tag));
+        if is_field { part.into() } else { escape::lines(part) }
+    });
+    parts.collect()
 }
 
 fn frame(view: &View, app: &App, operator: Option<&Operator>, path: &str) -> Markup {
@@ -92,6 +102,9 @@ fn frame(view: &View, app: &App, operator: Option<&Operator>, path: &str) -> Mar
                 div #offline .notice.bad role="alert" hidden {
                     "The console does not respond, so this page may be out of date. Check that "
                     code { "acemq console" } " is running."
+                }
+                div #kept .notice.bad role="alert" hidden {
+                    strong {} " This page may be out of date. What you have typed is kept."
                 }
                 main #main data-refresh=[view.refresh] { (view.content) }
                 @if operator.is_some() {

@@ -17,7 +17,7 @@ use serde::Deserialize;
 use super::{
     moves::{self, Edit},
     parameters::Parameters,
-    parts::{act, ago, amount, body, field, moment, post, sentence, trace_link},
+    parts::{act, ago, amount, body, field, moment, sentence, text_form, trace_link},
     request::{Page, State, draft, form, home, link, query, queue_path},
     view::View,
 };
@@ -57,16 +57,16 @@ struct Found {
 impl Found {
     async fn at(app: &App, (queue, fingerprint): &(String, String), uri: &Uri) -> Page<Self> {
         home(app, queue)?;
-        let position = query::<Parameters>(uri)?.position;
+        let at = query::<Parameters>(uri)?;
         let list = queue_path("dead-letters", queue);
         if let Some(snapshot) = app.indexed(queue).snapshot
             && let Some(Stored { message, size, avro }) =
-                snapshot.find(fingerprint, position).await?
+                snapshot.find(fingerprint, at.position).await?
         {
             let selected = Parameters {
                 position: Some(message.position().cast_signed()),
                 snapshot: Some(snapshot.id.clone()),
-                ..Parameters::default()
+                ..at.place()
             };
             return Ok(Self {
                 message,
@@ -83,7 +83,8 @@ impl Found {
     }
 
     fn link(&self, suffix: &str) -> String {
-        link(&format!("{}{suffix}", self.path), &[("position", self.selected.position)])
+        let at = Parameters { snapshot: None, ..self.selected.clone() };
+        link(&format!("{}{suffix}", self.path), &at)
     }
 
     fn is_truncated(&self) -> bool {
@@ -111,7 +112,7 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
     let replay_style = if is_done { "" } else { "primary" };
     let editable = app.may_act().then(|| found.editable());
     let content = html! {
-        p.crumb { a href=(list) { (path.0) } }
+        p.crumb { a href=(link(list, &selected.place())) { (path.0) } }
         div.title {
             h1 { (id_of(message)) }
             div.buttons {
@@ -213,10 +214,14 @@ pub(super) async fn edit(app: State, Path(path): Path<(String, String)>, uri: Ur
         let advice = "start it without --read-only to edit";
         return Err(View::problem(StatusCode::FORBIDDEN, "the console is read-only", advice));
     }
-    let found = Found::at(&app, &path, &uri).await?;
+    let draft = draft(&app, &uri)?;
+    let seen = query(&uri)?;
+    let found = Found::at(&app, &path, &uri).await.map_err(|refusal| match &draft {
+        Some(text) => editor(&app, &path, "message", &seen, text).refusing(refusal),
+        None => refusal,
+    })?;
     let original = found.editable()?;
-    let text = draft(&app, &uri)?.unwrap_or(original);
-    Ok(editor(&app, &path, id_of(&found.message), &found.selected, &text))
+    Ok(editor(&app, &path, id_of(&found.message), &found.selected, &draft.unwrap_or(original)))
 }
 
 fn editor(
@@ -228,21 +233,27 @@ fn editor(
 ) -> View {
     let list = queue_path("dead-letters", queue);
     let path = format!("{list}/{fingerprint}");
-    let message = link(&path, &[("position", selected.position)]);
+    let message = link(&path, &Parameters { snapshot: None, ..selected.clone() });
     let fields = html! {
         // The HTML parser drops the first line break of a text area.
-        label { "Body" textarea name="body" rows="20" spellcheck="false" autofocus { "\n" (text) } }
-        div.buttons { button.primary { "Preview replay" } a.button href=(message) { "Cancel" } }
+        label {
+            "Body"
+            textarea name="body" data-draft=(path) rows="20" spellcheck="false" autofocus { "\n" (text) }
+        }
+        div.buttons {
+            button.primary { "Preview replay" }
+            a.button href=(message) data-drops=(path) { "Cancel" }
+        }
     };
     let content = html! {
-        p.crumb { a href=(list) { (queue) } }
+        p.crumb { a href=(link(&list, &selected.place())) { (queue) } }
         h1 { "Edit " (id) }
         section.card {
             p.muted {
                 "The copy keeps its id, headers and content type. "
                 "The original is removed once the broker confirms the copy."
             }
-            (post(app, &link(&format!("{path}/edit"), selected), fields))
+            (text_form(app, &link(&format!("{path}/edit"), selected), fields))
         }
     };
     View::new(format!("Edit {id}"), content)
@@ -268,7 +279,11 @@ pub(super) async fn preview(
         .map_err(|refusal| editor(&app, &path, "message", &seen, &body).refusing(refusal))?;
     let Found { message, selected, .. } = &found;
     let previewed = async {
-        let edit = Edit { body: checked(&found, &seen, &body)?, editor: found.link("/edit") };
+        let edit = Edit {
+            body: checked(&found, &seen, &body)?,
+            editor: found.link("/edit"),
+            draft_key: found.path.clone(),
+        };
         moves::preview(&app, &path.0, target, selected, selected.selection()?, Some(edit)).await
     };
     previewed

@@ -74,7 +74,7 @@ fn routes(app: Arc<App>) -> Router {
         .route("/sagas/resume", post(sagas::resume))
         .route("/sagas/resume-all", post(sagas::resume_all))
         .route("/sagas/retry", post(sagas::retry))
-        .route("/sagas/{decision}", post(sagas::decide))
+        .route("/sagas/{decision}", get(sagas::explain).post(sagas::decide))
         .route("/search", get(search::show))
         .route("/actions", get(actions::list))
         .route("/actions/{id}", get(actions::show))

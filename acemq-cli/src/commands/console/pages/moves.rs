@@ -22,13 +22,14 @@ use crate::{
     },
     failure::Failure,
     guard::QUORUM_ORDER,
-    output::{timestamp, timestamp_in_seconds},
+    output::timestamp_in_seconds,
 };
 
 /// A new body, and the page on which it was typed.
 pub(super) struct Edit {
     pub(super) body: String,
     pub(super) editor: String,
+    pub(super) draft_key: String,
 }
 
 pub(super) async fn replay(
@@ -70,7 +71,7 @@ async fn preview_listed(
         Err(refusal) => Err(refusal),
     };
     let Err(refusal) = previewed else { return previewed };
-    Err(dead_letters::page(app, queue, &parameters.filter()).await.refusing(refusal))
+    Err(dead_letters::page(app, queue, &parameters.place(), None).await.refusing(refusal))
 }
 
 /// The ticked rows, or else what the filter matches.
@@ -98,7 +99,6 @@ pub(super) async fn preview(
     selection: Selection,
     edit: Option<Edit>,
 ) -> Page<Redirect> {
-    let (body, form) = edit.map(|edit| (edit.body, edit.editor)).unzip();
     let snapshot = parameters.snapshot.as_ref().and_then(|id| app.snapshot(queue, id));
     let snapshot =
         snapshot.ok_or_else(|| conflict("the queue was read again since this page loaded"))?;
@@ -109,13 +109,7 @@ pub(super) async fn preview(
     let mut details = vec![("queue", queue.to_owned())];
     details.push(match &target {
         Target::File(path) => ("saved in", path.display().to_string()),
-        Target::Origin(_) => match &snapshot.targets(&selection).await?[..] {
-            [(queue, _)] => ("target", queue.clone()),
-            several => {
-                let each = several.iter().map(|(queue, count)| format!("{queue} ({count})"));
-                ("target", Vec::from_iter(each).join(", "))
-            }
-        },
+        Target::Origin(_) => ("target", targets(app, &snapshot.targets(&selection).await?)?),
     });
     let reasons = snapshot.reasons(&selection).await?;
     if count == 1 {
@@ -138,17 +132,43 @@ pub(super) async fn preview(
     details.extend(
         filter.search.clone().filter(|_| selection.search.is_some()).map(|term| ("search", term)),
     );
-    details.extend(selection.period.since.map(|at| ("failed since", timestamp(at))));
-    details.extend(selection.period.before.map(|at| ("failed before", timestamp(at))));
+    details.extend(selection.period.since.map(|at| ("failed since", timestamp_in_seconds(at))));
+    details.extend(selection.period.before.map(|at| ("failed before", timestamp_in_seconds(at))));
     details.push(("snapshot taken", timestamp_in_seconds(snapshot.taken_at)));
-    let title = match (&target, &body) {
+    let title = match (&target, &edit) {
         (Target::File(_), _) => format!("Discard {}", amount(count, "message")),
         (_, None) => format!("Replay {}", amount(count, "message")),
         _ => "Replay 1 edited message".to_owned(),
     };
-    let back = link(&queue_path("dead-letters", queue), &filter);
+    let list = queue_path("dead-letters", queue);
+    let back = link(&list, &parameters.place());
+    let (body, form, draft_key) = match (edit, parameters.position) {
+        (Some(Edit { body, editor, draft_key }), _) => (Some(body), Some(editor), Some(draft_key)),
+        (None, Some(position)) => {
+            let fingerprint = snapshot.fingerprints(&selection).await?.concat();
+            (None, Some(parameters.message_href(&list, &fingerprint, position)), None)
+        }
+        (None, None) => (None, parameters.ticked.map(|_| link(&list, parameters)), None),
+    };
     let queue = queue.to_owned();
     let snapshot = snapshot.id.clone();
     let task = Task::Move(Move { queue, target, snapshot, selection, body });
-    propose(app, task, Preview { title, details, count, reasons, warnings, back, form })
+    propose(app, task, Preview { title, details, count, reasons, warnings, back, form, draft_key })
+}
+
+/// Names the queues to which messages would be replayed, or refuses one that is not watched.
+fn targets(app: &App, counts: &[(String, u64)]) -> Page<String> {
+    if let Some((queue, count)) = counts.iter().find(|(queue, _)| !app.may_replay_to(queue)) {
+        let text = format!(
+            "cannot replay {} to \"{queue}\", which the console does not watch",
+            amount(*count, "message")
+        );
+        let help = format!("select only the others, or restart it with {queue} among its queues");
+        return Err(Failure::usage(text).help(help).into());
+    }
+    if let [(queue, _)] = counts {
+        return Ok(queue.clone());
+    }
+    let each = counts.iter().map(|(queue, count)| format!("{queue} ({count})"));
+    Ok(Vec::from_iter(each).join(", "))
 }

@@ -1,6 +1,6 @@
-//! Stuck outbox records, and the preview of retrying them.
+//! Stuck and failing outbox records, and the preview of retrying the stuck ones.
 
-use std::time::SystemTime;
+use std::{collections::HashSet, time::SystemTime};
 
 use acemq::outbox::{OutboxStore as _, SharedOutboxStore};
 use acemq_sql::RecordState;
@@ -9,9 +9,11 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    parts::{act, ago, amount, empty, field, no_database, number, search_form, table_failure},
+    parts::{
+        act, ago, amount, empty, field, no_database, number, page_links, search_form, table_failure,
+    },
     record,
-    request::{Page, State, conflict, link, propose, query},
+    request::{Page, State, conflict, link, propose, query, source_page},
     view::View,
 };
 use crate::{
@@ -30,7 +32,7 @@ use crate::{
     output::elapsed,
 };
 
-/// How many of the oldest stuck records can be listed, or retried in one action.
+/// How many of the oldest failed records can be listed, or retried in one action.
 const REACHED: usize = 10_000;
 
 #[derive(Deserialize)]
@@ -63,50 +65,60 @@ async fn records(
     outbox: &SharedOutboxStore,
     page: usize,
 ) -> Result<Markup> {
+    let stores = app.stores()?;
     let counts = bounded_call(outbox.counts()).await?;
+    let failing = stores.failing(table, &counts).await?;
+    let failed = bounded_call(stores.failed_once(table)?.stuck(page * PAGE)).await?;
+    // Both lists have the same order, so this one has every stuck record of the other.
     let stuck = bounded_call(outbox.stuck(page * PAGE)).await?;
-    let shown = stuck.get((page - 1) * PAGE..).unwrap_or_default();
-    let has_more = counts.exhausted > (page * PAGE) as u64;
+    let stuck = HashSet::<_>::from_iter(stuck.iter().map(|record| &record.id));
+    // A retry can empty the last page.
+    let page = page.min(failed.len().div_ceil(PAGE)).max(1);
+    let shown = &failed[(page - 1) * PAGE..];
+    let has_more = counts.exhausted + failing > (page * PAGE) as u64;
     let turn = |page: usize| link("/outbox", &[("table", table), ("page", &page.to_string())]);
-    let retry_all = link("/outbox/retry", &[("table", table)]);
-    let retry = |id: &str| link("/outbox/retry", &[("table", table), ("id", id)]);
+    let from = turn(page);
+    let retry_all = link("/outbox/retry", &[("table", table), ("from", &from)]);
+    let retry = |id: &str| link("/outbox/retry", &[("table", table), ("id", id), ("from", &from)]);
     Ok(html! {
         div.toolbar {
             dl.facts {
                 (field("Waiting", Some(number(counts.waiting))))
                 (field("Claimed", Some(number(counts.claimed))))
+                (field("Failing", (failing > 0).then(|| number(failing))))
                 (field("Stuck", Some(number(counts.exhausted))))
                 (field("Scheduled", (counts.scheduled > 0).then(|| number(counts.scheduled))))
                 (field("Oldest", counts.oldest.map(elapsed)))
             }
             @if !stuck.is_empty() { (act(app, &retry_all, "primary", "Retry all…")) }
         }
-        @if stuck.is_empty() {
+        @if failed.is_empty() {
             (empty("No stuck records", "A record is stuck when it has used all its attempts."))
         } @else {
+            @if failing > 0 {
+                p.muted { "A relay tries a failing record again by itself, until it is stuck." }
+            }
             table {
                 thead { tr {
-                    th { "Record" } th { "Destination" } th.wide { "Last error" }
+                    th { "Record" } th { "State" } th { "Destination" } th.wide { "Last error" }
                     th.number { "Attempts" } th { "Added" } th {}
                 } }
                 tbody { @for record in shown { tr {
+                    @let is_stuck = stuck.contains(&record.id);
                     td { (record::anchor(table, &record.id)) }
-                    td data-label="To" { (destination(&record.exchange, &record.routing_key)) }
+                    td { @if is_stuck { span.badge.stuck { "stuck" } } @else { span.badge.warning { "failing" } } }
+                    td data-label="To" { span.whole { (destination(&record.exchange, &record.routing_key)) } }
                     td { (record.last_error.as_deref().unwrap_or("none was recorded")) }
                     td.number data-label="Attempts" { (record.attempts) }
                     td.muted { @if let Some(at) = record.created_at { (ago(at)) } }
-                    td.number { (act(app, &retry(&record.id), "small", "Retry…")) }
+                    td.number { @if is_stuck { (act(app, &retry(&record.id), "small", "Retry…")) } }
                 } } }
             }
         }
-        nav.pages aria-label="Pages" {
-            @if page > 1 { a.button rel="prev" data-key="p" href=(turn(page - 1)) { "Previous" } }
-            @if has_more && page * PAGE < REACHED {
-                a.button rel="next" data-key="n" href=(turn(page + 1)) { "Next" }
-            } @else if has_more {
-                span.muted { "Only the oldest " (number(REACHED as u64)) " are listed." }
-            }
+        @if has_more && page * PAGE == REACHED {
+            p.muted { "Only the oldest " (number(REACHED as u64)) " are listed." }
         }
+        (page_links(page, has_more && page * PAGE < REACHED, turn))
     })
 }
 
@@ -147,9 +159,10 @@ pub(super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
     }
     let oldest = if ids.len() == REACHED { "the oldest " } else { "" };
     let title = format!("Retry {oldest}{}", amount(count, "outbox record"));
+    let back = source_page(&uri, "/outbox")?;
     propose(
         &app,
         Task::Retry { table, ids },
-        Preview { title, details, count, warnings, back: "/outbox".into(), ..Preview::default() },
+        Preview { title, details, count, warnings, back, ..Preview::default() },
     )
 }

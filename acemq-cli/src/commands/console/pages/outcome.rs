@@ -29,7 +29,7 @@ impl Row<'_> {
             self.details.iter().find(|(name, _)| names.contains(name)).map(|(_, value)| *value)
         };
         html! { tr {
-            td { a href={ "/actions/" (self.id) } data-row { (self.title) } }
+            td { a.whole href={ "/actions/" (self.id) } data-row { (self.title) } }
             td {
                 @if let Some(subject) = first(&["instance", "message", "record", "saga"]) {
                     span.id { (subject) }

@@ -20,7 +20,7 @@ use crate::{
         console::{
             app::App,
             census::{Count, Group},
-            readings::Readings,
+            readings::{Backlog, Readings},
         },
         dlq::home_of,
         doctor::{Finding, Status},
@@ -58,7 +58,7 @@ fn tiles(readings: &Readings) -> Markup {
     let depths = readings.depths().filter(|(name, _)| home_of(name).is_some());
     let dead = readings.depths().next().map(|_| depths.map(|(_, depth)| depth.latest()).sum());
     let outboxes: Option<Vec<_>> =
-        readings.outboxes.values().map(|reading| Some(reading.as_ref().ok()?.0)).collect();
+        readings.outboxes.values().map(|reading| Some(reading.as_ref().ok()?.counts)).collect();
     let outboxes = outboxes.filter(|all| !all.is_empty());
     let backlog = outboxes.as_ref().map(|all| all.iter().map(|counts| counts.pending()).sum());
     let stuck = outboxes.as_ref().map(|all| all.iter().map(|counts| counts.exhausted).sum());
@@ -106,6 +106,12 @@ fn finding(finding: &Finding) -> Markup {
     let status = finding.status.label().to_lowercase();
     // The console has pages for what the CLI's own commands do.
     let commands = finding.commands.iter().filter(|command| !command.starts_with("acemq "));
+    let page = match finding.check {
+        _ if finding.status > Status::Warning => None,
+        "outbox" => Some(("/outbox", "Open the outbox")),
+        "sagas" => Some(("/sagas", "Open the sagas")),
+        _ => None,
+    };
     html! {
         li {
             span.badge.(status) { (status) }
@@ -113,6 +119,7 @@ fn finding(finding: &Finding) -> Markup {
                 span.muted { (finding.check) ": " } (finding.message)
                 @if let Some(advice) = &finding.advice { p.muted { (with_code(&sentence(advice))) } }
                 @for command in commands { pre { code { (command) } } }
+                @if let Some((href, label)) = page { p { a href=(href) { (label) } } }
             }
         }
     }
@@ -156,13 +163,14 @@ fn outboxes(app: &App, readings: &Readings) -> Markup {
         @for (table, reading) in &readings.outboxes {
             @match reading {
                 Err(error) => (table_failure(table, error)),
-                Ok((counts, series)) => {
+                Ok(Backlog { counts, failing, pending }) => {
                     div.gauge {
                         a.name href="/outbox" { (table) }
-                        (chart(series)) b { (number(counts.pending())) }
+                        (chart(pending)) b { (number(counts.pending())) }
                     }
                     p.muted {
                         @if let Some(oldest) = counts.oldest {
+                            @if *failing > 0 { (number(*failing)) " failing, " }
                             (number(counts.exhausted)) " stuck; the oldest record is " (elapsed(oldest)) " old."
                         } @else if counts.scheduled > 0 { "No record is due." }
                         @else { "Every record is published." }
@@ -183,7 +191,8 @@ fn troubled(app: &App, readings: &Readings) -> Markup {
                 Err(error) => (table_failure(table, error)),
                 Ok(census) => {
                     @let instances = Vec::from_iter(census.instances.iter().filter(|it| Group::of(it).is_trouble()));
-                    @if instances.is_empty() { p.muted { "None in " (table) "." } }
+                    @let overdue = census.count(|group| group == Group::Overdue);
+                    @if instances.is_empty() && overdue.known == 0 { p.muted { "None in " (table) "." } }
                     @for instance in instances.iter().take(MAX_SAGAS) {
                         div.gauge {
                             span.name { (sagas::anchor(table, instance)) }
@@ -191,6 +200,11 @@ fn troubled(app: &App, readings: &Readings) -> Markup {
                         }
                     }
                     @if instances.len() > MAX_SAGAS { p { a href="/sagas" { "Show all" } } }
+                    @if overdue.known > 0 {
+                        p { a href="/sagas?status=overdue" {
+                            @if overdue.has_more { "At least " } (amount(overdue.known, "overdue instance"))
+                        } }
+                    }
                 }
             }
         }

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
+use super::request::link;
 use crate::{
     commands::console::snapshot::{Cursor, Period, Selection, Sort},
     duration::parse_time,
@@ -14,13 +15,14 @@ use crate::{
 
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(super) struct Parameters {
+    /// Selects one message, whatever the filter.
+    pub(super) position: Option<i64>,
     pub(super) search: Option<String>,
     pub(super) reason: Option<String>,
     /// Bounds on the time of failure, as the operator typed them.
     pub(super) since: Option<String>,
     pub(super) until: Option<String>,
     pub(super) sort: Option<Sort>,
-    pub(super) position: Option<i64>,
     pub(super) after: Option<i64>,
     pub(super) before: Option<i64>,
     /// The snapshot that the operator was looking at.
@@ -43,7 +45,20 @@ impl Parameters {
         }
     }
 
+    /// The filter, and the page of its list.
+    pub(super) fn place(&self) -> Self {
+        Self { after: self.after, before: self.before, ..self.filter() }
+    }
+
+    /// The page of a message in the `list`. It keeps this place, for the way back.
+    pub(super) fn message_href(&self, list: &str, fingerprint: &str, position: i64) -> String {
+        link(&format!("{list}/{fingerprint}"), &Self { position: Some(position), ..self.place() })
+    }
+
     pub(super) fn selection(&self) -> Result<Selection> {
+        if let Some(position) = self.position {
+            return Ok(Selection { positions: Some(vec![position]), ..Selection::default() });
+        }
         let Self { search, reason, since, until, .. } = self.filter();
         let search = search.map(|text| text.parse::<Term>()).transpose();
         let period = Period { since: time(since)?, before: time(until)? };
@@ -55,7 +70,7 @@ impl Parameters {
             search: search.map_err(|why| Failure::usage(format!("the search text {why}")))?,
             reason,
             period,
-            positions: self.position.map(|position| vec![position]),
+            positions: None,
         })
     }
 

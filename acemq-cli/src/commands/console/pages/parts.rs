@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use maud::{Markup, html};
 
-use super::request::link;
+use super::request::{HAS_PAGE, link};
 use crate::{
     commands::console::{
         actions::Action,
@@ -14,7 +14,7 @@ use crate::{
     },
     exit::Exit,
     failure::Failure,
-    output::{Body, elapsed, size, timestamp},
+    output::{Body, elapsed, size, timestamp, timestamp_in_seconds},
     search::Match,
     store::age,
 };
@@ -22,13 +22,18 @@ use crate::{
 /// How many bytes of a binary body are shown.
 const DUMPED: usize = 256;
 
-/// An error text of the CLI as a sentence.
+/// An error text of the CLI as a sentence. A name at its start, as in `orders: …` or
+/// `checkout/o-1 …`, keeps its case.
 pub(super) fn sentence(text: &str) -> String {
-    let mut rest = text.chars();
-    let stop = if text.ends_with(['.', '?', '…']) { "" } else { "." };
-    rest.next().map_or_else(String::new, |first| {
-        format!("{}{}{stop}", first.to_uppercase(), rest.as_str())
-    })
+    let mut sentence = text.to_owned();
+    let first_word = text.split([' ', ',']).next().unwrap_or_default();
+    if !first_word.is_empty() && first_word.chars().all(|c| c.is_ascii_lowercase()) {
+        sentence[..1].make_ascii_uppercase();
+    }
+    if !text.is_empty() && !text.ends_with(['.', '?', '…']) {
+        sentence.push('.');
+    }
+    sentence
 }
 
 /// `12,345`.
@@ -45,14 +50,13 @@ pub(super) fn amount(count: u64, noun: &str) -> String {
 }
 
 pub(super) fn ago(at: SystemTime) -> Markup {
-    let exact = timestamp(at);
-    html! { time datetime=(exact) title=(exact) { (age(at)) " ago" } }
+    html! { time datetime=(timestamp(at)) title=(timestamp_in_seconds(at)) { (age(at)) " ago" } }
 }
 
-/// An exact time, with its distance from now on a second line.
+/// A time, with its distance from now on a second line.
 pub(super) fn moment(at: SystemTime) -> Markup {
     html! {
-        (timestamp(at))
+        (timestamp_in_seconds(at))
         div.muted { @match at.elapsed() {
             Ok(age) => { (elapsed(age)) " ago" }
             Err(ahead) => { "in " (elapsed(ahead.duration())) }
@@ -93,6 +97,22 @@ pub(super) fn post(app: &App, action: &str, content: Markup) -> Markup {
         form method="post" action=(action) {
             input type="hidden" name="csrf" value=(app.access.csrf);
             (content)
+        }
+    }
+}
+
+/// A form in which the operator types a text. Its `action` has a query, and shows the form again if
+/// it is opened as a page.
+pub(super) fn text_form(app: &App, action: &str, content: Markup) -> Markup {
+    post(app, &format!("{action}&{HAS_PAGE}="), content)
+}
+
+/// The links to the pages before and after this one, counted from 1.
+pub(super) fn page_links(page: usize, has_next: bool, href: impl Fn(usize) -> String) -> Markup {
+    html! {
+        nav.pages aria-label="Pages" {
+            @if page > 1 { a.button rel="prev" data-key="p" href=(href(page - 1)) { "Previous" } }
+            @if has_next { a.button rel="next" data-key="n" href=(href(page + 1)) { "Next" } }
         }
     }
 }

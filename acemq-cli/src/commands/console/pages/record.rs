@@ -26,14 +26,19 @@ struct Which {
     id: String,
 }
 
+fn href(table: &str, id: &str) -> String {
+    link("/outbox/record", &[("table", table), ("id", id)])
+}
+
 pub(super) fn anchor(table: &str, id: &str) -> Markup {
-    html! { a.id href=(link("/outbox/record", &[("table", table), ("id", id)])) data-row { (id) } }
+    html! { a.id.whole href=(href(table, id)) data-row { (id) } }
 }
 
 pub(super) async fn show(app: State, uri: Uri) -> Page {
     let Which { table, id } = query(&uri)?;
     let (entry, state) = app.stores()?.record(&table, &id).await?;
-    let retry = link("/outbox/retry", &[("table", &table), ("id", &id)]);
+    let retry =
+        link("/outbox/retry", &[("table", &table), ("id", &id), ("from", &href(&table, &id))]);
     let record = entry.record.as_ref();
     let avro = match record {
         Ok(record) => app.registry()?.decode(Some(record.content_type()), record.body()).await,
@@ -51,7 +56,8 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
             }
         }
         @if let Some(error) = entry.last_error.as_ref().filter(|_| state != RecordState::Published) {
-            div.notice.bad #reason { (error) }
+            @if entry.attempts > 0 { div.notice.bad #reason { (error) } }
+            @else { div.notice #reason { "Retried after this error: " (error) } }
         }
         div.columns {
             div { @match record {

@@ -13,7 +13,7 @@ use super::view::View;
 use crate::{
     commands::{
         console::{
-            actions::{Preview, Task},
+            actions::{Action, Preview, Task},
             app::{App, is_watched},
         },
         dlq::home_of,
@@ -25,6 +25,9 @@ use crate::{
 pub(super) type State = axum::extract::State<Arc<App>>;
 /// The error is the page that explains it.
 pub(super) type Page<T = View> = Result<T, View>;
+
+/// A query parameter of a form whose target is also a page, to which signing in can lead.
+pub(super) const HAS_PAGE: &str = "has-page";
 
 /// Who has signed in. Only a response with this extension shows the navigation and the broker.
 #[derive(Clone)]
@@ -65,14 +68,29 @@ pub(super) fn propose(app: &App, task: Task, preview: Preview) -> Page<Redirect>
     Ok(Redirect::to(&format!("/actions/{}", app.actions.preview(task, preview)?.id)))
 }
 
-/// The text that was typed for the preview from which the operator has gone back.
-pub(super) fn draft(app: &App, uri: &Uri) -> Page<Option<String>> {
+/// The action from which the operator has gone back to this page.
+pub(super) fn left_action(app: &App, uri: &Uri) -> Page<Option<Arc<Action>>> {
     #[derive(Deserialize)]
     struct Draft {
         draft: Option<String>,
     }
-    let action = query::<Draft>(uri)?.draft.and_then(|id| app.actions.find(&id));
-    Ok(action.and_then(|action| action.task.typed().map(str::to_owned)))
+    Ok(query::<Draft>(uri)?.draft.and_then(|id| app.actions.find(&id)))
+}
+
+/// The text that was typed for that action.
+pub(super) fn draft(app: &App, uri: &Uri) -> Page<Option<String>> {
+    Ok(left_action(app, uri)?.and_then(|action| action.task.typed().map(str::to_owned)))
+}
+
+/// The page that a button names in its `from` parameter. Anything outside the section, such as
+/// another site, becomes the section's first page.
+pub(super) fn source_page(uri: &Uri, section: &str) -> Page<String> {
+    #[derive(Deserialize)]
+    struct Source {
+        from: Option<String>,
+    }
+    let page = query::<Source>(uri)?.from.filter(|page| page.starts_with(section));
+    Ok(page.unwrap_or_else(|| section.to_owned()))
 }
 
 /// The page of a request that the current state no longer allows.

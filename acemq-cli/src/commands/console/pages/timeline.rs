@@ -16,7 +16,7 @@ use crate::{
             story::{Link, Place, Tone},
         },
     },
-    output::{elapsed, escape::one_line, timestamp},
+    output::{elapsed, escape::one_line, timestamp, timestamp_in_seconds},
 };
 
 /// How many bytes of a reason are shown. The row's own page has the rest.
@@ -77,8 +77,8 @@ fn moment(at: SystemTime) -> Markup {
     match at.elapsed() {
         Ok(_) => ago(at),
         Err(ahead) => {
-            let exact = timestamp(at);
-            html! { time datetime=(exact) title=(exact) { "in " (elapsed(ahead.duration())) } }
+            let title = timestamp_in_seconds(at);
+            html! { time datetime=(timestamp(at)) title=(title) { "in " (elapsed(ahead.duration())) } }
         }
     }
 }

@@ -18,7 +18,7 @@ impl Worker<'_> {
     pub(super) async fn resolve(&self, action: &Action, resolution: &Resolution) -> Ended {
         if !self.app.stores()?.resolve(resolution).await? {
             let Resolution { saga, id, .. } = resolution;
-            let text = format!("{saga}/{id} has changed since the preview");
+            let text = format!("instance {saga}/{id} has changed since the preview");
             return Err(Failure::new(Exit::Failed, text)
                 .help("nothing was changed; look at the instance again")
                 .into());

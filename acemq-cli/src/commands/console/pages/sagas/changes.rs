@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use acemq::saga::{SagaInstance, SagaStep};
+use acemq::saga::{SagaInstance, SagaStatus, SagaStep};
 use axum::{body::Bytes, extract::Path, http::Uri, response::Redirect};
 use serde::Deserialize;
 
@@ -14,7 +14,7 @@ use crate::{
             app::App,
             pages::{
                 parts::amount,
-                request::{Page, State, conflict, form, propose, query},
+                request::{Page, State, conflict, form, propose, query, source_page},
             },
             stores::{Resolution, SagaChange},
         },
@@ -22,7 +22,7 @@ use crate::{
             diagnosis::{Phase, diagnose},
             effects::{self, RESEND_WARNING, pivot_obstacle},
             resume::resumed_step,
-            view::{is_hook, name},
+            view::{instance_status, is_hook, name},
             way_out::WayOut,
         },
     },
@@ -84,15 +84,31 @@ async fn preview(app: &App, decision: Decision, which: &Which, text: String) -> 
             (title, SagaChange::Resolve { step: step.name.clone(), note: text })
         }
         Decision::Cancel | Decision::RuleOut | Decision::Abandon => {
-            let obstacle = pivot_obstacle(&instance);
-            return Err(conflict(
-                obstacle.as_deref().unwrap_or("this instance is running or has finished"),
-            ));
+            return Err(conflict(&obstacle(decision, &instance)));
         }
     };
     let form = Some(decision.href(which));
-    let preview = Preview { title: title.into(), details, warnings, form, ..Preview::default() };
+    let draft_key = form.clone();
+    let preview =
+        Preview { title: title.into(), details, warnings, form, draft_key, ..Preview::default() };
     propose_for(app, table, &instance, change, preview)
+}
+
+/// Why the instance's state does not allow the decision.
+fn obstacle(decision: Decision, instance: &SagaInstance) -> String {
+    let is_abandon = decision == Decision::Abandon;
+    let is_undoing = instance.status == SagaStatus::Compensating;
+    if let Some(fault) = &instance.fault {
+        fault.clone()
+    } else if instance.status.is_over() || is_undoing && !is_abandon {
+        format!("this instance is already {}", instance_status(instance))
+    } else if let Some(obstacle) = pivot_obstacle(instance).filter(|_| !is_abandon) {
+        obstacle
+    } else if decision == Decision::RuleOut {
+        "this instance has not halted at a pivot".to_owned()
+    } else {
+        "a step of this instance is running or was interrupted".to_owned()
+    }
 }
 
 pub(in super::super) async fn retry(app: State, uri: Uri) -> Page<Redirect> {
@@ -147,7 +163,7 @@ pub(in super::super) async fn resume_all(app: State, uri: Uri) -> Page<Redirect>
         details: vec![("table", table.clone()), ("saga", saga.clone()), ("step", step)],
         count,
         warnings: resend_warnings(resent as u64),
-        back: "/sagas".into(),
+        back: source_page(&uri, "/sagas")?,
         ..Preview::default()
     };
     let resolutions =

@@ -1,6 +1,9 @@
 //! The forms in which an operator explains a decision about an instance.
 
-use axum::http::Uri;
+use axum::{
+    extract::Path,
+    http::{StatusCode, Uri},
+};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -8,8 +11,8 @@ use super::Which;
 use crate::commands::console::{
     app::App,
     pages::{
-        parts::post,
-        request::{Page, draft, link, query},
+        parts::text_form,
+        request::{Page, State, draft, link, query},
         view::View,
     },
 };
@@ -65,13 +68,13 @@ impl Decision {
     fn form(self, app: &App, which: &Which, text: Option<&str>) -> Markup {
         let fields = html! {
             input type="text" name=(self.field()) value=[text] placeholder=(self.prompt())
-                aria-label=(self.prompt()) required;
+                aria-label=(self.prompt()) data-draft=(self.href(which)) required;
             button.danger[self != Self::Resolve] { (self.button()) }
         };
-        post(app, &link(&format!("/sagas/{}", self.name()), which), fields)
+        text_form(app, &link(&format!("/sagas/{}", self.name()), which), fields)
     }
 
-    /// The instance's page, on which a [`Draft`] fills this form.
+    /// The instance's page, on which a [`Draft`] fills this form. Also the key of the browser's copy.
     pub(super) fn href(self, which: &Which) -> String {
         format!("{}&decision={}", link("/sagas/instance", which), self.name())
     }
@@ -88,6 +91,19 @@ impl Decision {
     }
 }
 
+/// Shows a form again after its operator had to sign in.
+pub(in super::super) async fn explain(
+    app: State,
+    Path(decision): Path<Decision>,
+    uri: Uri,
+) -> Page {
+    if !app.may_act() {
+        let advice = "start it without --read-only to act";
+        return Err(View::problem(StatusCode::FORBIDDEN, "the console is read-only", advice));
+    }
+    Ok(decision.page(&app, &query(&uri)?, ""))
+}
+
 /// The text of the form to which the operator has gone back from a preview, if any.
 #[derive(Deserialize)]
 pub(super) struct Draft {
@@ -100,6 +116,14 @@ pub(super) struct Draft {
 impl Draft {
     pub(super) fn at(app: &App, uri: &Uri) -> Page<Self> {
         Ok(Self { text: draft(app, uri)?, ..query(uri)? })
+    }
+
+    /// Keeps the text in its form if the instance cannot be shown.
+    pub(super) fn despite(&self, app: &App, which: &Which, refusal: View) -> View {
+        match (self.decision, &self.text) {
+            (Some(decision), Some(text)) => decision.page(app, which, text).refusing(refusal),
+            _ => refusal,
+        }
     }
 
     /// A form, with the text if it is that form's.

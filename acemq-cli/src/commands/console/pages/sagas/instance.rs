@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::{
     Which, about, badge,
     forms::{Decision, Draft},
-    resume_all_link,
+    href, resume_all_link,
 };
 use crate::{
     commands::{
@@ -26,15 +26,17 @@ use crate::{
             way_out::WayOut,
         },
     },
-    output::timestamp,
+    output::timestamp_in_seconds,
     store::age,
 };
 
 pub(in super::super) async fn show(app: State, uri: Uri) -> Page {
-    let Which { table, saga, id, .. } = query(&uri)?;
-    let instance = app.stores()?.instance(&table, &saga, &id).await?;
-    let diagnosis = diagnose(&instance);
+    let which: Which = query(&uri)?;
     let draft = Draft::at(&app, &uri)?;
+    let found = async { app.stores()?.instance(&which.table, &which.saga, &which.id).await };
+    let instance = found.await.map_err(|failure| draft.despite(&app, &which, failure.into()))?;
+    let table = which.table;
+    let diagnosis = diagnose(&instance);
     let awaited = instance.current_step().filter(|_| instance.waits_until.is_some());
     // A waiting instance is due at its timeout, unless it has been notified.
     let due = instance.due_at.filter(|due| instance.waits_until.is_none() || due.elapsed().is_ok());
@@ -56,8 +58,8 @@ pub(in super::super) async fn show(app: State, uri: Uri) -> Page {
                     (field("Failure", instance.failure().map(|failure| failure.reason())))
                     (field("Begun", Some(ago(instance.created_at))))
                     (field("Changed", Some(ago(instance.updated_at))))
-                    (field(if instance.is_held { "Held until" } else { "Due" }, due.map(timestamp)))
-                    (field("Deadline", instance.deadline_at.map(timestamp)))
+                    (field(if instance.is_held { "Held until" } else { "Due" }, due.map(timestamp_in_seconds)))
+                    (field("Deadline", instance.deadline_at.map(timestamp_in_seconds)))
                 } }
                 @if let Some(each) = &instance.on_failure { (hook(&app, &table, &instance, each, &draft)) }
                 @if app.may_act() {
@@ -119,7 +121,7 @@ fn resume(app: &App, table: &str, instance: &SagaInstance) -> Markup {
             div.toolbar.resolve { (act(app, &one, "", "Check again…")) }
         } };
     };
-    let all = resume_all_link(table, &instance.saga, &step.name);
+    let all = resume_all_link(table, &instance.saga, &step.name, &href(table, instance));
     let is_resend = diagnose(instance).would_resend();
     html! {
         section.card {

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::{
     changes::{decide, resume, resume_all, retry},
+    forms::explain,
     instance::show,
     list::list,
 };
@@ -49,19 +50,20 @@ fn href(table: &str, instance: &SagaInstance) -> String {
     about("/sagas/instance", table, instance)
 }
 
-/// The URL of resuming all instances that have halted at a step.
-fn resume_all_link(table: &str, saga: &str, step: &str) -> String {
-    link("/sagas/resume-all", &[("table", table), ("saga", saga), ("step", step)])
+/// The URL of resuming all instances that have halted at a step, for a button on the page `from`.
+fn resume_all_link(table: &str, saga: &str, step: &str, from: &str) -> String {
+    link("/sagas/resume-all", &[("table", table), ("saga", saga), ("step", step), ("from", from)])
 }
 
 pub(super) fn anchor(table: &str, instance: &SagaInstance) -> Markup {
-    html! { a.id href=(href(table, instance)) data-row { (name(instance)) } }
+    html! { a.id.whole href=(href(table, instance)) data-row { (name(instance)) } }
 }
 
 /// The instance's trouble, or else its status.
 pub(super) fn badge(instance: &SagaInstance) -> Markup {
     let state = match Group::of(instance) {
         Group::Trouble(trouble) => trouble.name().to_owned(),
+        Group::Overdue => "overdue".to_owned(),
         Group::Status(_) => instance_status(instance),
     };
     html! { span.badge.(state) { (state) } }
