@@ -213,6 +213,12 @@ impl Monitor<'_> {
             match self.app.mq.inspect_queue(&name).await {
                 Ok(Some(queue)) => depths.push((name, queue.messages)),
                 Err(error) if error.is_transient() => return Err(error.into()),
+                // It may hold dead letters, so a search must not pass over it.
+                Err(error) if home_of(&name).is_some() => {
+                    let failure = Some(Arc::new(error.into()));
+                    self.app.snapshots.lock().entry(name.clone()).or_default().failure = failure;
+                    absent.insert(name);
+                }
                 // Doctor reports missing and refused queues.
                 _ => _ = absent.insert(name),
             }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use acemq::topology::names::delay_of;
 use axum::http::Uri;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -137,12 +136,14 @@ fn gaps(app: &App, gaps: &[Gap], filter: &Parameters) -> Markup {
             strong { "The search is incomplete." }
             ul { @for gap in gaps { li {
                 @if let Some(queue) = &gap.queue {
-                    @if delay_of(queue).is_some() { (queue) } @else {
+                    @if home_of(queue).is_some() && is_watched(&app.queues, queue) {
                         a href=(link(&queue_path("dead-letters", queue), &[("search", text)])) { (queue) }
-                    }
-                    ": "
+                    } @else { (queue) }
+                    ": " (sentence(&gap.text))
+                } @else {
+                    // It may start with the name of a table, which must keep its case.
+                    (gap.text)
                 }
-                (sentence(&gap.text))
             } } }
             @if queues.any(|queue| app.indexed(queue).is_quorum) { (offer(app, Origin::Search, filter)) }
         }

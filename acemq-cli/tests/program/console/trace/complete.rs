@@ -172,3 +172,58 @@ async fn unavailable_database_is_not_said_to_lack_the_record() {
     story.assert_says("to complete the trace");
     assert!(!story.says("no given outbox") && story.code == Some(1), "{:#}", story.summary);
 }
+
+mod slow {
+    use acemq::Queue;
+
+    use super::*;
+    use crate::console::{
+        browser::sign_in,
+        running::{Console, command},
+        webdriver::{Browser, ENTER},
+    };
+
+    impl Shop {
+        /// Starts a console, and searches for the order.
+        async fn search(&self, browser: &Browser, arguments: &[&str]) -> Console {
+            let mut command = command(arguments);
+            command.env("ACEMQ_URL", self.host.url()).env("ACEMQ_DATABASE_URL", &self.database.url);
+            let console = Console::start(&mut command).await;
+            sign_in(browser, &console).await;
+            browser.fill("search", &format!("4711{ENTER}")).await;
+            console
+        }
+    }
+
+    async fn assert_incomplete(browser: &Browser, gap: &str) {
+        browser.sees("#gaps li", gap).await;
+        browser.sees("#answer.warning", "but the trace is incomplete").await;
+        browser.sees("#fixes", "acemq trace").await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "slow"]
+    async fn console_search_is_green_only_if_it_is_complete() {
+        let (shop, browser) = (Shop::open().await, Browser::start().await);
+        let management = shop.host.management_url();
+        let api = ["--management", &*management];
+        let console = shop.search(&browser, &api).await;
+        browser.sees("#answer.ok", "is handled").await;
+        drop(console);
+
+        let console = shop.search(&browser, &["billing", "ledger"]).await;
+        assert_incomplete(&browser, "waiting retries were not searched").await;
+        drop(console);
+
+        shop.mq.declare_queue(&Queue::new("audit.dlq").exclusive()).await.unwrap();
+        let named = [&api[..], &["billing", "ledger", "audit"]].concat();
+        let console = shop.search(&browser, &named).await;
+        assert_incomplete(&browser, "audit.dlq: Cannot").await;
+        drop(console);
+
+        shop.bill("waits", DELAY_QUEUE).await;
+        let _console = shop.search(&browser, &api).await;
+        browser.sees("#answer:not(.ok)", "is retrying in queue billing").await;
+        browser.close().await;
+    }
+}
