@@ -1,8 +1,11 @@
-use super::*;
+use super::{
+    peer::{BIND, BIND_OK, DECLARE, Peer, close, method},
+    *,
+};
 use crate::{
     envelope::HeaderValue,
     error::{Error, ErrorKind},
-    transport::{BindTarget, BindingSpec, ExchangeSpec, ExchangeType, LinkState},
+    transport::{BindTarget, BindingSpec, Declaration, ExchangeSpec, ExchangeType, LinkState},
 };
 
 fn spec(name: &str) -> QueueSpec {
@@ -203,4 +206,34 @@ async fn not_found_does_not_leak_to_reused_channel() {
     }
     assert_eq!(*link.state().borrow(), LinkState::Open);
     link.close().await;
+}
+
+#[tokio::test]
+async fn declarations_are_sent_by_the_thousand_and_an_error_keeps_its_position() {
+    let (link, mut peer) = Peer::dialled(false).await;
+    let binding = |key: u32| {
+        BindingSpec::new(BindTarget::Queue("orders".to_owned()), "events", &key.to_string())
+    };
+    let bindings = Vec::from_iter((0..4_200).map(binding));
+    let declarations = Vec::from_iter(bindings.iter().map(Declaration::Binding));
+    let broker = async {
+        for accepted in [1_000, 7] {
+            let mut channel = 0;
+            for _ in 0..1_000 {
+                channel = peer.hear(BIND).await.channel;
+            }
+            // A further binding would arrive before this request.
+            let (exists, _) =
+                tokio::join!(link.exchange_exists("events"), peer.answer(DECLARE, &[]));
+            assert!(exists.unwrap());
+            peer.say(&method(channel, BIND_OK, &[]).repeat(accepted)).await;
+            if accepted < 1_000 {
+                peer.say(&close(channel, 403, "ACCESS_REFUSED")).await;
+            }
+        }
+    };
+    let (declared, ()) = tokio::join!(link.declare_all(&declarations), broker);
+    let failure = declared.unwrap_err();
+    assert_eq!((failure.position, failure.error.kind()), (1_007, ErrorKind::Refused));
+    assert!(failure.error.to_string().contains("\"1007\""), "{}", failure.error);
 }
