@@ -70,8 +70,9 @@ impl StampSql {
         let columns =
             StampColumns { id: &syntax.text("id"), stamp: &syntax.time("stamp"), version };
         let oldest = format!(
-            "{}{}SELECT {columns} FROM {} AS k WHERE stamp <= {} ORDER BY k.stamp LIMIT $2 OFFSET $3",
+            "{}{}{}SELECT {columns} FROM {} AS k WHERE stamp <= {} ORDER BY k.stamp LIMIT $2 OFFSET $3",
             syntax.prelude(),
+            S::ISOLATION,
             S::SCAN,
             syntax.table(),
             syntax.before("$1")

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use acemq::{
-    Client, ErrorKind, Exchange, OutboxRelay, Queue, Topology,
+    Client, Envelope, ErrorKind, Exchange, OutboxRecord, OutboxRelay, Queue, Topology,
     outbox::{ClaimRequest, OutboxStore, RelayOrder},
 };
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
@@ -119,6 +119,24 @@ async fn notify_fires_only_on_commit_when_enabled() {
     let more = tokio::time::timeout(Duration::from_millis(300), listener.recv()).await;
     assert!(more.is_err(), "{more:?}");
     assert_eq!(silent.pending_count().await.unwrap(), 22);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn keyed_add_notifies_and_ignores_repeat() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await.notify(true);
+    let mut listener = sqlx::postgres::PgListener::connect_with(&database.pool).await.unwrap();
+    listener.listen("acemq_outbox@").await.unwrap();
+    let envelope = Envelope::new("placed").with_ordering_key("a").unwrap();
+    let record = OutboxRecord::new("", "orders", "text/plain", "", &envelope).unwrap();
+    let mut transaction = database.pool.begin().await.unwrap();
+    for _ in 0..2 {
+        outbox.add(&mut transaction, &record).await.unwrap();
+    }
+    transaction.commit().await.unwrap();
+    tokio::time::timeout(SOON, listener.recv()).await.unwrap().unwrap();
+    assert_eq!(outbox.pending_count().await.unwrap(), 1);
 }
 
 #[tokio::test]

@@ -1,14 +1,20 @@
 //! An outbox from before the keys' table.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicU32, Ordering},
+};
+
 use acemq::{
-    ErrorKind, OutboxRelay, Queue,
+    ErrorKind, Message, OutboxRelay, Queue,
     outbox::{OutboxStore, RelayOrder::PerOrderingKey},
 };
-use testkit::{logs, unique};
+use acemq_sql::HandlerTransaction;
+use testkit::{eventually, logs, unique};
 
 use super::{
-    HOUR, add,
-    database::{self, Database, Outbox},
+    HOUR, SOON, add, any_event,
+    database::{self, Database, Db, Outbox},
     event, publish,
 };
 
@@ -69,8 +75,34 @@ async fn missing_table_is_reported_until_setup_creates_it() {
     outbox.create_table_if_absent().await.unwrap();
     add(&database.pool, &outbox, &[event("keyed", "a").await]).await;
     let is_quiet = async || outbox.inspect(None).await.unwrap().warnings.is_empty();
-    testkit::eventually("the running outbox finds the table", super::SOON, is_quiet).await;
+    eventually("the running outbox finds the table", SOON, is_quiet).await;
     assert_eq!(database.count("acemq_outbox").await, 2);
+}
+
+#[database::test]
+async fn handler_waits_for_missing_table_without_an_attempt() {
+    let database = Database::create().await;
+    let (outbox, ddl) = without_keys(&database).await;
+    let mq = acemq::connect(format!("memory://{}", unique("keys"))).await.unwrap();
+    mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+    let refusals = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&refusals);
+    let handler = async move |_: Message<u32>, tx: &mut HandlerTransaction<Db>| {
+        let added = outbox.add(tx, &any_event("a")).await;
+        counted.fetch_add(added.is_err().into(), Ordering::Relaxed);
+        anyhow::Ok(added?)
+    };
+    let consumer = mq.consumer::<u32>("orders");
+    let consumer =
+        consumer.start_in_transaction(database.idempotency().await, handler).await.unwrap();
+    mq.send_to_queue("orders", &1).await.unwrap();
+    eventually("the add is refused", SOON, async || refusals.load(Ordering::Relaxed) > 0).await;
+
+    database.execute(&ddl.join("; ")).await;
+    eventually("the order is handled", SOON, async || consumer.counters().acknowledged == 1).await;
+    assert_eq!((consumer.counters().retried, consumer.counters().dead_lettered), (0, 0));
+    assert_eq!(database.count("acemq_outbox").await, 1);
+    mq.close().await.unwrap();
 }
 
 #[database::server_test]

@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use acemq::{
-    ErrorKind, OutboxRelay,
+    Envelope, ErrorKind, OutboxRecord, OutboxRelay,
     outbox::{Discard, OutboxStore, RelayOrder, store::FailedRecord},
 };
 use acemq_sql::{SqlDatabase, SqlOutbox};
@@ -114,5 +114,17 @@ async fn works<DB: SqlDatabase>(pool: &Pool<DB>, table: &str, has_whole_seconds:
     }
     assert_eq!(outbox.pending_count().await.unwrap(), 0);
     assert_eq!(outbox.republish(UNIX_EPOCH).run(drop).await.unwrap(), 60);
+
+    outbox.create_table_if_absent().await.unwrap();
+    let keyed = |key| {
+        let envelope = Envelope::new("placed").with_ordering_key(key).unwrap();
+        OutboxRecord::new("", "orders", "text/plain", "", &envelope).unwrap()
+    };
+    let records = ["a", "a", "b"].map(keyed);
+    let mut transaction = pool.begin().await.unwrap();
+    outbox.add(&mut transaction, &records[0]).await.unwrap();
+    outbox.add_all(&mut transaction, &records).await.unwrap();
+    transaction.commit().await.unwrap();
+    assert_eq!(outbox.pending_count().await.unwrap(), 63);
     mq.close().await.unwrap();
 }
