@@ -362,7 +362,7 @@ async fn retry_after_replaces_the_delay() {
     for (configure, asked, waited) in
         [(retry, 7, 7), (retry, 90, 90), (undeclared, 90, 90), (in_place, 90, 90)]
     {
-        let (broker, mq) = orders(Queue::new("orders"), [asked]).await;
+        let (broker, mq) = orders(Queue::new("orders").single_active_consumer(), [asked]).await;
         let handle = async |calls: Calls, message: Message<i32>| {
             calls.lock().unwrap().push(Instant::now());
             let delay = SECOND * message.payload().cast_unsigned();
