@@ -110,8 +110,9 @@ impl Shared {
                 || waiting::has_waited(received)
                 || self.timed_out.may_include(received)
                 || self.cx.slow_types.contains(received);
-            let is_rejected =
-                matches!(key, OrderKey::Invalid(_)) || self.preset_verdict(received, key).is_some();
+            let is_rejected = matches!(key, OrderKey::Invalid(_))
+                || self.preset_verdict(received, key).is_some()
+                || received.expiry_verdict().is_some();
             if settler.is_open() && !is_risky && !is_rejected {
                 let job = Job { cx: &self.cx, source, offset: None, in_place: None, attempts: 1 };
                 members.push(Member { job, received: Arc::clone(received) });

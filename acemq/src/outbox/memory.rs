@@ -199,11 +199,10 @@ impl OutboxStore for MemoryOutboxStore {
             row.locked_by = Some(token.clone());
             row.locked_until = Some(lease_end);
             row.due_at = None;
-            claimed.push(ClaimedRecord::new(
-                RecordClaim::new(id, token.as_str()),
-                row.attempts,
-                Ok(row.record.clone()),
-            ));
+            let claim = RecordClaim::new(id, token.as_str());
+            let record = ClaimedRecord::new(claim, row.attempts, Ok(row.record.clone()));
+            let age = now.duration_since(row.record.created_at()).unwrap_or_default();
+            claimed.push(record.with_age(age));
         }
         claimed.sort_by_cached_key(|it| rows.by_id.get(it.claim().id()).map(RecordRow::sort_key));
         Ok(claimed)

@@ -4,10 +4,14 @@
 //! The priority does not use `x-acemq-priority`, which stored records may already have. Their relay
 //! must keep publishing that header, whatever its value.
 
-use std::{num::NonZeroU32, str::FromStr, time::SystemTime};
+use std::{
+    num::NonZeroU32,
+    str::FromStr,
+    time::{Duration, SystemTime},
+};
 
 use crate::{
-    envelope::{HeaderValue, Headers, PROPERTY_PREFIX},
+    envelope::{EXPIRED, HeaderValue, Headers, PROPERTY_PREFIX},
     error::{Error, ErrorKind, Result},
     transport::Properties,
     util::clock::epoch_millis,
@@ -60,6 +64,20 @@ pub(super) fn store(properties: &Properties, headers: &mut Headers) -> Result<()
         headers.insert(name.to_owned(), value);
     }
     Ok(())
+}
+
+/// Shortens the expiration of a record that has waited for `age`. Only whole seconds count, so a record
+/// that is relayed promptly equals a direct send.
+///
+/// A late record is published too, so that it reaches its queue's dead letters. The broker would
+/// deliver it to a consumer that is ready, which therefore needs the mark.
+pub(super) fn deduct_from_expiration(properties: &mut Properties, age: Duration) {
+    let Some(expiration) = properties.expiration() else { return };
+    let left = expiration.saturating_sub(Duration::from_secs(age.as_secs()));
+    if left.is_zero() {
+        properties.headers.insert(EXPIRED.to_owned(), true.into());
+    }
+    properties.expiration = Some(left.as_millis().max(1).to_string());
 }
 
 /// Replaces the timestamp, if there is one.

@@ -42,6 +42,8 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 #[doc(hidden)]
 pub use super::keyed_batch::KeyedBatch;
 pub use super::{due::Due, lock::RelayLock, record::StoredRecord, signal::OutboxSignal};
@@ -157,6 +159,8 @@ pub struct ClaimedRecord {
     claim: RecordClaim,
     attempts: u32,
     content: Result<OutboxRecord>,
+    /// The record's age at that instant.
+    age: Option<(Duration, Instant)>,
 }
 
 impl ClaimedRecord {
@@ -164,7 +168,19 @@ impl ClaimedRecord {
     /// an unreadable row: the relay fails that record and publishes the rest.
     #[must_use]
     pub fn new(claim: RecordClaim, attempts: u32, content: Result<OutboxRecord>) -> Self {
-        Self { claim, attempts, content }
+        Self { claim, attempts, content, age: None }
+    }
+
+    /// States how long the record has been due, by the same clock that has set its time. The relay
+    /// deducts that from the message's expiration. Without it, the expiration counts from the publish.
+    #[must_use]
+    pub fn with_age(self, age: Duration) -> Self {
+        Self { age: Some((age, Instant::now())), ..self }
+    }
+
+    /// How long the record has been due by now, or zero if its store does not tell.
+    pub(crate) fn age(&self) -> Duration {
+        self.age.map_or(Duration::ZERO, |(age, at)| age.saturating_add(at.elapsed()))
     }
 
     /// The record's id and fencing token.

@@ -268,7 +268,7 @@ impl<T, C> Publisher<T, C> {
     /// transaction.
     ///
     /// The relay honours [`allow_unroutable`](Self::allow_unroutable), and always waits for confirms.
-    /// An [`expiration`](Self::expiration) counts from the relay's publish.
+    /// An [`expiration`](Self::expiration) counts from the record's due time.
     ///
     /// # Errors
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the publisher is transient or sets a

@@ -105,7 +105,9 @@ async fn documented_insert_keeps_order_and_sets_properties() {
                 assert_eq!(message.envelope().message_type(), "order.placed");
                 let set = message.properties();
                 assert_eq!(set.priority(), Some(7));
-                assert_eq!(set.expiration(), Some(Duration::from_secs(600)));
+                // Its seconds in the outbox are deducted.
+                let left = Duration::from_secs(540)..=Duration::from_secs(600);
+                assert!(left.contains(&set.expiration().unwrap()), "{set:?}");
                 assert_eq!(set.timestamp(), Some(UNIX_EPOCH + Duration::from_secs(1_800_000_000)));
                 assert_eq!(
                     [set.message_type(), set.correlation_id(), set.app_id(), set.cluster_id()],

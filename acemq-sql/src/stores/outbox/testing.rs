@@ -41,7 +41,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// Makes every delayed record due `by` earlier, and wakes the relay. It is for tests, because
     /// pausing tokio's clock does not affect a database.
     ///
-    /// Records keep their order. Those added afterwards have their full delay.
+    /// Records keep their order. Those added afterwards have their full delay. The time by which a
+    /// record becomes overdue counts towards its expiration.
     ///
     /// # Errors
     /// Fails if the table is missing or incompatible, or on a database error.

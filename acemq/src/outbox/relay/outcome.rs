@@ -10,7 +10,10 @@ use tokio::time::Instant;
 use crate::{
     connection::{Client, PendingConfirm, WaitBudget},
     error::{Error, ErrorKind, Result},
-    outbox::store::{ClaimedRecord, FailedRecord, RecordClaim},
+    outbox::{
+        properties::deduct_from_expiration,
+        store::{ClaimedRecord, FailedRecord, RecordClaim},
+    },
     telemetry::{MessageSpan, Operation, OutboxMeter, OutboxOutcome, SpanEvent},
     util::clock::Clock,
 };
@@ -54,6 +57,7 @@ impl PendingRecord {
         record: ClaimedRecord,
         budget: &mut WaitBudget,
     ) -> Self {
+        let age = record.age();
         let (claim, attempts, content) = record.into_parts();
         let meter = match &content {
             Ok(record) => client.meters().of_records(record.exchange(), record.routing_key()),
@@ -65,6 +69,7 @@ impl PendingRecord {
             let record = content?;
             let created_at = record.created_at();
             let mut message = record.into_outgoing()?;
+            deduct_from_expiration(&mut message.properties, age);
             span = MessageSpan::send(Operation::Relay, client.server(), &mut message);
             Ok((client.start_publish(Arc::new(message), budget).await?, created_at))
         }

@@ -7,6 +7,7 @@ mod consuming;
 mod destination;
 #[cfg(feature = "encryption")]
 mod encrypted;
+mod expiring;
 mod faults;
 pub(crate) mod fixture;
 #[cfg(all(feature = "toml", feature = "xml", feature = "yaml"))]

@@ -60,11 +60,11 @@ async fn delay_does_not_count_towards_message_age() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn time_in_outbox_counts_towards_message_age_but_not_expiration() {
+async fn time_in_outbox_counts_towards_message_age() {
     let broker = MemoryBroker::new();
     let mq = connected(&broker).await;
     let outbox = MemoryOutboxStore::new();
-    let codes = mq.publisher::<u8>("", "orders").expiration(Duration::from_secs(300));
+    let codes = mq.publisher::<u8>("", "orders");
     outbox.add(&codes.record(&1).await.unwrap());
     sleep(DAY).await;
 

@@ -99,7 +99,7 @@ async fn record_with_unstorable_option_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn timer_expiration_counts_from_its_publish() {
+async fn timer_expiration_counts_from_its_due_time() {
     let broker = MemoryBroker::new();
     let (mq, outbox) = (connected(&broker).await, MemoryOutboxStore::new());
     let _relay = OutboxRelay::builder(&mq, outbox.clone()).start();
@@ -108,7 +108,9 @@ async fn timer_expiration_counts_from_its_publish() {
 
     sleep(60 * MINUTE + MINUTE / 2).await;
     let [message] = broker.queue("orders").unwrap().try_into().unwrap();
-    assert_eq!((message.priority(), message.expiration()), (Some(7), Some("60000")));
+    assert_eq!(message.priority(), Some(7));
+    // The relay's poll may take a second.
+    assert!(matches!(message.expiration(), Some("59000" | "60000")), "{message:?}");
     sleep(MINUTE).await;
     assert_eq!(in_queue(&broker), 0);
 }

@@ -6,7 +6,10 @@ use std::time::Duration;
 use acemq::{
     Client,
     codec::Json,
-    outbox::{OutboxRecord, OutboxRelay, OutboxStore},
+    outbox::{
+        OutboxRecord, OutboxRelay, OutboxStore,
+        store::{ClaimedRecord, FailedRecord, RecordClaim},
+    },
     topology::Queue,
 };
 use acemq_sql::{SqlDatabase, SqlOutbox};
@@ -48,7 +51,7 @@ pub(crate) async fn record(prefix: &str) -> Result<OutboxRecord> {
 pub(crate) async fn publish(outbox: impl OutboxStore, prefix: &str) -> Result<()> {
     let mq = connect().await?;
     mq.declare_queue(&Queue::new(QUEUE).classic().dead_letters()).await?;
-    let relay = OutboxRelay::builder(&mq, outbox).build();
+    let relay = OutboxRelay::builder(&mq, Ageless(outbox)).build();
     ensure!(relay.drain().await? == 1);
     relay.close().await?;
 
@@ -69,4 +72,31 @@ pub(crate) async fn publish(outbox: impl OutboxStore, prefix: &str) -> Result<()
 async fn connect() -> Result<Client> {
     let url = format!("memory://{}", testkit::unique("properties"));
     Ok(acemq::connect(url).client_name("shop").await?)
+}
+
+/// Hides the age of the records, because those of a fixture have expired long ago.
+struct Ageless<S>(S);
+
+impl<S: OutboxStore> OutboxStore for Ageless<S> {
+    async fn claim_batch(&self, size: usize, lease: Duration) -> acemq::Result<Vec<ClaimedRecord>> {
+        let without_age = |record: &ClaimedRecord| {
+            let content = record.content().cloned();
+            let content =
+                content.map_err(|error| acemq::Error::new(error.kind(), error.to_string()));
+            ClaimedRecord::new(record.claim().clone(), record.attempts(), content)
+        };
+        Ok(self.0.claim_batch(size, lease).await?.iter().map(without_age).collect())
+    }
+
+    async fn mark_published(&self, claims: &[RecordClaim]) -> acemq::Result<()> {
+        self.0.mark_published(claims).await
+    }
+
+    async fn mark_failed(&self, failures: &[FailedRecord]) -> acemq::Result<()> {
+        self.0.mark_failed(failures).await
+    }
+
+    async fn renew(&self, claims: &[RecordClaim], lease: Duration) -> acemq::Result<()> {
+        self.0.renew(claims, lease).await
+    }
 }

@@ -255,14 +255,35 @@ async fn record_and_timer_keep_priority_expiration_and_properties() {
     outbox.add(&mut transaction, &record).await.unwrap();
     outbox.set_timer(&mut transaction, "reminder", &record.after(SOON)).await.unwrap();
     transaction.commit().await.unwrap();
-    outbox.fast_forward(2 * SOON).await.unwrap();
+    outbox.fast_forward(SOON).await.unwrap();
 
     assert_eq!(OutboxRelay::builder(&mq, outbox).build().drain().await.unwrap(), 2);
     for message in broker.published() {
         let set = message.properties();
-        assert_eq!((set.priority(), set.expiration()), (Some(7), Some(SOON)));
+        assert_eq!(set.priority(), Some(7));
+        assert!((SOON / 2..=SOON).contains(&set.expiration().unwrap()), "{set:?}");
         let texts = [set.app_id(), set.message_type(), set.correlation_id()];
         assert_eq!(texts, ["Zoë's", "orders", "checkout"].map(Some));
         assert!(set.timestamp().is_some());
     }
+}
+
+#[database::test]
+async fn time_in_outbox_counts_towards_expiration() {
+    let database = Database::create().await;
+    let (outbox, broker) = (database.outbox().await, MemoryBroker::new());
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("orders").classic()).await.unwrap();
+    for minutes in [30, 90] {
+        let orders = mq.publisher::<u64>("", "orders").expiration(Duration::from_mins(minutes));
+        add(&database, &outbox, &[orders.record(&minutes).id(minutes.to_string()).await.unwrap()])
+            .await;
+    }
+    database.execute(&format!("UPDATE acemq_outbox SET created_at = {PAST}")).await;
+
+    assert_eq!(OutboxRelay::builder(&mq, outbox).build().drain().await.unwrap(), 2);
+    let left = broker.published().into_iter().map(|it| it.properties().expiration().unwrap());
+    let [late, in_time] = Vec::from_iter(left).try_into().unwrap();
+    assert_eq!(late, Duration::from_millis(1));
+    assert!((Duration::from_mins(25)..=Duration::from_mins(30)).contains(&in_time), "{in_time:?}");
 }

@@ -41,8 +41,12 @@ async fn either_relay_publishes_records_with_properties_once() -> Result<()> {
         for _ in 0..RECORDS {
             let order = timeout(DEADLINE, received.recv()).await?.context("the consumer ended")?;
             let set = order.properties();
-            let set = (set.priority(), set.expiration(), set.app_id());
-            ensure!(set == (Some(7), Some(HOUR), Some("shop")), "{set:?}");
+            ensure!((set.priority(), set.app_id()) == (Some(7), Some("shop")), "{set:?}");
+            // A relay may deduct the time in the outbox.
+            ensure!(
+                set.expiration().is_some_and(|left| (HOUR / 2..=HOUR).contains(&left)),
+                "{set:?}"
+            );
             ensure!(order.headers().is_empty(), "{:?}", order.headers());
             numbers.push(order.into_payload());
         }

@@ -1,0 +1,151 @@
+//! Messages whose expiration passes while acemq lets them wait.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use acemq::{
+    Client, ConsumerBuilder, Message, OutboxRelay, Queue, RetryPolicy,
+    consume::{OnFailure, Router},
+    outbox::MemoryOutboxStore,
+    testing::MemoryBroker,
+};
+use testkit::eventually;
+use tokio::time::sleep;
+
+use super::fixture::{Fixture, SOON};
+use crate::on_every_broker;
+
+const EXPIRATION: Duration = Duration::from_secs(10);
+/// A message can wait this long once, but not twice.
+const WAIT: Duration = Duration::from_secs(6);
+const HOUR: Duration = Duration::from_hours(1);
+
+/// Fails its first `failures` runs.
+#[derive(Clone)]
+struct Mailer {
+    failures: u32,
+    error: fn() -> anyhow::Error,
+    runs: Arc<AtomicU32>,
+}
+
+impl Mailer {
+    fn new(failures: u32, error: fn() -> anyhow::Error) -> Self {
+        Self { failures, error, runs: Arc::default() }
+    }
+
+    async fn mail(self, _: Message<u32>) -> anyhow::Result<()> {
+        let run = self.runs.fetch_add(1, Ordering::SeqCst);
+        if run < self.failures { Err((self.error)()) } else { Ok(()) }
+    }
+
+    fn runs(&self) -> u32 {
+        self.runs.load(Ordering::SeqCst)
+    }
+}
+
+fn failure() -> anyhow::Error {
+    anyhow::anyhow!("the mail server is down")
+}
+
+async fn connected(broker: &MemoryBroker) -> Client {
+    let mq = acemq::connect(broker.url()).await.unwrap();
+    mq.declare_queue(&Queue::new("codes").ordered()).await.unwrap();
+    mq
+}
+
+fn dead_letters(broker: &MemoryBroker) -> usize {
+    broker.queue("codes.dlq").unwrap().len()
+}
+
+// promise: RT-14
+#[tokio::test(start_paused = true)]
+async fn message_that_expires_while_it_waits_is_dead_lettered_unhandled() {
+    const IN_PLACE: OnFailure = OnFailure::retry_in_place(5, WAIT).then_skip();
+    let consumers: [fn(ConsumerBuilder<u32>) -> ConsumerBuilder<u32>; 3] = [
+        |it| it.retry(RetryPolicy::fixed(5, WAIT)),
+        |it| it.ordered_by_key().on_failure(IN_PLACE),
+        |it| it.reject_failures(IN_PLACE),
+    ];
+    let errors: [fn() -> anyhow::Error; 3] =
+        [failure, || acemq::snooze(WAIT).into(), || acemq::retry_after(WAIT, "throttled").into()];
+    for (number, configure) in consumers.into_iter().enumerate() {
+        for (error, failures) in errors.into_iter().flat_map(|error| [(error, 1), (error, 2)]) {
+            let (broker, mailer) = (MemoryBroker::new(), Mailer::new(failures, error));
+            let mq = connected(&broker).await;
+            let consumer = configure(mq.consumer("codes")).with_state(mailer.clone());
+            let _consumer = consumer.start(Mailer::mail).await.unwrap();
+            mq.send_to_queue("codes", &1).expiration(EXPIRATION).await.unwrap();
+            sleep(HOUR).await;
+            let expected = (2, usize::from(failures == 2));
+            assert_eq!((mailer.runs(), dead_letters(&broker)), expected, "{number}: {}", error());
+            mq.close().await.unwrap();
+        }
+    }
+}
+
+on_every_broker! {
+    async fn expired_retry_is_dead_lettered_and_its_replay_is_handled(broker: Broker) {
+        let (fixture, mailer) = (Fixture::new(&broker).await, Mailer::new(1, failure));
+        let Fixture { mq, queue } = &fixture;
+        let consumer = mq.consumer(queue).retry(RetryPolicy::fixed(2, Duration::from_secs(2)));
+        let consumer = consumer.with_state(mailer.clone()).start(Mailer::mail).await.unwrap();
+        mq.send_to_queue(queue, &1).expiration(Duration::from_secs(1)).await.unwrap();
+        let has_ended = async || consumer.counters().rejected + consumer.counters().acknowledged > 0;
+        eventually("the retry has ended", SOON, has_ended).await;
+        assert_eq!(mailer.runs(), 1);
+
+        fixture.eventually_ready(&fixture.dead_letters(), 1).await;
+        assert_eq!(mq.replay(queue).await.unwrap().moved, 1);
+        eventually("it is handled", SOON, async || consumer.counters().acknowledged == 1).await;
+        mq.close().await.unwrap();
+    }
+}
+
+// promise: RT-14
+#[tokio::test(start_paused = true)]
+async fn record_that_expires_in_the_outbox_is_dead_lettered_unhandled() {
+    for is_consuming in [true, false] {
+        let (broker, mailer) = (MemoryBroker::new(), Mailer::new(0, failure));
+        let (mq, outbox) = (connected(&broker).await, MemoryOutboxStore::new());
+        let codes = mq.publisher::<u32>("", "codes").expiration(EXPIRATION);
+        outbox.add(&codes.record(&1).await.unwrap());
+        outbox.add(&codes.record(&2).after(HOUR).await.unwrap());
+        sleep(HOUR + WAIT).await;
+
+        let start = mq.consumer("codes").with_state(mailer.clone()).start(Mailer::mail);
+        let _consumer = if is_consuming { Some(start.await.unwrap()) } else { None };
+        assert_eq!(OutboxRelay::builder(&mq, outbox).build().drain().await.unwrap(), 2);
+        sleep(WAIT).await;
+        let expected = if is_consuming { (1, 1) } else { (0, 2) };
+        assert_eq!((mailer.runs(), dead_letters(&broker)), expected);
+        mq.close().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn clock_that_is_ahead_expires_no_message_that_has_not_waited() {
+    let (broker, mailer) = (MemoryBroker::new(), Mailer::new(0, failure));
+    // A paused clock moves only the clocks that exist already.
+    let ahead = acemq::connect(broker.url()).await.unwrap();
+    sleep(HOUR).await;
+    let (mq, outbox) = (acemq::connect(broker.url()).await.unwrap(), MemoryOutboxStore::new());
+    let router = Router::with_state(mailer.clone()).on("code", Mailer::mail);
+    let subscribe = |mq: &Client, router| mq.subscribe("codes", router).partitions(1);
+    // One replica forwards to the partition, and the other handles it.
+    let forwarding = subscribe(&mq, router).await.unwrap();
+    forwarding.partition(0).unwrap().pause().await.unwrap();
+    let router = Router::with_state(mailer.clone()).on("code", Mailer::mail);
+    let handling = subscribe(&ahead, router).await.unwrap();
+
+    let codes = mq.publisher::<u32>("", "codes").message_type("code").expiration(EXPIRATION);
+    codes.send(&1).await.unwrap();
+    outbox.add(&codes.record(&2).await.unwrap());
+    let _relay = OutboxRelay::builder(&ahead, outbox).start();
+    sleep(WAIT).await;
+    assert_eq!((mailer.runs(), handling.counters().acknowledged), (2, 2));
+}
