@@ -163,6 +163,8 @@ mod soak {
 
         browser.click("Replay…").await;
         confirm(&browser, "Replay 1 message").await;
+        browser.has_value("search", "o-89").await;
+        browser.click("Clear").await;
         browser.click("Failed ↓").await;
         browser.click("o-1").await;
         browser.click("Edit and replay…").await;
