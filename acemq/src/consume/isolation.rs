@@ -9,7 +9,10 @@ use super::{
     control::Watcher, crashes::Screening, dispatch::Task, order::OrderKey, shared::Shared,
     subscription::Subscribed,
 };
-use crate::transport::{ConsumeEnd, ConsumeEvent, Delivery};
+use crate::{
+    envelope::CRASHES,
+    transport::{ConsumeEnd, ConsumeEvent, Delivery},
+};
 
 /// Intake resumes after this long even if the suspect is still running, because it may hang.
 const MAX_ISOLATION: Duration = Duration::from_secs(60);
@@ -56,7 +59,7 @@ pub(super) fn has_suspects(shared: &Shared) -> bool {
 
 /// Moves all prefetched suspects but one to the tail of the queue, then dispatches the rest. While the
 /// client has suspects, redelivered messages become suspects and move too. Returns whether it has
-/// moved any.
+/// moved any with a count of crashes.
 ///
 /// `first` is the delivery that was flagged, or `None` if another consumer is about to run a suspect.
 /// That one waits for `token`. `started` is when this consumer started.
@@ -100,7 +103,9 @@ pub(super) async fn isolate(
         ready.push(task);
     }
     drop(permit);
-    let has_moved = !moved.is_empty();
+    // A copy that only starts a new count has caused no crash, so it needs no probation.
+    let is_counted = |task: &Task| task.delivery.properties.headers.get(CRASHES).is_some();
+    let has_moved = moved.iter().any(is_counted);
     // Those that cannot be moved run as they are. A nack would bring them back until they are dropped.
     ready.extend(shared.move_to_tail(moved).await);
     // The broker must have those acks before the suspect can end the process.
