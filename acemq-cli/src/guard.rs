@@ -1,18 +1,12 @@
-//! Refusing reads that could lose, miss or reorder messages.
+//! Giving the library's readers the command's flags and its management API.
 //!
-//! An auto-delete queue is detected only with the configure permission or the management API. A
-//! quorum work queue whose arguments cannot be read may be ordered, so it needs `--allow-reorder`
-//! too. Reading the arguments takes the management API, or the configure permission and a short
-//! ASCII name. The probes leave harmless errors in the broker's log: `invalid arg
-//! 'x-stream-offset'` and `inequivalent arg`.
+//! The library refuses a read that could lose or reorder messages: see [`Peek`]. This adds what only
+//! a process needs, because it may be killed or run beside another one.
 
-use std::{
-    cell::RefCell,
-    collections::{HashMap, HashSet},
-};
+use std::{cell::RefCell, collections::HashMap};
 
 use acemq::{
-    Client, HeaderValue, QueueInfo,
+    Client, ErrorKind, HeaderValue, QueueInfo,
     management::{Management, QueueDetails},
     replay::{Peek, PeekHazard, ReplayBuilder},
     topology::names::home_of,
@@ -31,16 +25,14 @@ use crate::{
 /// A killed command costs the messages in flight one delivery, so a lower limit needs `--force`.
 const LOWEST_SAFE_LIMIT: u32 = 10;
 
-pub(crate) const QUORUM_ORDER: &str = "each read can change the order of its messages";
-
-/// Decides whether a queue's messages may be consumed and requeued.
+/// Prepares the reads of one command.
 pub(crate) struct Guard<'a> {
     mq: &'a Client,
     broker: &'a BrokerArguments,
     management_arguments: &'a ManagementArguments,
     /// Whether the user accepts the loss.
     force: bool,
-    /// Whether the user accepts that an ordered queue is reordered.
+    /// Whether the user accepts that messages are reordered.
     allow_reorder: bool,
     context: &'a Context,
     /// Connected on first use.
@@ -48,7 +40,6 @@ pub(crate) struct Guard<'a> {
     totals: OnceCell<HashMap<String, QueueDetails>>,
     /// Cached, because the broker logs each probe as an error.
     probed: RefCell<HashMap<String, Option<PeekHazard>>>,
-    warned: RefCell<HashSet<String>>,
 }
 
 impl<'a> Guard<'a> {
@@ -69,7 +60,6 @@ impl<'a> Guard<'a> {
             management: OnceCell::new(),
             totals: OnceCell::new(),
             probed: RefCell::default(),
-            warned: RefCell::default(),
         }
     }
 
@@ -82,31 +72,7 @@ impl<'a> Guard<'a> {
         if self.allow_reorder || home_of(queue).is_some() {
             return Ok(false);
         }
-        let hazard = self.probe(queue).await?;
-        if hazard == Some(PeekHazard::Stream) {
-            return Ok(false);
-        }
-        if let Some(known) = self.mq.peek(queue).has_single_active_consumer().await? {
-            return Ok(known);
-        }
-        Ok(match self.details(queue).await {
-            Some(details) => has_single_active_consumer(&details),
-            None => matches!(hazard, Some(PeekHazard::Quorum | PeekHazard::UnknownType)),
-        })
-    }
-
-    pub(crate) async fn check_order(&self, queue: &str) -> Result {
-        if self.must_keep_order(queue).await? { Err(order_refusal(queue)) } else { Ok(()) }
-    }
-
-    /// Warns once about a quorum queue that is about to be read.
-    pub(crate) async fn warn_about_order(&self, queue: &str) -> Result {
-        if self.probe(queue).await? == Some(PeekHazard::Quorum)
-            && self.warned.borrow_mut().insert(queue.to_owned())
-        {
-            self.context.output.warn(format!("\"{queue}\" is a quorum queue: {QUORUM_ORDER}"));
-        }
-        Ok(())
+        Ok(self.plain_peek(queue).await.may_be_ordered().await?)
     }
 
     /// The risk of reading a queue, as far as AMQP reveals it.
@@ -146,44 +112,60 @@ impl<'a> Guard<'a> {
         all.await.get(queue)
     }
 
-    /// Prepares a peek, or fails if reading has a cost that the user has not accepted.
+    /// Prepares a peek with the costs that the user has accepted.
     pub(crate) async fn peek(&self, queue: &str) -> Result<Peek> {
-        let peek = self.mq.peek(queue);
-        Ok(if self.may_requeue(queue).await? { peek.allow_requeue() } else { peek })
+        self.check_delivery_limit(queue).await?;
+        let peek = self.plain_peek(queue).await;
+        let peek = if self.force { peek.allow_requeue() } else { peek };
+        Ok(if self.allow_reorder { peek.allow_reorder() } else { peek })
+    }
+
+    async fn plain_peek(&self, queue: &str) -> Peek {
+        match self.management().await {
+            Ok(management) => self.mq.peek(queue).with_management(management),
+            Err(_) => self.mq.peek(queue),
+        }
     }
 
     /// Like [`peek`](Self::peek), for a replay or discard of selected messages.
     pub(crate) async fn replay(&self, from: &str, replay: ReplayBuilder) -> Result<ReplayBuilder> {
-        let replay = replay.out_of(from);
-        Ok(if self.may_requeue(from).await? { replay.allow_requeue() } else { replay })
+        self.check_delivery_limit(from).await?;
+        Ok(self.replay_all(from, replay).await)
     }
 
-    /// Fails unless requeueing is harmless, accepted or unnecessary. Returns `false` for the last.
-    async fn may_requeue(&self, queue: &str) -> Result<bool> {
-        self.check_order(queue).await?;
-        let may_requeue = match self.hazard(queue).await? {
-            None => true,
-            Some(hazard) if self.accepts(hazard) => true,
-            Some(PeekHazard::Quorum) if self.can_republish(queue).await? => false,
-            Some(hazard) => return Err(refusal(queue, hazard)),
+    /// The same for one that skips no message.
+    pub(crate) async fn replay_all(&self, from: &str, replay: ReplayBuilder) -> ReplayBuilder {
+        let replay = match self.management().await {
+            Ok(management) => replay.out_of(from).with_management(management),
+            Err(_) => replay.out_of(from),
         };
-        self.warn_about_order(queue).await?;
-        Ok(may_requeue)
+        let replay = if self.force { replay.allow_requeue() } else { replay };
+        if self.allow_reorder { replay.allow_reorder() } else { replay }
     }
 
-    /// Whether the queue can be read without --force.
+    /// Whether the queue can be read without --force and --allow-reorder.
     pub(crate) async fn is_safe_to_read(&self, queue: &str) -> Result<bool> {
-        Ok(!self.must_keep_order(queue).await?
-            && match self.hazard(queue).await? {
-                None => true,
-                Some(PeekHazard::Quorum) => self.can_republish(queue).await?,
-                Some(_) => false,
-            })
+        match self.plain_peek(queue).await.check().await {
+            Err(error) if error.kind() == ErrorKind::Config => Ok(false),
+            Err(error) => Err(error.into()),
+            Ok(_) => Ok(!self.has_low_delivery_limit(queue).await?),
+        }
     }
 
-    /// Whether a quorum queue is safe to read because the library republishes its messages.
-    pub(crate) async fn can_republish(&self, queue: &str) -> Result<bool> {
-        if home_of(queue).is_none() {
+    async fn check_delivery_limit(&self, queue: &str) -> Result {
+        if self.force || !self.has_low_delivery_limit(queue).await? {
+            return Ok(());
+        }
+        let text = format!(
+            "\"{queue}\" was not read: its delivery limit is below {LOWEST_SAFE_LIMIT}, and a killed \
+             command costs its messages one delivery"
+        );
+        Err(Failure::usage(text).help("--force reads it anyway"))
+    }
+
+    /// Only for a quorum dead-letter queue, whose messages no completed read requeues.
+    async fn has_low_delivery_limit(&self, queue: &str) -> Result<bool> {
+        if home_of(queue).is_none() || self.probe(queue).await? != Some(PeekHazard::Quorum) {
             return Ok(false);
         }
         let declared = self.mq.peek(queue).delivery_limit().await?;
@@ -191,33 +173,7 @@ impl<'a> Guard<'a> {
         let policy =
             details.and_then(|details| details.effective_policy.get("delivery-limit")?.as_i64());
         let policy = policy.and_then(|limit| u32::try_from(limit).ok());
-        Ok(declared.into_iter().chain(policy).all(|limit| limit >= LOWEST_SAFE_LIMIT))
-    }
-
-    pub(crate) fn accepts(&self, hazard: PeekHazard) -> bool {
-        self.force && hazard != PeekHazard::Stream
-    }
-
-    /// The risk of reading a queue. The management API never overrules AMQP, because it may belong
-    /// to another broker.
-    pub(crate) async fn hazard(&self, queue: &str) -> Result<Option<PeekHazard>> {
-        let hazard = self.probe(queue).await?;
-        let is_in_doubt = match hazard {
-            // AMQP reveals auto-delete only to a user who may configure the queue.
-            None => self.management_arguments.is_named(),
-            Some(PeekHazard::Quorum) => !self.force,
-            Some(hazard) => hazard == PeekHazard::UnknownType,
-        };
-        if is_in_doubt && let Some(details) = self.details(queue).await {
-            if details.auto_delete {
-                return Ok(Some(PeekHazard::AutoDelete));
-            }
-            let agrees = hazard != Some(PeekHazard::Quorum) || details.kind == "quorum";
-            if agrees && survives_reading(&details, &self.mq.broker_version().unwrap_or_default()) {
-                return Ok(None);
-            }
-        }
-        Ok(hazard)
+        Ok(declared.into_iter().chain(policy).any(|limit| limit < LOWEST_SAFE_LIMIT))
     }
 
     pub(crate) async fn management(&self) -> &Result<Management> {
@@ -233,49 +189,4 @@ impl<'a> Guard<'a> {
 
 pub(crate) fn has_single_active_consumer(queue: &QueueDetails) -> bool {
     queue.arguments.get("x-single-active-consumer") == Some(&HeaderValue::Bool(true))
-}
-
-/// Whether a queue keeps its messages however often they are requeued.
-fn survives_reading(queue: &QueueDetails, version: &str) -> bool {
-    let limits =
-        [queue.arguments.get("x-delivery-limit"), queue.effective_policy.get("delivery-limit")];
-    let limits: Vec<_> = limits.into_iter().flatten().map(|limit| limit.as_i64()).collect();
-    match queue.kind.as_str() {
-        "classic" => !queue.auto_delete,
-        // The policy is reported only with the first statistics.
-        "quorum" if queue.messages_ready.is_none() => false,
-        "quorum" if version.starts_with("3.") => {
-            limits.iter().all(|limit| *limit >= Some(i32::MAX.into()))
-        }
-        "quorum" => {
-            !limits.is_empty()
-                && limits
-                    .iter()
-                    .all(|limit| limit.is_some_and(|limit| limit == -1 || limit >= i32::MAX.into()))
-        }
-        _ => false,
-    }
-}
-
-/// The failure for a queue that is too risky to read.
-pub(crate) fn refusal(queue: &str, hazard: PeekHazard) -> Failure {
-    Failure::usage(format!("\"{queue}\" was not read: {hazard}")).help(match hazard {
-        PeekHazard::Stream => "read it with the library's stream consumer",
-        PeekHazard::AutoDelete => {
-            "--force reads the queue once; its remaining messages are then lost"
-        }
-        _ => {
-            "--force reads it, which counts as one delivery of each message and can change their \
-             order; not needed if the management API shows no delivery limit"
-        }
-    })
-}
-
-/// The failure for a queue whose order must not change.
-fn order_refusal(queue: &str) -> Failure {
-    Failure::usage(format!(
-        "\"{queue}\" was not read: it is ordered (it has a single active consumer, or its arguments \
-         cannot be read), and returning messages to it can change their order"
-    ))
-    .help("the consumer's health report names a failing message; --allow-reorder reads it anyway")
 }

@@ -13,7 +13,9 @@ const FILTER: &str = "ACEMQ_LOG";
 /// failures.
 pub(crate) fn start(verbose: u8) {
     let level = match verbose {
-        0 => "acemq=error,acemq::outbox::relay::order=warn,acemq_sql::store_table::setup=warn",
+        0 => {
+            "acemq=error,acemq::outbox::relay::order=warn,acemq::replay::pass::finish=warn,acemq_sql::store_table::setup=warn"
+        }
         1 => "acemq=info,acemq_sql=info",
         2 => "acemq=debug,acemq_sql=debug",
         // sqlx logs the value of an unknown URL parameter, which may be a secret.

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use acemq::{Client, HandlerError, Message, codec::Decode};
+use acemq::{Client, HandlerError, Message, codec::Decode, replay::PeekHazard};
 use bytes::Bytes;
 use clap::Args;
 use tokio::{
@@ -30,7 +30,7 @@ use crate::{
 const PREFETCH: u16 = 256;
 /// The same with --follow, which keeps its prefetch whatever the size of the bodies.
 const FOLLOW_PREFETCH: u16 = 20;
-/// How long a stop waits for the next message of an ordered queue.
+/// How long a stop waits for the message that a prefetch of 1 has released.
 const IN_TRANSIT: Duration = Duration::from_secs(1);
 /// The default of --count with --peek.
 const PEEK_LIMIT: u64 = 100;
@@ -38,9 +38,10 @@ const PEEK_LIMIT: u64 = 100;
 /// Consume messages from a queue and print them
 ///
 /// Exits when the queue is empty, unless --follow is set. A message is acknowledged after it is
-/// printed, and requeued if printing fails. After a kill, up to --prefetch messages repeat. --peek leaves all messages in the queue. On a quorum queue other
-/// than a .dlq or .parked that counts as a delivery, so it needs --force unless the management API
-/// shows no delivery limit. Peeking at an ordered queue needs --allow-reorder.
+/// printed, and requeued if printing fails. After a kill, up to --prefetch messages repeat.
+///
+/// --peek leaves all messages in the queue, and refuses a read that could lose or reorder them. A
+/// quorum work queue needs --force, and an ordered queue or a consumer's backlog --allow-reorder.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Consume {
@@ -67,8 +68,8 @@ pub(crate) struct Consume {
     /// Print only the bodies: text with a trailing newline, binary data unchanged
     #[arg(long, conflicts_with = "json")]
     body_only: bool,
-    /// Maximum unacknowledged messages; 1 on an ordered queue, and with --follow and --count
-    /// [default: 256; 20 with --follow]
+    /// Maximum unacknowledged messages; always 1 on an ordered queue, and with --follow and --count
+    /// [default: 256; 20 with --follow; 1 on a quorum queue with --follow or into a pipe]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     prefetch: Option<u16>,
     #[command(flatten)]
@@ -132,16 +133,26 @@ impl Consume {
             .allow_reorder(self.allow_reorder)
     }
 
-    /// Whether the queue is ordered, so that no message may be prefetched and then returned.
-    async fn must_keep_order(&self, mq: &Client, context: &Context) -> Result<bool> {
+    /// The prefetch. It is 1 where returning prefetched messages would change their fate.
+    async fn prefetch(&self, mq: &Client, context: &Context) -> Result<u16> {
+        let default = if self.follow { FOLLOW_PREFETCH } else { PREFETCH };
+        let wanted = self.prefetch.unwrap_or(default);
         // Subscribing reports a missing or forbidden queue.
         let queue = match mq.inspect_queue(&self.queue).await {
             Ok(Some(queue)) => queue,
             Err(error) if error.is_transient() => return Err(error.into()),
-            _ => return Ok(false),
+            _ => return Ok(wanted),
         };
-        if !self.guard(mq, context).must_keep_order(&self.queue).await? {
-            return Ok(false);
+        let guard = self.guard(mq, context);
+        if !guard.must_keep_order(&self.queue).await? {
+            // A drain takes all that it has prefetched, unless its output closes.
+            let may_return = self.prefetch.is_none() && (self.follow || output_may_close());
+            let is_counted = may_return
+                && matches!(
+                    guard.probe(&self.queue).await?,
+                    Some(PeekHazard::Quorum | PeekHazard::UnknownType)
+                );
+            return Ok(if is_counted { 1 } else { wanted });
         }
         if self.prefetch != Some(1) && self.count.is_none() {
             context
@@ -151,7 +162,7 @@ impl Consume {
         if queue.consumers > 0 {
             context.output.warn("the queue has another consumer, so this one may only stand by");
         }
-        Ok(true)
+        Ok(1)
     }
 
     async fn peek(&self, mq: &Client, context: &Context) -> Result {
@@ -188,18 +199,17 @@ impl Consume {
     }
 
     async fn consume(&self, mq: &Client, context: &Context) -> Result {
-        let is_ordered = self.must_keep_order(mq, context).await?;
+        let prefetch = self.prefetch(mq, context).await?;
         let mut printed = 0;
         let mut print = |message: &Message<Bytes>| {
             // A terminal or a pipe may take its time, and the connection must not wait for it.
-            block_in_place(|| Show::new(self.body_only).print(message.into(), &context.output))
-                .inspect_err(|_| warn_if_ordered(is_ordered, context))?;
+            block_in_place(|| Show::new(self.body_only).print(message.into(), &context.output))?;
             printed += 1;
             Ok(self.count == Some(printed))
         };
         let end = match self.follow {
-            true => self.follow(mq, is_ordered, &mut print, context).await?,
-            false => self.drain(mq, is_ordered, &mut print, context).await?,
+            true => self.follow(mq, prefetch, &mut print, context).await?,
+            false => self.drain(mq, prefetch, &mut print, context).await?,
         };
         match end {
             _ if self.count == Some(printed) => Ok(()),
@@ -225,11 +235,10 @@ impl Consume {
     async fn drain(
         &self,
         mq: &Client,
-        is_ordered: bool,
+        prefetch: u16,
         print: Print<'_>,
         context: &Context,
     ) -> Result<End> {
-        let prefetch = if is_ordered { 1 } else { self.prefetch.unwrap_or(PREFETCH) };
         let mut end = End::Done;
         let mut failure = None;
         let stop = async { end = self.stopped(context).await };
@@ -244,15 +253,13 @@ impl Consume {
     async fn follow(
         &self,
         mq: &Client,
-        is_ordered: bool,
+        prefetch: u16,
         print: Print<'_>,
         context: &Context,
     ) -> Result<End> {
+        let is_one_by_one = prefetch == 1;
         // With a count, prefetch no extra message: a quorum queue counts its requeue as a delivery.
-        let prefetch = match self.count.is_some() || is_ordered {
-            true => 1,
-            false => self.prefetch.unwrap_or(FOLLOW_PREFETCH),
-        };
+        let prefetch = if self.count.is_some() { 1 } else { prefetch };
         let (sender, mut arrivals) = mpsc::channel(1);
         let consumer = mq
             .consumer::<Bytes>(&*self.queue)
@@ -286,7 +293,7 @@ impl Consume {
             }
         };
         // The last ack has let the broker send another message, which closing would return.
-        if is_ordered
+        if is_one_by_one
             && !is_counted
             && let Ok(Some((message, done))) = timeout(IN_TRANSIT, arrivals.recv()).await
         {
@@ -318,12 +325,19 @@ impl Consume {
     }
 }
 
-fn warn_if_ordered(is_ordered: bool, context: &Context) {
-    if is_ordered {
-        context
-            .output
-            .warn("a message that was not printed returns to the queue, perhaps out of order");
-    }
+/// Whether another process reads the output, and can exit before this one.
+#[cfg(unix)]
+fn output_may_close() -> bool {
+    use std::os::{fd::AsFd as _, unix::fs::FileTypeExt as _};
+
+    let output = std::io::stdout().as_fd().try_clone_to_owned().map(std::fs::File::from);
+    let Ok(metadata) = output.and_then(|output| output.metadata()) else { return true };
+    metadata.file_type().is_fifo() || metadata.file_type().is_socket()
+}
+
+#[cfg(not(unix))]
+fn output_may_close() -> bool {
+    !std::io::IsTerminal::is_terminal(&std::io::stdout())
 }
 
 /// Waits until the message is printed. Otherwise it stays unsettled, and is requeued on close.

@@ -19,6 +19,10 @@ async fn fill(broker: &Broker, queue: &str, numbers: RangeInclusive<u64>) {
 
 fn consume(broker: &Broker, queue: &str, flags: &[&str]) -> Vec<Value> {
     let mut consume = broker.acemq(["consume", queue, "--json", "--no-management"]);
+    // Into a pipe, a quorum queue is otherwise read one message at a time.
+    if !flags.iter().any(|flag| flag.starts_with("--prefetch")) {
+        consume.arg("--prefetch=256");
+    }
     consume.args(flags).ended().done().objects()
 }
 
@@ -34,7 +38,8 @@ fn was_requeued(message: &Value) -> bool {
 /// Starts the command, and returns once it has printed. It then blocks on the full pipe.
 fn started(broker: &Broker, url: &str) -> Child {
     let mut consume = broker.acemq(["consume", &broker.queue, "--body-only", "--no-management"]);
-    let mut consume = consume.env("ACEMQ_URL", url).spawn().expect("run the program");
+    let mut consume =
+        consume.arg("--prefetch=256").env("ACEMQ_URL", url).spawn().expect("run the program");
     consume.stdout.as_mut().expect("its output").read_exact(&mut [0]).expect("a byte");
     consume
 }

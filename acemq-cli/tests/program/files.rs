@@ -130,7 +130,7 @@ async fn message_files_are_read_in_any_encoding() {
         publish().fed(b"\xff\xfeab").done();
 
         broker.becomes_ready(21).await;
-        let messages = broker.mq.peek(&*broker.queue).messages().await.unwrap();
+        let messages = broker.mq.peek(&*broker.queue).allow_requeue().messages().await.unwrap();
         let found: Vec<_> =
             messages.iter().map(|it| (it.content_type().unwrap(), &it.body()[..])).collect();
         assert_eq!(found[..18], [("application/json", body.as_bytes()); 18]);

@@ -7,7 +7,10 @@ use bytes::Bytes;
 use super::{
     QueuedMessage, Replay, ReplayOutcome,
     handle::{Filter, Observer, Settings},
+    safety::Safety,
 };
+#[cfg(feature = "_management")]
+use crate::management::Management;
 use crate::{
     connection::Client,
     consume::RateLimit,
@@ -45,7 +48,8 @@ use crate::{
 /// each original once its copy is confirmed and routed. The copy has attempt 1, no failure reason,
 /// and the headers `acemq-replayed-from`, `acemq-replayed-at` and `acemq-replay-count`.
 ///
-/// Messages that the filter skips stay in the queue, as with a [`Peek`](super::Peek). They are held
+/// Messages that the filter skips stay in the queue, as with a [`Peek`](super::Peek), so a replay
+/// refuses the same source queues. They are held
 /// on about one channel per 1,024 messages, and on at most half of the connection's free channels.
 /// The pass fails if it holds them past the broker's consumer timeout (30 minutes by default).
 /// A replay or peek keeps about 16 MiB of bodies in memory, or up to 256 bodies if large ones suddenly
@@ -81,7 +85,7 @@ pub struct ReplayBuilder {
     body: Option<(Bytes, Option<String>)>,
     keep_attempts: bool,
     dry_run: bool,
-    allow_requeue: bool,
+    safety: Safety,
 }
 
 impl Client {
@@ -105,7 +109,7 @@ impl Client {
             body: None,
             keep_attempts: false,
             dry_run: false,
-            allow_requeue: false,
+            safety: Safety::default(),
         }
     }
 }
@@ -258,10 +262,32 @@ impl ReplayBuilder {
         self
     }
 
-    /// Requeues skipped messages if they cannot be republished: see
+    /// Accepts that reading the source queue may lose messages: see
     /// [`Peek::allow_requeue`](super::Peek::allow_requeue).
     pub fn allow_requeue(mut self) -> Self {
-        self.allow_requeue = true;
+        self.safety.allow_requeue = true;
+        self
+    }
+
+    /// Replays to an [ordered](crate::Subscribe::ordered) queue or a partition. A replayed message is
+    /// then handled after the later messages with its ordering key. By default such a replay, and its
+    /// dry run, fail with [`ErrorKind::Config`].
+    ///
+    /// A target counts as ordered if it has a single active consumer. Seeing that takes the configure
+    /// permission and an ASCII name, or the management API. Without them, the replay fails at the first
+    /// message that has an ordering key.
+    ///
+    /// For the source queue, this is [`Peek::allow_reorder`](super::Peek::allow_reorder).
+    pub fn allow_reorder(mut self) -> Self {
+        self.safety.allow_reorder = true;
+        self
+    }
+
+    /// Checks the queues with the management API too: see
+    /// [`Peek::with_management`](super::Peek::with_management).
+    #[cfg(feature = "_management")]
+    pub fn with_management(mut self, management: &Management) -> Self {
+        self.safety.management = Some(management.clone());
         self
     }
 
@@ -327,7 +353,7 @@ impl ReplayBuilder {
             body: self.body,
             keep_attempts: self.keep_attempts,
             dry_run: self.dry_run,
-            allow_requeue: self.allow_requeue,
+            safety: self.safety,
         };
         Ok(Replay::start(self.client, settings))
     }

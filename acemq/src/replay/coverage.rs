@@ -4,10 +4,9 @@
 //! consumer, read as many messages as were ready, and no later message can have taken the place of
 //! one of them.
 
-use super::hazard;
+use super::{hazard, safety::Source};
 use crate::{
     error::{Error, ErrorKind, Result},
-    topology::names::delay_of,
     transport::{Delivery, Link, QueueType},
 };
 
@@ -44,7 +43,7 @@ impl Coverage {
     pub(super) async fn check(
         &self,
         link: &dyn Link,
-        queue: &str,
+        (queue, source): (&str, Source),
         (total, removed): (u64, u64),
         after: Aftermath,
     ) -> Result<()> {
@@ -52,7 +51,7 @@ impl Coverage {
             return Err(other_reader(queue));
         }
         // A message that leaves a delay queue meanwhile no longer waits, and none overtakes another.
-        if delay_of(queue).is_some() {
+        if source.is_delay_queue {
             return Ok(());
         }
         if self.read < total {
@@ -62,7 +61,7 @@ impl Coverage {
         }
         if self.has_priorities
             && after.ready + removed > total
-            && (link.queue_type(queue).await? != Some(QueueType::Classic)
+            && (source.queue_type != Some(QueueType::Classic)
                 || hazard::has_max_priority(link, queue).await?)
         {
             let why = "new messages arrived, and their priority may have put them ahead of older \

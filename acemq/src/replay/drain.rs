@@ -17,25 +17,33 @@ use std::{
 use bytes::Bytes;
 use tokio::time::{Instant, timeout};
 
-use super::pull::{FIRST_QUIET, WINDOW_BYTES, inspect, window};
+use super::{
+    keep,
+    pull::{FIRST_QUIET, WINDOW_BYTES, inspect, window},
+};
 use crate::{
     connection::Client,
     envelope::Headers,
     error::{Error, ErrorKind, Result},
     handler::{Message, Received},
-    transport::{ConsumeChannel, ConsumeEvent, Delivery, Link, QueueType, Subscription},
+    transport::{
+        ConsumeChannel, ConsumeEvent, Delivery, Link, QueueType, QuorumNack, Subscription,
+    },
 };
 
 /// The prefetch at the start, and for the largest bodies. It is a consumer's default.
 const BASE_PREFETCH: u64 = 20;
 
-/// How long a stop waits for the one message that a prefetch of 1 has released.
+/// How long a stop waits for a message that the prefetch has released.
 const IN_TRANSIT: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Passes a queue's messages to `take`, and acknowledges those for which it returns `true`.
     /// Returns when the queue is empty, `limit` messages were taken, `take` returns `false` or `stop`
-    /// completes. Only the last two requeue messages. With a `max_prefetch` of 1, `stop` does not.
+    /// completes. After `stop`, the messages that the prefetch has released are still taken.
+    ///
+    /// So only a `false` from `take` requeues messages, and with a `max_prefetch` of 1 only that one.
+    /// A message that has used half of a quorum queue's delivery limit is republished instead.
     ///
     /// It subscribes again after a lost connection. Up to `max_prefetch` messages may then repeat.
     ///
@@ -66,7 +74,7 @@ impl Client {
             let mut drain = Drain::open(&*link, queue, limit, max_prefetch).await?;
             let read = drain.read(stop.as_mut(), &mut take).await;
             limit = drain.limit;
-            let closed = drain.close().await;
+            let closed = drain.close(self).await;
             match read {
                 Err(error) if error.kind() == ErrorKind::Lost && limit > 0 => {
                     tracing::warn!(queue, %error, "subscribing again");
@@ -92,6 +100,8 @@ struct Drain<'a> {
     started: Instant,
     /// The tags of the messages that were taken, and still occupy the prefetch.
     unacknowledged: Vec<u64>,
+    /// The message that was not taken.
+    declined: Option<Delivery>,
     prefetch: u16,
     max_prefetch: u16,
     largest_body: usize,
@@ -123,6 +133,7 @@ impl<'a> Drain<'a> {
             taken: 0,
             started: Instant::now(),
             unacknowledged: Vec::new(),
+            declined: None,
             prefetch,
             max_prefetch,
             largest_body: 1,
@@ -160,13 +171,12 @@ impl<'a> Drain<'a> {
                 // The counted messages may have expired, or gone to another consumer.
                 Some(Err(_)) => self.expected = 0,
                 None => {
-                    // A requeue could reorder an ordered queue.
-                    if self.max_prefetch == 1
-                        && let Ok(ConsumeEvent::Delivery(last)) =
+                    // A requeue could reorder the queue, and count against its delivery limit.
+                    while self.credit().min(self.expected) > 0
+                        && let Ok(ConsumeEvent::Delivery(released)) =
                             timeout(IN_TRANSIT, self.next()).await
-                    {
-                        self.offer(last, take);
-                    }
+                        && self.offer(released, take)
+                    {}
                     break;
                 }
             }
@@ -194,12 +204,14 @@ impl<'a> Drain<'a> {
     fn offer(&mut self, delivery: Delivery, take: &mut impl FnMut(Delivery) -> bool) -> bool {
         let tag = delivery.tag;
         self.largest_body = self.largest_body.max(delivery.body.len());
-        let is_taken = take(delivery);
+        let is_taken = take(delivery.clone());
         if is_taken {
             self.unacknowledged.push(tag);
             self.taken += 1;
             self.limit = self.limit.saturating_sub(1);
             self.expected = self.expected.saturating_sub(1);
+        } else {
+            self.declined = Some(delivery);
         }
         is_taken
     }
@@ -243,10 +255,39 @@ impl<'a> Drain<'a> {
     }
 
     /// `Ok` means that the broker has every ack.
-    async fn close(mut self) -> Result<()> {
+    async fn close(mut self, client: &Client) -> Result<()> {
         self.channel.cancel().await?;
-        self.channel.settler().ack_all(&self.unacknowledged);
+        let settler = self.channel.settler();
+        settler.ack_all(&self.unacknowledged);
+        if let Some(declined) = self.declined.take() {
+            self.republish_near_limit(client, declined).await?;
+            if self.link.quorum_nack() == QuorumNack::Uncounted {
+                settler.requeue_through(u64::MAX);
+            }
+        }
         self.channel.close().await
+    }
+
+    /// Replaces each untaken message that further runs would bring to the delivery limit. One that
+    /// cannot be republished is requeued.
+    async fn republish_near_limit(&mut self, client: &Client, declined: Delivery) -> Result<()> {
+        let mut untaken = vec![declined];
+        while let ConsumeEvent::Delivery(delivery) = self.next().await {
+            untaken.push(delivery);
+        }
+        untaken.retain(|delivery| keep::delivery_count(delivery) > 0);
+        if untaken.is_empty() {
+            return Ok(());
+        }
+        let max = keep::max_requeues(self.link, self.queue).await?;
+        for delivery in untaken.iter().filter(|it| keep::delivery_count(it) >= max.into()) {
+            let copy = keep::republished(self.queue, delivery, client.frame_max());
+            if client.publish(Arc::new(copy)).await.is_err() {
+                break;
+            }
+            self.channel.settler().ack(delivery.tag);
+        }
+        Ok(())
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::{
 };
 use tokio_util::sync::DropGuard;
 
-use super::{QueuedMessage, ReplayOutcome, ReplayProgress, ReplayReason, pass};
+use super::{QueuedMessage, ReplayOutcome, ReplayProgress, ReplayReason, pass, safety::Safety};
 use crate::{
     connection::Client,
     consume::RateLimit,
@@ -56,7 +56,7 @@ pub(super) struct Settings {
     pub(super) body: Option<(Bytes, Option<String>)>,
     pub(super) keep_attempts: bool,
     pub(super) dry_run: bool,
-    pub(super) allow_requeue: bool,
+    pub(super) safety: Safety,
 }
 
 pub(super) struct Core {

@@ -1,12 +1,16 @@
 //! Detecting queues on which a peek has side effects.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use crate::{
     error::{Error, Result},
-    topology::{Queue, differences},
+    topology::{Queue, RETRY_EXCHANGE, differences},
     transport::{Link, QueueType},
 };
+
+/// The longest non-ASCII queue name, in bytes, with which a refused declaration fits a reply.
+/// RabbitMQ 4.2 closes the connection if it has to truncate a non-ASCII one.
+const UNTRUNCATED_NAME: usize = 64;
 
 /// A risk of peeking at a queue. Returned by [`Peek::hazard`](super::Peek::hazard).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +19,7 @@ pub enum PeekHazard {
     /// An auto-delete queue. If the peek is its last consumer, it is deleted with its messages.
     AutoDelete,
     /// A quorum queue, which counts every requeue against its delivery limit (20 by default from
-    /// RabbitMQ 4.0). [`Peek`](super::Peek) describes how it stays clear of that limit.
+    /// RabbitMQ 4.0). [`Peek`](super::Peek) describes which ones it reads.
     Quorum,
     /// A stream, which requires a stream consumer.
     Stream,
@@ -42,13 +46,57 @@ impl fmt::Display for PeekHazard {
 pub(super) async fn of(link: &dyn Link, queue: &str) -> Result<Option<PeekHazard>> {
     Ok(match link.queue_type(queue).await? {
         Some(QueueType::Classic) => {
-            let declared = existing_value(link, Queue::new(queue).classic(), "auto_delete").await?;
-            declared.map(|_| PeekHazard::AutoDelete)
+            let is_auto_delete = is_auto_delete(link, queue).await? == Some(true);
+            is_auto_delete.then_some(PeekHazard::AutoDelete)
         }
         Some(QueueType::Quorum) => Some(PeekHazard::Quorum),
         Some(QueueType::Stream) => Some(PeekHazard::Stream),
         None => Some(PeekHazard::UnknownType),
     })
+}
+
+/// Whether an existing classic queue is an auto-delete queue, if the broker reveals it.
+pub(super) async fn is_auto_delete(link: &dyn Link, queue: &str) -> Result<Option<bool>> {
+    if !can_probe(queue) {
+        return Ok(None);
+    }
+    let mut probe = Queue::new(queue).classic().spec;
+    loop {
+        let Err(error) = link.declare_queue(&probe).await else { return Ok(Some(false)) };
+        // The broker compares `durable`, then `auto_delete`, then the arguments.
+        match error.conflict().map(|conflict| &*conflict.argument) {
+            Some("durable") if probe.durable => probe.durable = false,
+            Some(argument) => return Ok(Some(argument == "auto_delete")),
+            None if error.is_transient() => return Err(error),
+            None => return Ok(None),
+        }
+    }
+}
+
+/// Whether the messages of an existing queue expire into `home`, if the broker reveals it.
+pub(super) async fn expires_into(
+    link: &dyn Link,
+    queue: &str,
+    (home, delay): (&str, Duration),
+    is_classic: bool,
+) -> Result<Option<bool>> {
+    if !queue.is_ascii() {
+        return Ok(None);
+    }
+    // For the usual delay queue this succeeds, so the broker logs no error.
+    let probe = Queue::waiting(queue, delay, (RETRY_EXCHANGE, home), !is_classic).spec;
+    match link.declare_queue(&probe).await {
+        Ok(_) => return Ok(Some(true)),
+        Err(error) if error.is_transient() => return Err(error),
+        Err(error) if error.conflict().is_none() => return Ok(None),
+        Err(_) => {}
+    }
+    let differences = differences(link, probe, |_| false).await?;
+    let mut conflicts = differences.iter().filter_map(Error::conflict);
+    Ok(Some(!conflicts.any(|conflict| match &*conflict.argument {
+        "x-message-ttl" => conflict.existing == "none",
+        argument => matches!(argument, "auto_delete" | "x-dead-letter-routing-key"),
+    })))
 }
 
 /// The `x-delivery-limit` argument of an existing quorum queue.
@@ -75,12 +123,16 @@ pub(super) async fn single_active_consumer(link: &dyn Link, queue: &str) -> Resu
 
 /// The existing queue's value of `property`, if it differs from that of `queue`.
 async fn existing_value(link: &dyn Link, queue: Queue, property: &str) -> Result<Option<String>> {
-    // The broker compares `durable`, then `auto_delete`, then the arguments.
-    let is_last =
-        |found: &str| found == property || property == "auto_delete" && found != "durable";
-    let differences = differences(link, queue.spec, is_last).await?;
+    if !can_probe(&queue.spec.name) {
+        return Ok(None);
+    }
+    let differences = differences(link, queue.spec, |found| found == property).await?;
     let mut conflicts = differences.iter().filter_map(Error::conflict);
     Ok(conflicts
         .find(|conflict| conflict.argument == property)
         .map(|conflict| conflict.existing.clone()))
+}
+
+fn can_probe(queue: &str) -> bool {
+    queue.is_ascii() || queue.len() <= UNTRUNCATED_NAME
 }

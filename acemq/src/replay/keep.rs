@@ -9,22 +9,20 @@
 //! A full dead-letter queue may refuse a copy. The message is then requeued instead, until it has used half
 //! of its delivery limit, and after that the pass fails.
 //!
-//! A delay queue is different. Republishing restarts a message's wait, and messages expire only at
-//! the head, so any change of order makes some late. A quorum queue puts a nacked message behind those
-//! that were requeued earlier, or at its tail if it has no delivery limit. Only a closed channel's
-//! messages always return to the head in order, so one consumer takes them all and is closed. If
-//! that exceeds the delivery limit, they return to their queue early, and its consumer delays them again.
+//! A delay queue is different, because republishing restarts a message's wait. Its messages are all
+//! requeued in one step. RabbitMQ 4.0 to 4.2 count that against the delivery limit. At the limit they
+//! return to their queue early, and its consumer delays them again for the rest of their time.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{coverage::incomplete, handle::Settings, hazard};
+use super::{coverage::incomplete, handle::Settings, hazard, safety::Source};
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
     handler::{Destination, copies::to_queue},
-    topology::{holds_failures, names::delay_of},
+    topology::holds_failures,
     transport::{Delivery, Link, Outgoing, Properties, QueueType, properties_frame_len},
 };
 
@@ -51,15 +49,16 @@ impl Keep {
         client: &Client,
         link: &dyn Link,
         settings: &Settings,
-        queue_type: Option<QueueType>,
+        source: Source,
         total: u64,
     ) -> Result<Self> {
         let queue = &*settings.from;
-        if matches!(queue_type, Some(QueueType::Classic | QueueType::Stream)) {
+        let queue_type = source.queue_type;
+        if queue_type == Some(QueueType::Classic) {
             return Ok(Self::Requeue);
         }
         let takes_all = !settings.dry_run && settings.filter.is_none();
-        if delay_of(queue).is_some() {
+        if source.is_delay_queue {
             return match u16::try_from(total) {
                 Ok(_) => Ok(Self::Together),
                 Err(_) if takes_all && settings.limit >= total => Ok(Self::Requeue),
@@ -81,7 +80,7 @@ impl Keep {
         }
         match check_publishing(client, queue).await {
             Ok(()) => Ok(keep),
-            Err(_) if settings.allow_requeue => Ok(Self::Requeue),
+            Err(_) if source.may_requeue => Ok(Self::Requeue),
             Err(error) => Err(error),
         }
     }

@@ -5,7 +5,7 @@
 //! `acemq dlq` or the console. Use this module to do the same in a test or in your own tool.
 //!
 //! [`Client::peek`](crate::Client::peek) reads messages and leaves them in their queue; [`Peek`]
-//! describes the side effects. [`Client::replay`](crate::Client::replay) moves them back to the
+//! describes which queues it refuses. [`Client::replay`](crate::Client::replay) moves them back to the
 //! queue in which they failed, at least once. Check the [`ReplayOutcome`], which reports failures
 //! after the start.
 //!
@@ -35,6 +35,7 @@
 //! ```
 
 mod builder;
+mod copy;
 mod coverage;
 mod drain;
 mod export;
@@ -46,6 +47,7 @@ mod pass;
 mod peek;
 mod pull;
 mod queued;
+mod safety;
 mod save;
 
 pub use self::{

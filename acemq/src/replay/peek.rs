@@ -9,11 +9,15 @@ use super::{
     handle::{Settings, spawn_peek},
     hazard,
     pull::inspect,
+    safety::{Access, Safety},
 };
+#[cfg(feature = "_management")]
+use crate::management::Management;
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
     topology::holds_failures,
+    transport::QueueType,
 };
 
 /// The default limit of [`Peek::messages`].
@@ -48,20 +52,35 @@ const READ_AHEAD: usize = 32;
 /// ```
 ///
 /// AMQP cannot browse a queue, so a peek consumes messages and returns them, also when its future is
-/// dropped. Other consumers do not receive them meanwhile. How they return depends on the queue:
+/// dropped. They keep their attempts, due time, order and end. How they return depends on the queue:
 ///
-/// * **Classic queue:** they are requeued in place and marked as redelivered.
-/// * **Quorum `.dlq` or `.parked`:** the whole queue is republished, so no delivery limit is used
-///   up. This can change the order, for example if messages arrive meanwhile. It needs write
-///   permission on the default exchange, restarts message TTLs, and drops `user-id` and `CC`. A
-///   crash during the peek can duplicate up to 256 messages.
-/// * **Quorum delay queue:** all its messages are requeued in place, whatever the limit, which counts
-///   as a delivery of each. The peek fails if there are more than 65,535, or another reader.
-/// * **Other quorum queue:** they are requeued, which counts as a delivery. A message is republished
-///   to the tail instead once it has used half of the queue's `x-delivery-limit`, or 10 deliveries.
-///   This needs the same permission. Both can change the order, so do not peek at an ordered queue.
+/// * **Classic queue:** they are requeued in place and marked as redelivered. A consumer with a
+///   [`crash_limit`](crate::ConsumerBuilder::crash_limit) cannot tell that mark from one crash.
+/// * **Quorum `.dlq` or `.parked`:** the whole queue is republished in order, so no delivery limit is
+///   used up. Dead letters that arrive meanwhile, or have a higher priority, can end up ahead of older
+///   ones. It needs write permission on the default exchange, restarts message TTLs, and drops
+///   `user-id` and `CC`. A crash during the peek can duplicate up to 256 messages.
+/// * **Quorum delay queue:** all its messages are requeued in place, whatever the limit. The peek fails
+///   if there are more than 65,535, or another reader. On RabbitMQ 4.0 to 4.2, the 21st read returns
+///   them to their queue, whose consumer delays them again until their due time.
 ///
-/// [`hazard`](Self::hazard) identifies quorum and auto-delete queues beforehand.
+/// # Refused queues
+///
+/// If a read could change what becomes of a message, it fails with [`ErrorKind::Config`] before it
+/// touches one:
+///
+/// | Queue | A read could | To read it anyway |
+/// |---|---|---|
+/// | any other quorum queue | use up the delivery limit, and reorder it | [`allow_requeue`](Self::allow_requeue) |
+/// | auto-delete queue | delete it | [`allow_requeue`](Self::allow_requeue) |
+/// | queue with a single active consumer | reorder it | [`allow_reorder`](Self::allow_reorder) |
+/// | classic work queue with consumers and a backlog | let later messages overtake | [`allow_reorder`](Self::allow_reorder) |
+/// | delay queue with a `delayed-retry-type` | make its retries late | |
+/// | stream | | use a stream consumer |
+///
+/// Seeing a queue's arguments takes the configure permission, or else the management API. Without
+/// them, a work queue is refused too. Only the management API shows a `delayed-retry-type`. The
+/// broker logs the checks as channel errors.
 ///
 /// # Completeness
 ///
@@ -78,7 +97,7 @@ pub struct Peek {
     client: Client,
     queue: Arc<str>,
     limit: Option<u64>,
-    allow_requeue: bool,
+    safety: Safety,
     requires_complete: bool,
 }
 
@@ -113,7 +132,7 @@ impl Client {
             client: self.clone(),
             queue: Arc::from(queue.into()),
             limit: None,
-            allow_requeue: false,
+            safety: Safety::default(),
             requires_complete: false,
         }
     }
@@ -127,11 +146,31 @@ impl Peek {
         self
     }
 
-    /// Reads a quorum queue even if this client cannot publish, for example as a
-    /// read-only user. The messages are then requeued, which counts against the queue's delivery
-    /// limit. By default such a peek fails before it touches a message.
+    /// Accepts that the read may lose messages, which is [refused](Self#refused-queues) by default.
+    ///
+    /// An auto-delete queue without another consumer is then deleted. A quorum work queue counts the
+    /// read as a delivery, and can change its order. A message that has used half of the queue's
+    /// `x-delivery-limit`, or 10 deliveries, is republished to the tail. If this client cannot
+    /// publish, for example as a read-only user, the messages of any quorum queue are only requeued.
     pub fn allow_requeue(mut self) -> Self {
-        self.allow_requeue = true;
+        self.safety.allow_requeue = true;
+        self
+    }
+
+    /// Accepts that the read may change the order in which consumers get the messages, which is
+    /// [refused](Self#refused-queues) by default.
+    pub fn allow_reorder(mut self) -> Self {
+        self.safety.allow_reorder = true;
+        self
+    }
+
+    /// Checks the queue with the management API too, which must be that of this client's broker and
+    /// virtual host. It shows policies, and arguments that AMQP does not reveal.
+    ///
+    /// If the API fails, the read of a delay queue fails too. Other queues are checked without it.
+    #[cfg(feature = "_management")]
+    pub fn with_management(mut self, management: &Management) -> Self {
+        self.safety.management = Some(management.clone());
         self
     }
 
@@ -146,7 +185,8 @@ impl Peek {
     ///
     /// # Errors
     /// [`ErrorKind::NotFound`] if the queue does not exist, [`ErrorKind::Refused`] if it is in
-    /// exclusive use, [`ErrorKind::Incomplete`], or a connection error.
+    /// exclusive use, [`ErrorKind::Config`] if it is [refused](Self#refused-queues),
+    /// [`ErrorKind::Incomplete`], or a connection error.
     pub async fn messages(mut self) -> Result<Vec<QueuedMessage>> {
         self.limit.get_or_insert(LISTED);
         let mut messages = Vec::new();
@@ -211,7 +251,8 @@ impl Peek {
         Ok(found)
     }
 
-    /// Checks whether peeking is risky, without touching a message. `None` means that it is safe.
+    /// Identifies a queue whose messages cannot simply be requeued, without touching one. `None` is
+    /// a classic queue that outlives its consumers.
     ///
     /// The broker rejects the probes and logs each as a channel error. Detecting an auto-delete
     /// queue requires configure permission.
@@ -248,16 +289,31 @@ impl Peek {
         hazard::delivery_limit(&*link, &self.queue).await
     }
 
-    /// Whether the queue has a single active consumer, for the CLI. `None` without configure
-    /// permission, and for some long or non-ASCII names.
+    /// Whether the queue has a single active consumer, or is a quorum queue whose arguments cannot be
+    /// read. For the CLI.
     ///
     /// # Errors
     /// As [`messages`](Self::messages).
     #[doc(hidden)]
-    pub async fn has_single_active_consumer(&self) -> Result<Option<bool>> {
+    pub async fn may_be_ordered(&self) -> Result<bool> {
         let link = self.client.consuming_link().await?;
         inspect(&*link, &self.queue, "inspect").await?;
-        hazard::single_active_consumer(&*link, &self.queue).await
+        Ok(match self.safety.is_ordered(&*link, &self.queue).await? {
+            Some(is_ordered) => is_ordered,
+            None => matches!(link.queue_type(&self.queue).await?, Some(QueueType::Quorum) | None),
+        })
+    }
+
+    /// Fails as a read would if the queue is refused, and returns whether it is a delay queue. For
+    /// the CLI.
+    ///
+    /// # Errors
+    /// As [`messages`](Self::messages).
+    #[doc(hidden)]
+    pub async fn check(&self) -> Result<bool> {
+        let link = self.client.consuming_link().await?;
+        let queue = inspect(&*link, &self.queue, "read").await?;
+        Ok(self.safety.check(&*link, &queue, Access::Peek).await?.is_delay_queue)
     }
 
     /// Calls `see` for each message in queue order until it returns `false`. Returns the number of
@@ -271,7 +327,7 @@ impl Peek {
             from: Arc::clone(&self.queue),
             limit: self.limit.unwrap_or(u64::MAX),
             dry_run: true,
-            allow_requeue: self.allow_requeue,
+            safety: self.safety,
             requires_complete: self.requires_complete || holds_failures(&self.queue),
             ..Settings::default()
         };

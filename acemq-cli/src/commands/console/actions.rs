@@ -68,6 +68,8 @@ pub(super) struct Move {
     pub(super) snapshot: String,
     pub(super) selection: Selection,
     pub(super) body: Option<String>,
+    /// Whether it replays to an ordered queue, which the operator accepts with a tick.
+    pub(super) reorders: bool,
 }
 
 pub(super) enum Target {

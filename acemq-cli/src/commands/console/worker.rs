@@ -220,7 +220,7 @@ impl Worker<'_> {
         let limit = self.arguments.index_limit;
         let peek = guard.peek(queue).await?.limit(limit);
         action.set_total(self.available(&guard, queue).await?.min(limit));
-        index(peek, action, Snapshot::create(is_quorum).await?, &self.app.registry()?).await
+        index(peek, action, Snapshot::create().await?, &self.app.registry()?).await
     }
 
     /// The number of ready messages. Fails if the queue has another reader.
@@ -326,6 +326,9 @@ impl Worker<'_> {
             });
             if let Some(rate_limit) = &rate_limit {
                 replay = replay.rate_limit(rate_limit.clone());
+            }
+            if task.reorders {
+                replay = replay.allow_reorder();
             }
             if let Some(body) = &task.body {
                 replay = replay.replace_body(body.clone(), None);

@@ -101,7 +101,7 @@ impl List {
         let now = SystemTime::now();
         let mut tally = Tally::default();
         let progress = context.output.progress(Some(ready), "reading");
-        let scan = queues.mq.peek(&queue.name).require_complete().scan(|message| {
+        let scan = queues.guard.peek(&queue.name).await?.require_complete().scan(|message| {
             progress.add(1);
             if filter.matches(&message, now) {
                 rows.push(Row::of(&message, queue, filter.explain(&message), now));

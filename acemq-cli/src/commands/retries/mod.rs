@@ -7,8 +7,8 @@
 //! others still are, and the command exits with 1.
 //!
 //! acemq 0.1 and the libraries for other languages record neither the last error nor the due time.
-//! When reads of a quorum delay queue reach its delivery limit, RabbitMQ 4 returns the message to
-//! its queue early. The consumer normally delays it again for the rest of its time. It runs early
+//! When reads of a quorum delay queue reach its delivery limit, RabbitMQ 4.0 to 4.2 return the
+//! message to its queue early. The consumer normally delays it again for the rest of its time. It runs early
 //! if its due time is unknown, or if acemq 0.1 or another library receives it.
 //!
 //! A quorum delay queue is read in one piece, which can need memory for all its bodies. With more

@@ -178,7 +178,8 @@ impl Pass {
             record.lock().left += ready;
             return Ok(());
         }
-        let replay = queues.mq.replay(&queue.home).out_of(&queue.name).require_complete();
+        let replay = queues.mq.replay(&queue.home).require_complete();
+        let replay = queues.guard.replay(&queue.name, replay).await?;
         let mut replay = match plan.discards {
             true => replay.discard(),
             false => replay.into_queue(&queue.home).keep_attempts(),

@@ -50,7 +50,7 @@ pub(super) struct DelayQueue {
 pub(super) struct DelayQueues<'a> {
     pub(super) mq: &'a Client,
     pub(super) all: Vec<DelayQueue>,
-    guard: Guard<'a>,
+    pub(super) guard: Guard<'a>,
 }
 
 impl Scope {
@@ -141,9 +141,19 @@ impl DelayQueue {
 }
 
 impl DelayQueues<'_> {
-    /// How many messages wait in one. Fails if another reader may hold some.
+    /// How many messages wait in one. Fails if it is no delay queue, or if another reader or the
+    /// broker may hold some back.
     pub(super) async fn ready(&self, queue: &DelayQueue) -> Result<u64> {
         let Some(info) = self.mq.inspect_queue(&queue.name).await? else { return Ok(0) };
+        // The library's other refusals are beside the point for a queue that is only named like one.
+        let peek = self.guard.peek(&queue.name).await?.allow_requeue().allow_reorder();
+        if !peek.check().await? {
+            let DelayQueue { name, home, .. } = queue;
+            let text = format!(
+                "\"{name}\" is not a delay queue: its messages do not expire into \"{home}\""
+            );
+            return Err(Failure::usage(text));
+        }
         self.guard.check_no_other_reader(&info).await.map(|()| info.messages)
     }
 }

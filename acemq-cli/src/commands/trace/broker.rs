@@ -25,7 +25,7 @@ pub(crate) struct Broker {
     /// `None` if it is not given or unavailable, which the caller reports.
     mq: Option<Client>,
     /// The error is why there is none.
-    management: Result<Management, String>,
+    pub(super) management: Result<Management, String>,
     /// The management API's queues, whose counts lag by a few seconds.
     listed: BTreeMap<String, QueueDetails>,
     /// The queues of `on_dead_letter` handlers.

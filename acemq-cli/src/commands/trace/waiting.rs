@@ -68,7 +68,11 @@ impl Tracer<'_> {
     ) {
         let registry = self.registry;
         let mut unreadable = 0;
-        let scan = mq.peek(queue).require_complete().scan(|message| {
+        let peek = match &self.broker.management {
+            Ok(management) => mq.peek(queue).with_management(management),
+            Err(_) => mq.peek(queue),
+        };
+        let scan = peek.require_complete().scan(|message| {
             unreadable += u64::from(!offer(&message, registry, letters));
             true
         });

@@ -102,7 +102,7 @@ impl Scene {
     pub(super) async fn messages(&self, queue: &str) -> Vec<QueuedMessage> {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            match self.mq.peek(queue).limit(u64::MAX).messages().await {
+            match self.mq.peek(queue).allow_requeue().limit(u64::MAX).messages().await {
                 // A console is still reading the queue.
                 Err(error)
                     if error.kind() == ErrorKind::Incomplete && Instant::now() < deadline => {}

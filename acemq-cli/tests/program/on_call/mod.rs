@@ -10,6 +10,7 @@ mod ordering;
 mod partitions;
 mod pipelines;
 mod previews;
+mod readers;
 mod retries;
 mod routes;
 mod sagas;

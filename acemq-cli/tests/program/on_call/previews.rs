@@ -2,7 +2,6 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use acemq::Queue;
 use serde_json::json;
 use testkit::eventually;
 use tokio_util::task::AbortOnDropHandle;
@@ -83,21 +82,6 @@ async fn publish_envelopes_warns_about_messages_past_the_retention() {
             let stderr = publish.fed(message.to_string()).done().stderr;
             let warning = "1 message may be older than receivers remember";
             assert_eq!(stderr.contains(warning), warns, "{message}: {stderr}");
-        }
-    })
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs RabbitMQ"]
-async fn only_quorum_dlq_warns_about_order() {
-    on_every_site(async |site| {
-        for (form, warnings) in [(Queue::classic as fn(_) -> _, 0), (|quorum| quorum, 1)] {
-            site.with_dlq(form).await;
-            for command in ["show", "replay --position 1", "replay"] {
-                let said = site.ends(0, &format!("dlq {command} QUEUE")).stderr;
-                assert_eq!(said.matches("can change the order").count(), warnings, "{said}");
-            }
         }
     })
     .await;

@@ -187,7 +187,9 @@ async fn partial_answer_is_never_reported_as_complete() {
     let _work = site.work(RetryPolicy::delays([HOUR, 2 * HOUR])).await;
     site.fail_in_turn(&["a"], "jobs.retry.quorum.1h").await;
     site.mq.declare_queue(&Queue::new("jobs.p0")).await.unwrap();
-    site.mq.declare_queue(&Queue::new("jobs.p0.retry.1h").classic()).await.unwrap();
+    let delay_queue = Queue::new("jobs.p0.retry.1h").classic().message_ttl(HOUR);
+    let delay_queue = delay_queue.dead_letter_exchange("").dead_letter_routing_key("jobs.p0");
+    site.mq.declare_queue(&delay_queue).await.unwrap();
     site.mq.send_to_queue("jobs.p0.retry.1h", &1).id("b").await.unwrap();
 
     let connection = lapin::Connection::connect(&site.url, Default::default()).await.unwrap();
@@ -195,7 +197,7 @@ async fn partial_answer_is_never_reported_as_complete() {
     let (queue, options) = ("jobs.retry.quorum.2h".into(), Default::default());
     let _reader =
         channel.basic_consume(queue, "".into(), options, Default::default()).await.unwrap();
-    assert_eq!(column(&site.json(1, "retries list jobs"), "id"), json!(["a"]));
+    assert_eq!(column(&site.json(1, "retries list jobs"), "id"), json!(["a", "b"]));
     assert_eq!(site.json(1, "retries now jobs --dry-run")[0]["left"], Value::Null);
 
     site.management.clear();

@@ -263,7 +263,7 @@ on_every_broker! {
         consumer.close().await.unwrap();
         assert!(begun.elapsed() < Duration::from_secs(15));
         fixture.eventually_ready(&fixture.queue, 3).await;
-        let messages = fixture.mq.peek(&*fixture.queue).messages().await.unwrap();
+        let messages = fixture.mq.peek(&*fixture.queue).allow_requeue().allow_reorder().messages().await.unwrap();
         let left: Vec<_> = messages.iter().map(|message| &message.body()[..]).collect();
         assert_eq!(left, [b"\"0:0\"", b"\"0:1\"", b"\"0:2\""]);
         assert_eq!(messages[0].envelope().attempt(), 1);

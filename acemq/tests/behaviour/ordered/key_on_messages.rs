@@ -121,7 +121,7 @@ async fn event_names_its_ordering_key_for_every_send_and_record() {
     publisher.send_all([&Paid("o-2"), &Paid("o-3")]).await.unwrap();
     mq.send(&Paid("o-4")).ordering_key("c-1").await.unwrap();
     assert_eq!(mq.send(&Paid("")).await.unwrap_err().kind(), ErrorKind::Encode);
-    let sent = mq.peek("all").messages().await.unwrap();
+    let sent = mq.peek("all").allow_requeue().messages().await.unwrap();
     let keys: Vec<_> = sent.iter().map(|it| it.envelope().ordering_key().unwrap()).collect();
     assert_eq!(keys, ["o-1", "o-2", "o-3", "c-1"]);
     for record in [mq.record(&Paid("o-5")).await, publisher.record(&Paid("o-5")).await] {

@@ -172,6 +172,7 @@ async fn replay_reads_from_quorum_queue() {
             .mq
             .replay(&*fixture.queue)
             .out_of(&*source)
+            .allow_requeue()
             .filter(|message| super::number(message.body()).is_multiple_of(2))
             .await
             .unwrap();

@@ -76,7 +76,7 @@ on_every_broker! {
             mq.declare_queue(&queue).await.unwrap();
             fill(&mq, &name, 0..3).await;
             for _ in 0..peeks {
-                assert_eq!(payloads(&mq.peek(&*name).messages().await.unwrap()), [0, 1, 2]);
+                assert_eq!(payloads(&mq.peek(&*name).allow_requeue().messages().await.unwrap()), [0, 1, 2]);
             }
         }
         mq.close().await.unwrap();
@@ -100,12 +100,7 @@ on_every_broker! {
 async fn blocked_peek_fails_unless_requeue_is_allowed() {
     let broker = Broker::memory();
     let fixture = with_limit(&broker, 1, 3).await;
-    fixture.send("o-1").await;
     broker.memory.as_ref().unwrap().block("low on memory");
-    assert_eq!(
-        fixture.mq.peek(&*fixture.queue).messages().await.unwrap_err().kind(),
-        ErrorKind::Blocked
-    );
     let peek = || fixture.mq.peek(fixture.dead_letters());
     assert_eq!(peek().messages().await.unwrap_err().kind(), ErrorKind::Blocked);
     assert!(!peek().allow_requeue().messages().await.unwrap()[0].redelivered());

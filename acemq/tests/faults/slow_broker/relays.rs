@@ -83,7 +83,8 @@ async fn ordered_relay_waiting_for_confirms_or_capacity_keeps_order() {
             broker.depth("orders").await >= RECORDS.into()
         })
         .await;
-        let messages = broker.direct.peek("orders").limit(1_000).messages().await.unwrap();
+        let messages =
+            broker.direct.peek("orders").allow_requeue().limit(1_000).messages().await.unwrap();
         let mut numbers: Vec<u32> =
             messages.iter().map(|it| serde_json::from_slice(it.body()).unwrap()).collect();
         numbers.sort_by_key(|number| key_of(*number));

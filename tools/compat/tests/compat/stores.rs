@@ -209,7 +209,7 @@ async fn ordered_outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result
     let outbox = service::ordered_outbox(pool)?;
     let relay = OutboxRelay::builder(mq, outbox.clone()).order(RelayOrder::PerOrderingKey).build();
     let expect = async |key, mut ids: [&str; 2]| {
-        let queued = mq.peek("orders").messages().await?;
+        let queued = mq.peek("orders").allow_requeue().messages().await?;
         let queued: Vec<_> =
             queued.iter().map(|it| (it.envelope().id(), it.envelope().ordering_key())).collect();
         assert_eq!(queued, ids.map(|id| (id, Some(key))));
@@ -219,7 +219,9 @@ async fn ordered_outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result
     // "placed" is stuck and blocks its key. The third record is the hourly occurrence.
     assert_eq!(relay.drain().await?, 3);
     expect(KEYS[1], ["other", "due"]).await?;
-    assert!(mq.peek("jobs").messages().await?[0].envelope().id().starts_with("hourly@"));
+    assert!(
+        mq.peek("jobs").allow_requeue().messages().await?[0].envelope().id().starts_with("hourly@")
+    );
     assert!(outbox.retry("placed").await?);
     assert_eq!(relay.drain().await?, 2);
     expect(KEYS[0], ["placed", "paid"]).await?;
@@ -249,7 +251,7 @@ async fn named_timers<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<(
     let relay = OutboxRelay::builder(mq, outbox.clone()).build();
     let due = outbox.waiting_timers(Some("due"), 10).await?;
     assert_eq!((due.len(), relay.drain().await?), (1, 1));
-    let fired = mq.peek("reminders").messages().await?;
+    let fired = mq.peek("reminders").allow_requeue().messages().await?;
     assert_eq!(fired[0].envelope().id(), due[0]);
 
     assert_eq!(outbox.counts().await?.scheduled, 2);
@@ -332,7 +334,7 @@ async fn sagas<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     for (id, stored) in TRIPS {
         assert_eq!(status(id).await, Some(stored), "{id}");
     }
-    let requests = mq.peek("rooms").messages().await?;
+    let requests = mq.peek("rooms").allow_requeue().messages().await?;
     let ids: Vec<_> = requests.iter().map(|it| it.envelope().correlation_id()).collect();
     assert_eq!(ids, ["trip/completed", "trip/waiting"]);
 

@@ -80,7 +80,7 @@ fn components<E: Event + serde::Serialize>() {
         }
         replay::Replay { outcome(), close() }
         replay::Peek { messages(), reasons(), find(""), scan(|_| true) }
-        replay::Peek { hazard(), delivery_limit(), has_single_active_consumer() }
+        replay::Peek { hazard(), delivery_limit(), may_be_ordered(), check() }
         request::Requester { close() }
         request::Responder { close() }
         request::SendRequest<'_, u32> { message() }

@@ -46,7 +46,7 @@ async fn on_broker(test: impl AsyncFnOnce(&mut Driver, &Client, &str)) {
 async fn first_of(mq: &Client, queue: &str) -> QueuedMessage {
     let is_there = async || mq.inspect_queue(queue).await.unwrap().unwrap().messages > 0;
     eventually(&format!("{queue} has a message"), SOON, is_there).await;
-    mq.peek(queue).messages().await.unwrap().remove(0)
+    mq.peek(queue).allow_requeue().messages().await.unwrap().remove(0)
 }
 
 fn full(name: &str) -> Queue {

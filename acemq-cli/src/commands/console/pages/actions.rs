@@ -195,6 +195,13 @@ fn back(action: &Action) -> String {
     }
 }
 
+const REORDERS: &str = "The target is an ordered queue. A replayed message is handled after later \
+                        messages with the same ordering key.";
+
+fn reorders(action: &Action) -> bool {
+    matches!(action.task, Task::Move(Move { reorders: true, .. }))
+}
+
 fn confirmation(app: &App, action: &Action, rate: Option<&str>) -> Markup {
     let (effect, is_final) = match &action.task {
         Task::Move(Move { target: Target::File(_), .. }) => (
@@ -237,6 +244,10 @@ fn confirmation(app: &App, action: &Action, rate: Option<&str>) -> Markup {
         && action.preview.count > 1;
     let fields = html! {
         p.notice.warning[is_final] { (effect) }
+        @if reorders(action) {
+            p.notice.warning { (REORDERS) }
+            label.tick { input type="checkbox" name="reorder" required; "Replay out of order" }
+        }
         @if has_rate {
             label { "Messages per second" input type="number" name="rate" value=[rate] min="1" placeholder="No limit"; }
         }
@@ -286,6 +297,7 @@ pub(super) async fn download(app: State, Path(id): Path<String>) -> Page<Respons
 #[derive(Deserialize)]
 struct Confirmation {
     rate: Option<String>,
+    reorder: Option<String>,
 }
 
 pub(super) async fn confirm(
@@ -294,7 +306,8 @@ pub(super) async fn confirm(
     Extension(Operator { peer, user }): Extension<Operator>,
     fields: Bytes,
 ) -> Page<Redirect> {
-    let rate = form::<Confirmation>(&fields)?.rate.filter(|rate| !rate.is_empty());
+    let Confirmation { rate, reorder } = form(&fields)?;
+    let rate = rate.filter(|rate| !rate.is_empty());
     if history::find(&app, &id).is_none() {
         let action = find(&app, &id)?;
         let per_second = rate.as_deref().map(str::parse::<NonZeroU32>).transpose();
@@ -303,6 +316,11 @@ pub(super) async fn confirm(
             let refusal = Failure::usage("invalid rate").help(help);
             page(&app, &action, rate.as_deref()).refusing(View::from(refusal))
         })?;
+        if reorders(&action) && reorder.is_none() {
+            let refusal = Failure::usage("the target is an ordered queue")
+                .help("tick \"Replay out of order\" to replay anyway");
+            return Err(page(&app, &action, rate.as_deref()).refusing(View::from(refusal)));
+        }
         app.actions.confirm(Order { action, peer: Some(peer), user, per_second });
     }
     Ok(Redirect::to(&format!("/actions/{id}")))

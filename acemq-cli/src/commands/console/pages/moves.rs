@@ -21,7 +21,6 @@ use crate::{
         dlq::{retention, unanswered},
     },
     failure::Failure,
-    guard::QUORUM_ORDER,
     output::timestamp_in_seconds,
 };
 
@@ -111,6 +110,12 @@ pub(super) async fn preview(
         Target::File(path) => ("saved in", path.display().to_string()),
         Target::Origin(_) => ("target", targets(app, &snapshot.targets(&selection).await?)?),
     });
+    let ordered = match &target {
+        Target::File(_) => Vec::new(),
+        Target::Origin(_) => ordered(app, snapshot.targets(&selection).await?).await,
+    };
+    let reorders = !ordered.is_empty();
+    details.extend(reorders.then(|| ("ordered", ordered.join(", "))));
     let reasons = snapshot.reasons(&selection).await?;
     if count == 1 {
         details.extend(reasons.iter().filter_map(|row| Some(("message", row.sample.clone()?))));
@@ -123,9 +128,6 @@ pub(super) async fn preview(
     if matches!(target, Target::Origin(_)) {
         warnings.extend(retention::warning(snapshot.forgotten(&selection).await?));
         warnings.extend(unanswered::warning(snapshot.unanswered(&selection).await?));
-    }
-    if snapshot.is_quorum {
-        warnings.push(format!("this is a quorum queue: {QUORUM_ORDER}"));
     }
     let filter = parameters.filter();
     details.extend(selection.reason.clone().map(|reason| ("reason", reason)));
@@ -152,7 +154,7 @@ pub(super) async fn preview(
     };
     let queue = queue.to_owned();
     let snapshot = snapshot.id.clone();
-    let task = Task::Move(Move { queue, target, snapshot, selection, body });
+    let task = Task::Move(Move { queue, target, snapshot, selection, body, reorders });
     propose(app, task, Preview { title, details, count, reasons, warnings, back, form, draft_key })
 }
 
@@ -171,4 +173,20 @@ fn targets(app: &App, counts: &[(String, u64)]) -> Page<String> {
     }
     let each = counts.iter().map(|(queue, count)| format!("{queue} ({count})"));
     Ok(Vec::from_iter(each).join(", "))
+}
+
+/// The targets that may be ordered. If one cannot be checked now, the replay checks it again.
+async fn ordered(app: &App, targets: Vec<(String, u64)>) -> Vec<String> {
+    let management = app.management.lock().clone();
+    let mut ordered = Vec::new();
+    for (queue, _) in targets {
+        let peek = match &management {
+            Ok(management) => app.mq.peek(&*queue).with_management(management),
+            Err(_) => app.mq.peek(&*queue),
+        };
+        if peek.may_be_ordered().await.unwrap_or(false) {
+            ordered.push(queue);
+        }
+    }
+    ordered
 }

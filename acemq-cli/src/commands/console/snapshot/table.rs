@@ -35,7 +35,6 @@ pub(crate) const PAGE: usize = 50;
 pub(crate) struct Snapshot {
     pub(crate) id: String,
     pub(crate) taken_at: SystemTime,
-    pub(crate) is_quorum: bool,
     summary: Mutex<Summary>,
     pool: SqlitePool,
 }
@@ -47,7 +46,7 @@ pub(crate) struct LetterPage {
 }
 
 impl Snapshot {
-    pub(crate) async fn create(is_quorum: bool) -> Result<Self> {
+    pub(crate) async fn create() -> Result<Self> {
         // The database exists only as long as its one connection.
         let pool = SqlitePoolOptions::new()
             .max_connections(1)
@@ -60,13 +59,7 @@ impl Snapshot {
         for schema in [letter::SCHEMA, index::SCHEMA] {
             sqlx::raw_sql(schema).execute(&pool).await.map_err(failed)?;
         }
-        Ok(Self {
-            id: random_id()?,
-            taken_at: SystemTime::now(),
-            is_quorum,
-            summary: Mutex::default(),
-            pool,
-        })
+        Ok(Self { id: random_id()?, taken_at: SystemTime::now(), summary: Mutex::default(), pool })
     }
 
     pub(crate) async fn insert(&self, messages: &[QueuedMessage], registry: &Registry) -> Result {

@@ -145,6 +145,15 @@ pub(crate) fn basic_nack(out: &mut BytesMut, channel: u16, tag: u64, requeue: bo
     });
 }
 
+/// Requeues every unsettled delivery up to `tag`.
+pub(crate) fn basic_nack_multiple(out: &mut BytesMut, channel: u16, tag: u64) {
+    const MULTIPLE_AND_REQUEUE: u8 = 0b11;
+    method(out, channel, (BASIC, 120), |out| {
+        out.put_u64(tag);
+        out.put_u8(MULTIPLE_AND_REQUEUE);
+    });
+}
+
 pub(crate) fn confirm_select(out: &mut BytesMut, channel: u16) {
     method(out, channel, (CONFIRM, 10), |out| out.put_u8(0));
 }

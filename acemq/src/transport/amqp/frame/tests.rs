@@ -289,6 +289,11 @@ fn outgoing_channel_methods(arguments: &Arguments) {
     );
     writes(
         id,
+        |out| encode::basic_nack_multiple(out, id, tag),
+        method!(basic::Nack { delivery_tag: tag, multiple: true, requeue: true }),
+    );
+    writes(
+        id,
         |out| encode::basic_reject(out, id, tag, flag),
         method!(basic::Reject { delivery_tag: tag, requeue: flag }),
     );

@@ -172,7 +172,7 @@ on_every_broker! {
         let reader = fixture.mq.consumer(&*fixture.queue).prefetch(1).start(never_finishes);
         let _reader = reader.await.unwrap();
         fixture.eventually_ready(&fixture.queue, 2).await;
-        let peek = || fixture.mq.peek(&*fixture.queue);
+        let peek = || fixture.mq.peek(&*fixture.queue).allow_requeue();
         assert_eq!(sorted(&peek().messages().await.unwrap()), [1, 2]);
         let error = peek().require_complete().messages().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Incomplete);

@@ -61,7 +61,7 @@ on_every_broker! {
             fill(mq, &name, 0..1).await;
             fixture.eventually_ready(&name, 1).await;
             assert_eq!(mq.peek(&*name).hazard().await.unwrap(), hazard);
-            assert!(!mq.peek(&*name).messages().await.unwrap()[0].redelivered());
+            assert!(!mq.peek(&*name).allow_requeue().messages().await.unwrap()[0].redelivered());
         }
         mq.close().await.unwrap();
     }

@@ -402,7 +402,7 @@ async fn spring_dead_letter_shows_reason_and_destination_on_rabbitmq_4() {
             "x-original-routingKey": PAID,
         });
         shop.publish("error.order.paid", ORDER, json!({ "headers": headers })).await;
-        let letters = shop.mq.peek(&*shop.queue).messages().await.unwrap();
+        let letters = shop.mq.peek(&*shop.queue).allow_requeue().messages().await.unwrap();
         assert_eq!(letters[0].reason(), Some("no such card"));
         let destination = (letters[0].original_exchange(), letters[0].original_routing_key());
         assert_eq!(destination, ("payments", PAID));

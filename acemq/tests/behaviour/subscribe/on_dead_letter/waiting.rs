@@ -43,7 +43,10 @@ async fn restarts_repeat_neither_handler_nor_call() {
         let reasons = Vec::from_iter(letters.iter().map(|letter| letter.reason().unwrap()));
         assert_eq!(reasons, ["the handler rejected it: blocked"]);
 
-        assert_eq!(mq.replay("billing").await.unwrap().into_result().unwrap().moved, 1);
+        assert_eq!(
+            mq.replay("billing").allow_reorder().await.unwrap().into_result().unwrap().moved,
+            1
+        );
         broker.wait_until_idle(HOUR).await.unwrap();
         assert_eq!(consumer.counters().acknowledged, 1);
     }

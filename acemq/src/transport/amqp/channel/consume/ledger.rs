@@ -67,6 +67,18 @@ impl Ledger {
         encode::basic_nack(out, self.channel, tag, requeue);
     }
 
+    /// Requeues every unsettled delivery up to `tag` with one frame.
+    pub(super) fn requeue_through(&mut self, out: &mut BytesMut, tag: u64) {
+        // The nack would cover them too.
+        self.encode_acks(out);
+        let covered = self.unsettled.partition_point(|(unsettled, _)| *unsettled <= tag);
+        let last = self.unsettled.drain(..covered).next_back();
+        if let Some((last, _)) = last {
+            self.frames += 1;
+            encode::basic_nack_multiple(out, self.channel, last);
+        }
+    }
+
     pub(super) fn reject(&mut self, out: &mut BytesMut, tag: u64, requeue: bool) {
         self.begin_refusal(out, tag);
         encode::basic_reject(out, self.channel, tag, requeue);

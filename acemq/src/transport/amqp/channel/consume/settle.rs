@@ -93,6 +93,11 @@ impl Settler for SubscriptionChannel {
         self.write(|state, _| state.ledger.nack(&mut state.out, tag, requeue)).is_ok()
     }
 
+    fn requeue_through(&self, tag: u64) {
+        // A closed channel has requeued them.
+        _ = self.write(|state, _| state.ledger.requeue_through(&mut state.out, tag));
+    }
+
     fn requeue_counted(&self, tag: u64) -> bool {
         self.write(|state, _| state.ledger.reject(&mut state.out, tag, true)).is_ok()
     }

@@ -8,17 +8,19 @@
 //! RabbitMQ scans a channel's unacknowledged messages for every ack, so acks behind many held
 //! messages take quadratic time. The reader therefore moves to a new channel as they accumulate.
 
-use std::{future::poll_fn, sync::Arc, time::Duration};
+mod whole;
+
+use std::{collections::VecDeque, future::poll_fn, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::coverage::Aftermath;
+use super::{coverage::Aftermath, keep::delivery_count, safety::Source};
 use crate::{
     connection::Client,
     envelope::Headers,
     error::{Error, ErrorKind, Result},
     transport::{
-        ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Link, Order, QueueInfo, QueueType,
+        ConsumeChannel, ConsumeEnd, ConsumeEvent, Delivery, Link, QueueInfo, QueueType, QuorumNack,
         Subscription,
     },
 };
@@ -56,7 +58,14 @@ pub(super) struct Pull {
     queue_type: Option<QueueType>,
     is_shared: bool,
     is_one_window: bool,
+    nack: QuorumNack,
+    has_delivery_limit: bool,
+    /// The highest delivery count so far.
+    most_returns: i64,
+    /// Deliveries that have arrived ahead of the caller.
+    received: VecDeque<Delivery>,
     silence_timeout: Duration,
+    step_timeout: Duration,
     /// Messages still to read: in all, and in the current window.
     left: u64,
     left_in_window: u16,
@@ -74,10 +83,10 @@ pub(super) struct PullOptions {
     /// Whether some messages may be acknowledged while others are held.
     pub(super) removes: bool,
     pub(super) max_window: u16,
-    pub(super) queue_type: Option<QueueType>,
+    pub(super) source: Source,
     /// Whether the queue has other consumers, which take requeued messages at once.
     pub(super) is_shared: bool,
-    /// Whether one consumer takes all `bound` messages, and closing its channel requeues them.
+    /// Whether one consumer takes all `bound` messages: see [`whole`].
     pub(super) is_one_window: bool,
 }
 
@@ -94,6 +103,7 @@ enum Reading {
     Subscribed,
     /// Deliveries that were in flight still arrive.
     Cancelled,
+    /// Nothing more is read. A reader with one window may still be subscribed.
     Over,
 }
 
@@ -112,17 +122,21 @@ impl Pull {
         queue: Arc<str>,
         options: PullOptions,
     ) -> Result<Self> {
-        let PullOptions { bound, removes, max_window, queue_type, is_shared, is_one_window } =
-            options;
+        let PullOptions { bound, removes, max_window, source, is_shared, is_one_window } = options;
         let options = client.options();
         let first_window =
             window(bound, if is_one_window { u16::MAX } else { max_window.min(FIRST_WINDOW) });
         // Half of the free channels are left to the application.
         let channels = if removes { (link.free_channels() as u64 / 2).max(1) } else { 1 };
         Ok(Self {
-            queue_type,
+            queue_type: source.queue_type,
             is_shared,
             is_one_window,
+            nack: link.quorum_nack(),
+            has_delivery_limit: source.has_delivery_limit,
+            most_returns: 0,
+            received: VecDeque::new(),
+            step_timeout: options.connect_timeout,
             current: Segment::open(&*link, &queue, first_window).await?,
             earlier: Vec::new(),
             held_per_channel: bound.div_ceil(channels).max(HELD_PER_CHANNEL),
@@ -140,6 +154,17 @@ impl Pull {
 
     /// The next message of the current window. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<Delivery>> {
+        match self.received.pop_front() {
+            // It can no longer be acknowledged, so a copy would be a duplicate.
+            Some(_) if !self.current.is_open() => {
+                Err(self.error(ErrorKind::Lost, "its channel was closed"))
+            }
+            Some(delivery) => Ok(Some(delivery)),
+            None => self.receive().await,
+        }
+    }
+
+    async fn receive(&mut self) -> Result<Option<Delivery>> {
         // The broker has requeued the messages of a closed channel, so they would be read again.
         if self.reading == Reading::Subscribed
             && self.earlier.first().is_some_and(|oldest| !oldest.is_open())
@@ -150,6 +175,7 @@ impl Pull {
         }
         let silent_since = Instant::now();
         let mut quiet = FIRST_QUIET;
+        let mut is_drained = false;
         while self.left_in_window > 0 && self.reading != Reading::Over {
             let event = poll_fn(|context| self.current.channel.poll_next(context));
             match timeout(quiet, event).await {
@@ -157,6 +183,7 @@ impl Pull {
                 Ok(ConsumeEvent::Delivery(_)) if !self.current.is_open() => {}
                 Ok(ConsumeEvent::Delivery(delivery)) => {
                     self.largest_body = self.largest_body.max(delivery.body.len());
+                    self.most_returns = self.most_returns.max(delivery_count(&delivery));
                     self.left = self.left.saturating_sub(1);
                     self.left_in_window -= 1;
                     self.current.delivered += 1;
@@ -168,6 +195,11 @@ impl Pull {
                         return Err(self.error(ErrorKind::Lost, &end.to_string()));
                     }
                 }
+                Err(_) if is_drained && self.is_one_window => self.reading = Reading::Over,
+                Err(_) if is_drained && self.reading == Reading::Subscribed => {
+                    self.cancel().await?;
+                    quiet = FIRST_QUIET;
+                }
                 Err(_) if silent_since.elapsed() > self.silence_timeout => {
                     let why = format!(
                         "it has messages but delivered none for {:?}; another consumer may be its \
@@ -176,13 +208,36 @@ impl Pull {
                     );
                     return Err(self.error(ErrorKind::Timeout, &why));
                 }
-                Err(_) if inspect(&*self.link, &self.queue, "read").await?.messages == 0 => {
-                    self.cancel().await?;
+                Err(_) => {
+                    is_drained = self.reading == Reading::Subscribed && self.is_drained().await?;
+                    // Deliveries may have arrived during that check.
+                    quiet = if is_drained {
+                        Duration::ZERO
+                    } else {
+                        (quiet * 2).clamp(FIRST_QUIET, MAX_QUIET)
+                    };
                 }
-                Err(_) => quiet = (quiet * 2).min(MAX_QUIET),
             }
         }
         Ok(None)
+    }
+
+    /// Whether the queue is empty, and all that it has sent has arrived. Silence does not show that,
+    /// and neither does the count alone: it leaves out the deliveries that a slow broker still holds.
+    async fn is_drained(&mut self) -> Result<bool> {
+        let checked = async {
+            let queue = inspect(&*self.link, &self.queue, "read").await?;
+            // A quorum queue whose leader answers late reports no messages, and omits this consumer too.
+            if queue.messages > 0 || queue.consumers == 0 {
+                return Ok(false);
+            }
+            self.current.channel.round_trip().await.map(|()| true)
+        };
+        match checked.await {
+            // The reply is behind those deliveries.
+            Err(error) if error.kind() == ErrorKind::Timeout => Ok(false),
+            checked => checked,
+        }
     }
 
     /// Does not count the last delivery towards the bound.
@@ -192,7 +247,7 @@ impl Pull {
     }
 
     pub(super) fn has_reached_bound(&self) -> bool {
-        self.left == 0
+        self.left == 0 && self.received.is_empty()
     }
 
     /// Requeues a message of the current window when the reader closes.
@@ -203,12 +258,6 @@ impl Pull {
     /// Acknowledges a message of the current window when the window ends.
     pub(super) fn remove(&mut self, tag: u64) {
         self.current.to_ack.push(tag);
-    }
-
-    /// Acknowledges the removed messages within a window. The broker may then deliver others in
-    /// their place, so this is only for a reader with one window.
-    pub(super) fn acknowledge(&mut self) {
-        self.current.acknowledge();
     }
 
     /// Starts the next window, if there is one. Each message so far must be held or removed.
@@ -247,6 +296,16 @@ impl Pull {
     /// Requeues the held messages, after [`cancel`](Self::cancel) unless there is only one window.
     /// `Ok` means that the broker has taken every ack.
     pub(super) async fn close(self) -> Result<Aftermath> {
+        if self.is_one_window {
+            let (link, queue) = (Arc::clone(&self.link), Arc::clone(&self.queue));
+            self.return_whole().await?;
+            // Messages may have fallen due meanwhile, so their number is no sign of their return.
+            let after = wait_until_released(&*link, &queue, 0, true).await?;
+            return Ok(after.map_or_else(Aftermath::default, |after| Aftermath {
+                ready: after.messages,
+                has_other_consumer: after.consumers > 0,
+            }));
+        }
         let Self { link, queue, queue_type, mut current, earlier: mut segments, .. } = self;
         current.acknowledge();
         segments.push(current);
@@ -259,21 +318,14 @@ impl Pull {
             segments.reverse();
         }
         for segment in segments {
-            if self.is_one_window {
-                // A cancel would requeue the deliveries in transit ahead of the held ones.
-                segment.channel.close_ordered(Order::Required).await?;
-            } else {
-                segment.close(is_quorum).await?;
-            }
+            segment.close(is_quorum).await?;
         }
         let Some(before) = before else {
             return Ok(Aftermath { ready: 0, has_other_consumer: self.is_shared });
         };
         // A quorum queue counts a cancelled consumer until its messages are settled.
         let is_classic = queue_type == Some(QueueType::Classic);
-        // That is the only sign for a delay queue, whose messages may have fallen due meanwhile.
-        let is_counted = held > 0 && !self.is_one_window;
-        let expected = if is_counted { before.messages + held as u64 } else { 0 };
+        let expected = if held > 0 { before.messages + held as u64 } else { 0 };
         let Some(after) = wait_until_released(&*link, &queue, expected, !is_classic).await? else {
             return Ok(Aftermath::default());
         };

@@ -1,0 +1,7 @@
+//! Tests that are slow, or need a private server or another program. `./test --ci` runs them.
+
+mod delay_queues;
+mod pipes;
+mod table;
+
+use super::*;
