@@ -1,9 +1,13 @@
 //! Each saga instance is counted once, and can be reached among many others.
 
+use acemq_sql::SqlDatabase;
+use sqlx::MySqlPool;
+use testkit::MariaDbDatabase;
+
 use super::{running::Console, scene::Scene};
 use crate::{
     checkout::{Checkout, halt_without_reply, is_halted},
-    database::Database,
+    database::{Database, Kind},
 };
 
 /// Has `copies` + 1 halted instances of `checkout`, a healthy and a corrupt one, and a halted `invoice`.
@@ -65,4 +69,35 @@ async fn saga_filter_reaches_an_instance_behind_many_others() {
     let open = console.get(&invoices.attributes("href", "status=open")[0]).await;
     assert_eq!(open.attributes("href", "/sagas/instance").len(), 1, "a tab keeps the filter");
     scene.close().await;
+}
+
+async fn assert_overdue_instance_is_found(
+    checkout: Checkout<impl SqlDatabase>,
+    database: Database,
+) {
+    for number in 0..=400 {
+        _ = checkout.saga.start(&format!("o-{number}"), &700).await.expect("a start");
+    }
+    // It is neither among the 200 least nor among the 200 most recently changed.
+    let due = "UPDATE acemq_saga SET due_at = CASE instance WHEN 'checkout/o-200' \
+               THEN '2001-01-01 00:00:00.000000' ELSE '2101-01-01 00:00:00.000000' END";
+    database.run(due).await;
+    let scene = Scene::new("overdue").await;
+    let console = Console::start(scene.command(&[]).env("ACEMQ_DATABASE_URL", &database.url)).await;
+    let page = console.get("/sagas?status=overdue").await;
+    let listed = page.attributes("href", "/sagas/instance");
+    assert!(matches!(&listed[..], [only] if only.ends_with("id=o-200")), "{}", page.body);
+    assert!(page.body.contains("running <b>400</b>"), "{}", page.body);
+    scene.close().await;
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ and MariaDB"]
+async fn overdue_instance_among_many_is_found_on_sqlite_and_mariadb() {
+    let (checkout, database) = Checkout::on_sqlite().await;
+    assert_overdue_instance_is_found(checkout, database).await;
+    let mariadb = MariaDbDatabase::create().await;
+    let checkout = Checkout::new(MySqlPool::connect(mariadb.url()).await.unwrap()).await;
+    let database = Database { url: mariadb.url().to_owned(), kind: Kind::MariaDb(mariadb) };
+    assert_overdue_instance_is_found(checkout, database).await;
 }

@@ -1,5 +1,6 @@
 //! An outcome or a refusal gives its true reason, in words for people.
 
+use acemq::Queue;
 use futures_util::FutureExt as _;
 use lapin::{
     Connection, ConnectionProperties,
@@ -30,6 +31,7 @@ async fn outcomes_and_refusals_give_their_true_reason() {
         retry_all_beside_another_operator_is_partly_done(&browser).boxed_local(),
         resume_all_beside_another_operator_is_partly_done(&browser).boxed_local(),
         replay_to_an_unwatched_queue_is_refused(&browser).boxed_local(),
+        refused_read_is_explained_on_every_page(&browser).boxed_local(),
         rate_of_zero_is_refused_in_plain_words(&browser).boxed_local(),
         preview_beside_a_running_action_says_to_wait(&browser).boxed_local(),
         second_cancel_says_that_it_is_compensating(&browser).boxed_local(),
@@ -141,6 +143,26 @@ async fn replay_to_an_unwatched_queue_is_refused(browser: &Browser) {
     assert_eq!(other.ids(&other.queue).await, ["o-1"]);
     scene.close().await;
     other.close().await;
+}
+
+async fn refused_read_is_explained_on_every_page(browser: &Browser) {
+    const REFUSAL: &str = "safely: it is an auto-delete queue";
+    let scene = Scene::new("refused").await;
+    scene.mq.delete_queue(&scene.dlq).await.unwrap();
+    scene.mq.declare_queue(&Queue::new(&*scene.dlq).classic().auto_delete()).await.unwrap();
+    scene.fail([letter(1)]).await;
+    let console = Console::start(&mut scene.command(&[])).await;
+    visit(browser, &console, &scene.page).await;
+    browser.sees("[role=alert]", "was not read").await;
+    browser.click("Read queue").await;
+    browser.sees("[role=alert]", REFUSAL).await;
+    browser.sees("main", "Not read yet").await;
+    browser.click("Overview").await;
+    browser.sees("#dead-letters", REFUSAL).await;
+    browser.open(&console.url("/search?search=o-1")).await;
+    browser.sees("#gaps", REFUSAL).await;
+    assert_eq!(scene.ready(&scene.dlq).await, 1);
+    scene.close().await;
 }
 
 async fn rate_of_zero_is_refused_in_plain_words(browser: &Browser) {

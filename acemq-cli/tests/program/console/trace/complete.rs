@@ -174,7 +174,7 @@ async fn unavailable_database_is_not_said_to_lack_the_record() {
 }
 
 mod slow {
-    use acemq::Queue;
+    use acemq::{Queue, management::Management};
 
     use super::*;
     use crate::console::{
@@ -222,8 +222,22 @@ mod slow {
         drop(console);
 
         shop.bill("waits", DELAY_QUEUE).await;
-        let _console = shop.search(&browser, &api).await;
+        let console = shop.search(&browser, &api).await;
         browser.sees("#answer:not(.ok)", "is retrying in queue billing").await;
+
+        // Earlier versions have no policy under which the library refuses to read a delay queue.
+        if testkit::is_rabbitmq_4_3(&shop.host.url()).await {
+            let policy = r#"{"delayed-retry-type":"all","delayed-retry-min":600000}"#;
+            shop.host.ctl(&["set_policy", "later", "^billing", policy]).await;
+            let api = Management::at(&*management).build().unwrap();
+            eventually("the policy is reported", PATIENCE, async || {
+                let queue = api.queue(DELAY_QUEUE).await.unwrap().unwrap();
+                queue.effective_policy.contains_key("delayed-retry-type")
+            })
+            .await;
+            browser.open(&console.url("/search?search=4711")).await;
+            assert_incomplete(&browser, "delayed-retry-type").await;
+        }
         browser.close().await;
     }
 }
