@@ -20,8 +20,8 @@ use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
     DEADLINE, V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_9, V0_1_10,
-    V0_2_0, couriers, own_commit, parcels, portable, properties, quotas, refunds, released,
-    schema_ids,
+    V0_2_0, couriers, migration, own_commit, parcels, portable, properties, quotas, refunds,
+    released, schema_ids,
     service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, TYPES, receive},
     visits,
 };
@@ -198,9 +198,10 @@ async fn outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     let stuck: Vec<_> =
         stuck.iter().map(|it| (&*it.id, it.attempts, it.last_error.as_deref())).collect();
     assert_eq!(stuck, [("stuck", 10, Some("unroutable"))]);
+    migration::add_keyed_record(pool, mq, &outbox, "keyed").await?;
     assert!(outbox.retry("stuck").await?);
-    assert_eq!(relay.drain().await?, 1);
-    receive(mq, "orders", Json, &["stuck"]).await?;
+    assert_eq!(relay.drain().await?, 2);
+    receive(mq, "orders", Json, &["keyed", "stuck"]).await?;
     assert_eq!(outbox.pending_count().await?, 0);
     Ok(relay.close().await?)
 }
@@ -208,23 +209,26 @@ async fn outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
 async fn ordered_outbox<DB: SqlDatabase>(pool: &Pool<DB>, mq: &Client) -> Result<()> {
     let outbox = service::ordered_outbox(pool)?;
     let relay = OutboxRelay::builder(mq, outbox.clone()).order(RelayOrder::PerOrderingKey).build();
-    let expect = async |key, mut ids: [&str; 2]| {
+    let expect = async |key, ids: &[&str]| {
+        let mut ids = ids.to_vec();
         let queued = mq.peek("orders").allow_requeue().messages().await?;
         let queued: Vec<_> =
             queued.iter().map(|it| (it.envelope().id(), it.envelope().ordering_key())).collect();
-        assert_eq!(queued, ids.map(|id| (id, Some(key))));
+        assert_eq!(queued, Vec::from_iter(ids.iter().map(|&id| (id, Some(key)))));
         ids.sort_unstable();
         receive(mq, "orders", Json, &ids).await
     };
     // "placed" is stuck and blocks its key. The third record is the hourly occurrence.
     assert_eq!(relay.drain().await?, 3);
-    expect(KEYS[1], ["other", "due"]).await?;
-    assert!(
-        mq.peek("jobs").allow_requeue().messages().await?[0].envelope().id().starts_with("hourly@")
-    );
+    expect(KEYS[1], &["other", "due"]).await?;
+    let jobs = mq.peek("jobs").allow_requeue().messages().await?;
+    assert!(jobs[0].envelope().id().starts_with("hourly@"));
+    // A stamped record follows those of its key that have no stamp.
+    migration::add_keyed_record(pool, mq, &outbox, "shipped").await?;
+    assert_eq!(relay.drain().await?, 0);
     assert!(outbox.retry("placed").await?);
-    assert_eq!(relay.drain().await?, 2);
-    expect(KEYS[0], ["placed", "paid"]).await?;
+    assert_eq!(relay.drain().await?, 3);
+    expect(KEYS[0], &["placed", "paid", "shipped"]).await?;
     Ok(relay.close().await?)
 }
 
