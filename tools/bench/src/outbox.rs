@@ -44,7 +44,7 @@ pub(crate) async fn in_postgres<T>(
     let pool = bench.postgres_pool().await?;
     let outbox = Outbox::create(pool).await?;
     let measured = measure(&outbox).await;
-    sqlx::query(outbox.drop_table()).execute(&outbox.pool).await?;
+    sqlx::raw_sql(outbox.drop_table()).execute(&outbox.pool).await?;
     outbox.pool.close().await;
     measured
 }
@@ -58,7 +58,10 @@ impl<DB: SqlDatabase> Outbox<DB> {
     }
 
     pub(crate) fn drop_table(&self) -> AssertSqlSafe<String> {
-        AssertSqlSafe(format!("DROP TABLE IF EXISTS {}", self.table))
+        AssertSqlSafe(format!(
+            "DROP TABLE IF EXISTS {0}; DROP TABLE IF EXISTS {0}_keys",
+            self.table
+        ))
     }
 
     /// Adds `records` records in one transaction, each built from its index.

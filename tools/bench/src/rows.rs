@@ -2,6 +2,7 @@
 
 mod add;
 mod add_all;
+mod add_keyed;
 mod batch;
 mod claim;
 mod coalesced;
@@ -57,6 +58,7 @@ pub(crate) fn all() -> Vec<Row> {
         pipeline::rows(),
         add::rows(),
         add_all::rows(),
+        add_keyed::rows(),
         timer::rows(),
         saga::rows(),
         saga_commits::rows(),
