@@ -87,11 +87,9 @@ pub(super) fn update_timestamp(headers: &mut Headers, at: SystemTime) {
     }
 }
 
-/// Replaces the correlation id, if there is one.
-pub(super) fn update_correlation_id(headers: &mut Headers, id: &str) {
-    if let Some(correlation_id) = headers.get_mut(CORRELATION_ID) {
-        *correlation_id = id.into();
-    }
+/// Sets the correlation id, which must have at most [`MAX_SHORT`] bytes.
+pub(super) fn set_correlation_id(headers: &mut Headers, id: &str) {
+    headers.insert(CORRELATION_ID.to_owned(), id.into());
 }
 
 /// Removes the headers that hold properties, and returns those. A null counts as absent.

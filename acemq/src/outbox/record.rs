@@ -359,9 +359,9 @@ impl OutboxRecord {
         Ok(self)
     }
 
-    /// Replaces the correlation id, also in the property that repeats it.
+    /// Sets the correlation id, also in the property, which other clients copy to their replies.
     pub(crate) fn with_correlation_id(mut self, id: &str) -> Self {
-        properties::update_correlation_id(&mut self.headers, id);
+        properties::set_correlation_id(&mut self.headers, id);
         self.with_header(envelope::CORRELATION, id)
     }
 
