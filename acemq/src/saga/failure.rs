@@ -71,7 +71,8 @@ impl StepFailure {
     }
 
     /// Whether the step may have taken effect because an attempt timed out, panicked or returned an
-    /// error [in doubt](crate::in_doubt).
+    /// error [in doubt](crate::in_doubt). In an external or in-process step, that is every error but a
+    /// [`fatal`](crate::fatal) one.
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.in_doubt

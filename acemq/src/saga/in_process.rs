@@ -38,13 +38,11 @@ use super::{execution::Chain, run::RunSaga, step::StepOptions};
 ///
 /// let booking = Saga::named("place-order")
 ///     .step("take-payment", take_payment)
-///     .errors_in_doubt()
 ///     .retry(RetryPolicy::exponential(3, Duration::from_millis(200), Duration::from_secs(2)))
 ///     .timeout(Duration::from_secs(5))
 ///     .compensate_with(refund)
 ///     .when_in_doubt(refund_if_charged)
 ///     .step("book-courier", book_courier)
-///     .errors_in_doubt()
 ///     .build()?;
 ///
 /// let result = booking.run(Order { id: "o-1".to_owned() }).await;

@@ -108,9 +108,9 @@ async fn run_dropped_between_attempts_stops_retrying() {
     let saga = Saga::named("s")
         .step("pay", noted(&trace, "pay"))
         .compensate_with(undone(&trace, "refund"))
-        .step("book", move |given| {
+        .step("book", move |_| {
             counted.note("book");
-            fails(given)
+            std::future::ready(Err::<u32, _>(HandlerError::transient("busy")))
         })
         .retry(RetryPolicy::fixed(5, Duration::from_secs(60)))
         .build()

@@ -137,7 +137,7 @@ async fn when_in_doubt_runs_before_other_compensations() {
 }
 
 #[tokio::test]
-async fn step_returning_error_is_not_in_doubt() {
+async fn step_returning_fatal_error_is_not_in_doubt() {
     let trace = Trace::default();
     let saga = Saga::named("s")
         .step("pay", fails)
@@ -232,7 +232,7 @@ async fn fatal_step_error_is_not_retried_and_stays_fatal() {
     assert!(error.is_fatal());
     assert_eq!(error.to_string(), "the step \"pay\" failed after 1 attempt: declined");
 
-    let saga = Saga::named("s").step("book", fails).build().unwrap();
+    let saga = Saga::named("s").step("book", scripted(&trace, [transient; 9])).build().unwrap();
     let failure = saga.run(1).await.into_result().unwrap_err();
     assert!(!failure.into_handler_error().is_fatal());
 }

@@ -60,7 +60,7 @@ fn undone(
 }
 
 async fn fails(_: u32) -> Result<u32, HandlerError> {
-    Err(HandlerError::transient("none is free"))
+    Err(HandlerError::fatal("none is free"))
 }
 
 async fn hangs<T>(_: u32) -> Result<T, HandlerError> {

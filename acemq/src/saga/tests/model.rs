@@ -78,9 +78,8 @@ fn tries(script: Script, attempts: u32, may_begin: usize) -> (u32, Result<(), bo
         made += 1;
         match attempt {
             Attempt::Succeeds => return (made, Ok(())),
-            Attempt::Fails => {}
             Attempt::FailsForGood => break,
-            Attempt::Panics | Attempt::Hangs => in_doubt = true,
+            Attempt::Fails | Attempt::Panics | Attempt::Hangs => in_doubt = true,
         }
     }
     (made, Err(in_doubt))

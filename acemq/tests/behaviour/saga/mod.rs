@@ -1,6 +1,7 @@
 //! Durable sagas, through the public API and with paused time.
 
 mod external;
+mod in_process;
 mod memory_store;
 #[cfg(feature = "encryption")]
 mod messages;

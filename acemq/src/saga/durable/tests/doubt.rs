@@ -13,42 +13,42 @@ const IN_DOUBT: MakeError = |text| crate::in_doubt(text).into();
 
 // promise: SG-8
 #[tokio::test(start_paused = true)]
-async fn doubt_follows_from_errors_and_option() {
-    // The errors of two attempts, `errors_in_doubt`, and whether the step ends in doubt.
+async fn doubt_follows_from_errors_and_kind_of_step() {
+    // The errors of two attempts, whether the step is external, and whether it ends in doubt.
     let cases = [
         ([TRANSIENT, TRANSIENT], false, false),
         ([IN_DOUBT, TRANSIENT], false, true),
         ([IN_DOUBT, FATAL], false, true),
         ([TRANSIENT, IN_DOUBT], false, true),
+        ([TRANSIENT, TRANSIENT], true, true),
+        ([IN_DOUBT, FATAL], true, true),
         ([TRANSIENT, FATAL], true, true),
         ([FATAL, FATAL], true, false),
     ];
-    for (case, (errors, has_option, in_doubt)) in cases.into_iter().enumerate() {
+    for (case, (errors, is_external, in_doubt)) in cases.into_iter().enumerate() {
         for has_handler in [false, true] {
             let pay = move |index: u32| ready(Err::<u32, _>(errors[index as usize]("failed")));
             let calls = AtomicU32::new(0);
             let mut local = Saga::named("order")
                 .step("pay", move |_: u32| pay(calls.fetch_add(1, Ordering::Relaxed)))
                 .retry(RetryPolicy::fixed(2, SECOND));
-            if has_option {
-                local = local.errors_in_doubt();
-            }
             if has_handler {
                 local = local.when_in_doubt(|_| ready(Ok(())));
             }
             let local = local.build().unwrap().run(1).await;
 
-            // An external step has both the option and an undo. A transactional step has neither.
+            // An external step has an undo, and a transactional step has none.
             let external = move |_: u32, step: StepContext| pay(step.attempt() - 1);
             let transactional =
                 async move |given: u32, step: StepContext, (): &mut ()| external(given, step).await;
             let steps = Saga::durable("order", Spy::new());
-            let steps = match (has_option, has_handler) {
+            let steps = match (is_external, has_handler) {
                 (true, true) => Some(steps.external_step("pay", external, nothing)),
                 (false, false) => Some(steps.transactional_step("pay", transactional)),
                 _ => None,
             };
-            let mut results = vec![local];
+            // Every in-process step counts as external.
+            let mut results = Vec::from_iter(is_external.then_some(local));
             if let Some(steps) = steps {
                 let durable = steps.retry(RetryPolicy::fixed(2, SECOND)).build().unwrap();
                 results.push(durable.run("o-1", &1).await.unwrap());
