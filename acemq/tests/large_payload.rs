@@ -41,7 +41,9 @@ mod soak {
         let folder = tempfile::tempdir().unwrap();
         let mq = acemq::connect(broker.url()).await.unwrap();
         mq.declare_queue(&Queue::new("scans").dead_letters()).await.unwrap();
-        let codec = ClaimCheck::new(Json, FileClaimCheckStore::new(folder.path()));
+        let store = FileClaimCheckStore::new(folder.path());
+        store.create_if_absent().await.unwrap();
+        let codec = ClaimCheck::new(Json, store);
 
         let before = peak();
         let payload = "x".repeat(PAYLOAD);

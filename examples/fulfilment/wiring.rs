@@ -41,11 +41,13 @@ impl Service {
         let inbox = SqliteIdempotency::new(pool.clone()).retention(2 * WEEK);
         // SQLite has one writer per file, and `index` registers its schema while it is that writer.
         let registry = SqliteSchemaRegistry::new(open(&data.join("schemas.db")).await?);
-        // In production, migrations create the tables.
+        let uploads = FileClaimCheckStore::new(data.join("uploads"));
+        // In production, migrations create the tables and the store.
         sqlx::raw_sql(documents::TABLES).execute(&pool).await?;
         outbox.create_table_if_absent().await?;
         inbox.create_table_if_absent().await?;
         registry.create_table_if_absent().await?;
+        uploads.create_if_absent().await?;
 
         let avro = Avro::registered(INDEXED_SCHEMA, registry)?;
         let mq = acemq::connect(broker).event_codec::<Indexed>(avro).await?;
@@ -57,7 +59,7 @@ impl Service {
             .with_state(documents.clone())
             .with_inbox(inbox.clone(), outbox.clone())
             // Encryption is inside, so the stored uploads are encrypted too.
-            .codec(ClaimCheck::new(encrypted(), FileClaimCheckStore::new(data.join("uploads"))))
+            .codec(ClaimCheck::new(encrypted(), uploads))
             .filter("scan", documents::scan)
             .step("extract", documents::extract)
             .filter("approve", documents::approve)

@@ -27,13 +27,12 @@ use crate::error::{Error, ErrorKind, Result};
 /// Reads verify the [checksum](ClaimCheckStore#integrity) in the key. Symbolic links and other
 /// non-regular files are reported as [`ErrorKind::NotFound`]. The directory itself may be a link.
 ///
-/// If the directory has not existed since [`new`](Self::new), the first `put` creates it.
 /// Permissions follow the process umask; anyone with read access can read the payloads.
 ///
-/// Once the directory has existed, every call fails with a transient error while it is missing. On
-/// Unix, the same holds while an empty directory is in its place, as under a missing mount. A
-/// process that starts without the mount cannot detect that, so make the mount a condition of its
-/// start.
+/// A directory is a store if it has the subdirectory `.acemq-store`, or holds a payload. Make a new one
+/// with `mkdir -p /mnt/claims/.acemq-store` or [`create_if_absent`](Self::create_if_absent). In any
+/// other directory every call fails with a transient error, so that nothing is written to a mount point
+/// whose disk is missing.
 ///
 /// A full disk or quota counts as an outage, which consumers wait for. A limit on the size of one
 /// file fails only that payload.
@@ -48,6 +47,7 @@ use crate::error::{Error, ErrorKind, Result};
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> acemq::Result<()> {
 /// # let directory = std::env::temp_dir().join(format!("acemq-claims-{}", std::process::id()));
 /// let store = FileClaimCheckStore::new(&directory); // "/mnt/shared/claims"
+/// store.create_if_absent().await?;
 /// let key = store.put(Bytes::from_static(b"a scan")).await?;
 /// assert_eq!(std::fs::read(directory.join(&key)).unwrap(), b"a scan");
 /// assert_eq!(store.get(&key).await?, "a scan");
@@ -61,10 +61,29 @@ pub struct FileClaimCheckStore {
 }
 
 impl FileClaimCheckStore {
-    /// Creates a store in `directory`. Reads the directory's metadata, which blocks on a hung disk.
+    /// Uses the store in `directory`. Does no I/O.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
-        Self { root: Arc::new(Root::new(directory.into())), largest_object: DEFAULT_LARGEST_OBJECT }
+        Self {
+            root: Arc::new(Root { path: directory.into() }),
+            largest_object: DEFAULT_LARGEST_OBJECT,
+        }
+    }
+
+    /// Makes the directory a store, and creates it if necessary.
+    ///
+    /// For a mounted disk, call this once during setup, like a migration. A replica that calls it at
+    /// every start would create a store on its local disk whenever the mount is missing.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Store`] if a directory cannot be created.
+    ///
+    /// # Cancellation
+    /// The I/O continues if the future is dropped.
+    pub async fn create_if_absent(&self) -> Result<()> {
+        let root = Arc::clone(&self.root);
+        let action = format!("create a claim-check store in {}", root.path.display());
+        blocking(action, move |action| root.create().map_err(|cause| failed(action, cause))).await
     }
 
     /// Sets the maximum payload size for `put` and `get`, in bytes. Defaults to 1 GiB. Payloads are
@@ -92,9 +111,11 @@ impl ClaimCheckStore for FileClaimCheckStore {
         let root = Arc::clone(&self.root);
         blocking(action, move |action| {
             let key = checksum::new_key(&payload);
-            root.create_once().map_err(|cause| failed(action, cause))?;
-            root.while_mounted(action, || {
-                write(&root.path, &key, &payload).map_err(|cause| write_error(action, cause))
+            root.check(action, None)?;
+            write(&root.path, &key, &payload).map_err(|cause| write_error(action, cause))?;
+            // If the disk was unmounted meanwhile, this file would make its mount point a store.
+            root.check(action, Some(&key)).inspect_err(|_| {
+                let _ = fs::remove_file(root.path.join(&key));
             })?;
             Ok(key)
         })
@@ -108,7 +129,10 @@ impl ClaimCheckStore for FileClaimCheckStore {
         let root = Arc::clone(&self.root);
         let key = key.to_owned();
         blocking(action, move |action| {
-            let payload = root.while_mounted(action, || read(action, &path, largest))?;
+            root.check(action, None)?;
+            // A payload is missing only if the disk was mounted both before and after the read.
+            let payload = read(action, &path, largest)
+                .or_else(|error| root.check(action, None).and(Err(error)))?;
             checksum::verify(action, &key, &payload)?;
             Ok(payload)
         })
@@ -120,13 +144,11 @@ impl ClaimCheckStore for FileClaimCheckStore {
         let action = format!("delete {}", path.display());
         let root = Arc::clone(&self.root);
         blocking(action, move |action| {
-            if !root.has_existed() {
-                return Ok(());
-            }
-            root.while_mounted(action, || match fs::remove_file(&path) {
+            root.check(action, None)?;
+            match fs::remove_file(&path) {
                 Err(cause) if cause.kind() != io::ErrorKind::NotFound => Err(failed(action, cause)),
                 Ok(()) | Err(_) => Ok(()),
-            })
+            }
         })
         .await
     }

@@ -1,97 +1,60 @@
 //! The file store's directory, which disappears or is empty while its disk is not mounted.
 
 use std::{
-    fs::{self, File, Metadata},
+    ffi::OsStr,
+    fs::{self, File},
     io,
     path::{Path, PathBuf},
 };
 
-use crate::{
-    error::{Error, ErrorKind, Result},
-    util::sync::Mutex,
-};
+use uuid::Uuid;
 
-/// A directory's device and inode.
-type Identity = (u64, u64);
+use crate::error::{Error, ErrorKind, Result};
+
+/// A subdirectory, so that a job that expires the store's files leaves it. It is no valid key.
+const MARKER: &str = ".acemq-store";
 
 #[derive(Debug)]
 pub(super) struct Root {
     pub(super) path: PathBuf,
-    /// The directory that was last seen at the path. `None` until there has been one.
-    known: Mutex<Option<Identity>>,
 }
 
 impl Root {
-    pub(super) fn new(path: PathBuf) -> Self {
-        Self { known: Mutex::new(identify(&path).ok()), path }
+    pub(super) fn create(&self) -> io::Result<()> {
+        create_synced(&self.path.join(MARKER))
     }
 
-    /// Whether the directory has existed since this store was created.
-    pub(super) fn has_existed(&self) -> bool {
-        self.known.lock().is_some() || identify(&self.path).is_ok()
-    }
-
-    /// Creates the directory, unless it has existed: the new one would hide an outage.
-    pub(super) fn create_once(&self) -> io::Result<()> {
-        if self.has_existed() { Ok(()) } else { create_synced(&self.path) }
-    }
-
-    /// Runs `work`, and fails with a transient error unless the directory was mounted throughout.
-    pub(super) fn while_mounted<T>(
-        &self,
-        action: &str,
-        work: impl FnOnce() -> Result<T>,
-    ) -> Result<T> {
+    /// Fails with a transient error unless the directory has the marker, or a payload other than `ignored`.
+    pub(super) fn check(&self, action: &str, ignored: Option<&str>) -> Result<()> {
+        if self.path.join(MARKER).exists() {
+            return Ok(());
+        }
         let outage = |why: &str| {
-            let text = format!("cannot {action}: {why}; is the disk mounted?");
+            let text = format!(
+                "cannot {action}: {why}; is the disk mounted? If so, create the store with `mkdir -p {}`",
+                self.path.join(MARKER).display()
+            );
             Error::new(ErrorKind::Store, text)
         };
-        let found = identify(&self.path)
-            .map_err(|cause| outage("the directory is unavailable").with_source(cause))?;
-        let known = *self.known.lock();
-        // A remount or a restore also changes the identity, but it brings the payloads back.
-        if known.is_some_and(|known| known != found) && !has_entries(&self.path) {
-            return Err(outage(
-                "an empty directory has replaced the store's (restart this process to use it)",
-            ));
-        }
-        *self.known.lock() = Some(found);
-        let result = work();
-        match identify(&self.path) {
-            Ok(after) if after == found => result,
-            Ok(_) | Err(_) => Err(outage("the directory was removed or replaced meanwhile")),
+        let mut names = fs::read_dir(or_current(&self.path))
+            .map_err(|cause| outage("the directory is unavailable").with_source(cause))?
+            .filter_map(|entry| Some(entry.ok()?.file_name()));
+        if names.any(|name| is_payload(&name) && name.to_str() != ignored) {
+            Ok(())
+        } else {
+            Err(outage("the directory is not a claim-check store"))
         }
     }
+}
+
+/// Every AceMQ library names a payload by a UUID. A mount point may hold other files, such as a note.
+fn is_payload(name: &OsStr) -> bool {
+    name.to_str().is_some_and(|name| Uuid::try_parse(name).is_ok())
 }
 
 /// An empty path means the current directory, as it does for `Path::join`.
 fn or_current(directory: &Path) -> &Path {
     if directory.as_os_str().is_empty() { Path::new(".") } else { directory }
-}
-
-fn has_entries(directory: &Path) -> bool {
-    fs::read_dir(or_current(directory)).is_ok_and(|mut entries| entries.next().is_some())
-}
-
-fn identify(directory: &Path) -> io::Result<Identity> {
-    let metadata = fs::metadata(or_current(directory))?;
-    if metadata.is_dir() {
-        Ok(identity(&metadata))
-    } else {
-        Err(io::ErrorKind::NotADirectory.into())
-    }
-}
-
-#[cfg(unix)]
-fn identity(metadata: &Metadata) -> Identity {
-    use std::os::unix::fs::MetadataExt as _;
-    (metadata.dev(), metadata.ino())
-}
-
-/// Other platforms have no stable equivalent, so only a missing directory is detected.
-#[cfg(not(unix))]
-fn identity(_metadata: &Metadata) -> Identity {
-    (0, 0)
 }
 
 /// Creates a directory and its missing parents, and syncs each new entry.

@@ -142,7 +142,8 @@ async fn two_replicas_index_each_upload_once_through_kill_and_repeats() {
     assert_eq!(decided, ["0", "3", "6", "9", "last"]);
 
     let stored = std::fs::read_dir(data.join("uploads")).expect("the claim checks");
-    let stored = stored.map(|file| std::fs::read(file.expect("a file").path()).expect("its bytes"));
+    let stored = stored.map(|entry| entry.expect("an entry").path()).filter(|path| path.is_file());
+    let stored = stored.map(|file| std::fs::read(file).expect("its bytes"));
     let stored = Vec::from_iter(stored.filter(|bytes| bytes.len() > large.len()));
     assert_eq!(stored.len(), names.len());
     assert!(stored.iter().all(|bytes| !String::from_utf8_lossy(bytes).contains("confidential")));

@@ -303,10 +303,22 @@ example!(codecs, "how_to_codecs", 1, |mq| {
     ensure!(message.content_type() == Some("application/xml"));
 });
 
+example!(loosely_labelled_json, "how_to_plain_clients", 2, |mq| {
+    let billing = subscribe(&mq).await?;
+    for content_type in ["text/plain", "application/octet-stream"] {
+        let codec = acemq::codec::RawBytes::of_type(content_type);
+        let orders =
+            mq.publisher::<Vec<u8>>("", "billing").codec(codec).message_type("order.placed");
+        orders.send(&br#"{"id": 7}"#.to_vec()).await?;
+    }
+    acknowledges(&billing, 2).await;
+});
+
 example!(confidential_documents, "how_to_large_payloads", 1, |mq| {
     let (broker, files) = (MemoryBroker::new(), tempfile::tempdir()?);
     let (pool, outbox) = database().await?;
     SqliteSchemaRegistry::new(pool.clone()).create_table_if_absent().await?;
+    FileClaimCheckStore::new(files.path()).create_if_absent().await?;
     let service = connect(&broker.url(), &pool, Keyring::new("k", [7; 32])?, files.path()).await?;
     let index = async |_: acemq::Message<Uploaded>| anyhow::Ok(());
     let indexing =
@@ -321,8 +333,11 @@ example!(confidential_documents, "how_to_large_payloads", 1, |mq| {
 
     let mut stored: Vec<Vec<u8>> =
         sqlx::query_scalar("SELECT body FROM acemq_outbox").fetch_all(&pool).await?;
-    for file in files.path().read_dir()? {
-        stored.push(std::fs::read(file?.path())?);
+    for entry in files.path().read_dir()? {
+        let path = entry?.path();
+        if path.is_file() {
+            stored.push(std::fs::read(path)?);
+        }
     }
     ensure!(stored.len() == 3, "two records and one payload");
     ensure!(stored.iter().all(|body| !body.windows(6).any(|part| part == b"secret")));

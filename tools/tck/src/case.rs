@@ -112,7 +112,9 @@ impl Case {
                 self.pipeline(name, &steps, handle, behaviour).await?;
             }
             Op::ClaimCheck { directory, threshold_bytes } => {
-                let codec = ClaimCheck::new(Json, FileClaimCheckStore::new(directory));
+                let store = FileClaimCheckStore::new(directory);
+                store.create_if_absent().await?;
+                let codec = ClaimCheck::new(Json, store);
                 self.claim_check = Some(codec.threshold(threshold_bytes));
             }
         }

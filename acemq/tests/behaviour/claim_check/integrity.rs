@@ -13,7 +13,9 @@ use super::stores::{WITHOUT_CHECKSUM, detects_damage, payload};
 #[tokio::test]
 async fn file_store_detects_damage() {
     let directory = tempdir().unwrap();
-    detects_damage(FileClaimCheckStore::new(directory.path()), directory.path()).await;
+    let store = FileClaimCheckStore::new(directory.path());
+    store.create_if_absent().await.unwrap();
+    detects_damage(store, directory.path()).await;
 }
 
 #[cfg(unix)]
@@ -29,6 +31,7 @@ async fn file_store_reads_only_regular_files() {
     // The directory itself may be a link.
     symlink(&directory, &mount).unwrap();
     let store = FileClaimCheckStore::new(mount);
+    store.create_if_absent().await.unwrap();
     let key = store.put(payload(10)).await.unwrap();
     assert_eq!(store.get(&key).await.unwrap(), payload(10));
 

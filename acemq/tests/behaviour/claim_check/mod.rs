@@ -10,9 +10,9 @@ macro_rules! test_each_store {
         #[tokio::test]
         async fn in_files() {
             let folder = tempfile::tempdir().unwrap();
-            let store = acemq::claim_check::FileClaimCheckStore::new(
-                folder.path().join("made/when/needed"),
-            );
+            let store =
+                acemq::claim_check::FileClaimCheckStore::new(folder.path().join("shared/claims"));
+            store.create_if_absent().await.unwrap();
             $behaviour(Kept::new(store, folder)).await;
         }
     };

@@ -17,7 +17,8 @@ struct Disk(TempDir);
 impl Disk {
     fn mounted() -> Self {
         let disk = Self(tempdir().unwrap());
-        fs::create_dir(disk.path()).unwrap();
+        // As the manual advises.
+        fs::create_dir_all(disk.path().join(".acemq-store")).unwrap();
         disk
     }
 
@@ -61,17 +62,6 @@ async fn directory_missing_after_start_is_outage_and_not_created() {
 }
 
 #[tokio::test]
-async fn directory_created_by_first_put_is_not_created_again_by_clone() {
-    let disk = Disk(tempdir().unwrap());
-    let store = FileClaimCheckStore::new(disk.path());
-    let clone = store.clone();
-    let key = store.put(SCAN).await.unwrap();
-    disk.unmount();
-    assert_outage(&clone, &key).await;
-}
-
-#[cfg(unix)]
-#[tokio::test]
 async fn empty_mount_point_is_outage_not_expiry() {
     let disk = Disk::mounted();
     let store = FileClaimCheckStore::new(disk.path());
@@ -85,15 +75,28 @@ async fn empty_mount_point_is_outage_not_expiry() {
 }
 
 #[tokio::test]
-async fn directory_restored_from_copy_is_used_and_its_payloads_can_expire() {
+async fn directory_with_payloads_is_store_without_marker() {
     let disk = Disk::mounted();
     let store = FileClaimCheckStore::new(disk.path());
     let key = store.put(SCAN).await.unwrap();
-    disk.unmount();
-    fs::create_dir(disk.path()).unwrap();
-    fs::write(disk.path().join(&key), SCAN).unwrap();
+    fs::remove_dir(disk.path().join(".acemq-store")).unwrap();
     assert_eq!(store.get(&key).await.unwrap(), SCAN);
 
-    fs::remove_file(disk.path().join(&key)).unwrap();
+    store.put(SCAN).await.unwrap();
+    store.delete(&key).await.unwrap();
     assert_eq!(store.get(&key).await.unwrap_err().kind(), ErrorKind::NotFound);
+}
+
+#[tokio::test]
+async fn replica_that_starts_without_mount_stores_nothing() {
+    const KEY: &str = "0d9c7b52-8d42-4c55-9a86-0f8e3a7c2b11";
+    let disk = Disk(tempdir().unwrap());
+    assert_outage(&FileClaimCheckStore::new(disk.path()), KEY).await;
+    assert!(!disk.path().exists());
+
+    fs::create_dir(disk.path()).unwrap();
+    assert_outage(&FileClaimCheckStore::new(disk.path()), KEY).await;
+    fs::write(disk.path().join("NOT_MOUNTED"), "").unwrap();
+    assert_outage(&FileClaimCheckStore::new(disk.path()), KEY).await;
+    assert_eq!(fs::read_dir(disk.path()).unwrap().count(), 1);
 }

@@ -366,6 +366,7 @@ async fn file_too_large_for_its_volume_fails_only_its_message() {
     }
     let folder = tempfile::tempdir().unwrap();
     let store = FileClaimCheckStore::new(folder.path());
+    store.create_if_absent().await.unwrap();
     let sizes = [TOO_LARGE, LARGE, LARGE];
 
     let (plain, transactional) = (Scene::new().await, Scene::new().await);
@@ -382,5 +383,6 @@ async fn file_too_large_for_its_volume_fails_only_its_message() {
     let error = requester.to::<usize, String>("", "reports").request(&TOO_LARGE).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Responder, "{error}");
     assert!(error.to_string().contains("too large"), "{error}");
-    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 4);
+    let entries = std::fs::read_dir(folder.path()).unwrap();
+    assert_eq!(entries.filter(|entry| entry.as_ref().unwrap().path().is_file()).count(), 4);
 }
