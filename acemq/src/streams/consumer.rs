@@ -62,8 +62,9 @@ impl StreamConsumer {
         self.reader.stop.get().cloned()
     }
 
-    /// The most recent gap in the offsets. The consumer logs each gap and continues after it. One
-    /// that retention does not explain also makes its health `Degraded` for ten minutes.
+    /// The most recent gap in the offsets. One that retention has caused [halts](StreamStop::Gap) the
+    /// consumer, unless it skips failures. It continues after any other gap, and its health is
+    /// `Degraded` for ten minutes.
     ///
     /// Such a gap is harmless if clients of the stream protocol store their positions in the stream,
     /// because each stored position uses an offset. The broker also uses single offsets itself, so

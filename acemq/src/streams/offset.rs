@@ -16,9 +16,9 @@ pub enum StreamOffset {
     /// The next message published. This is the default.
     #[default]
     Next,
-    /// An offset from 0 to `i64::MAX`. If retention removed it, the consumer starts at the oldest
-    /// message and reports a [gap](super::StreamGap). If it does not exist yet, the consumer waits
-    /// for it.
+    /// An offset from 0 to `i64::MAX`. If retention removed it, the consumer
+    /// [halts](super::StreamStop::Gap), unless it skips failures. If it does not exist yet, the consumer
+    /// waits for it.
     Offset(u64),
     /// A time on the broker's clock, rounded down to seconds. Reading starts at a chunk boundary,
     /// so a few older messages may arrive first. A future time acts like [`Next`](Self::Next),

@@ -64,6 +64,12 @@ impl<'a> Probe<'a> {
         self.next_if_any(&mut *channel, ANSWERS_AT_START).await
     }
 
+    /// The oldest offset of a stream that is known to have messages.
+    pub(super) async fn oldest(&self) -> Result<u64> {
+        let found = self.first_from("first".into()).await?.map(|found| found.offset);
+        found.ok_or_else(|| self.error(ErrorKind::Timeout, "its oldest message was not delivered"))
+    }
+
     /// The first message of the newest chunk; `None` if the stream is empty.
     pub(super) async fn last_chunk(&self) -> Result<Option<Found>> {
         let mut channel = self.read_from("last".into(), 1).await?;

@@ -22,6 +22,9 @@ pub enum StreamStop {
         /// The last attempt's error.
         reason: String,
     },
+    /// Retention removed messages before the reader had them. It has handled everything before the gap.
+    /// To accept the loss, start it once with [`OnFailure::skip`](crate::consume::OnFailure::skip).
+    Gap(StreamGap),
     /// The stream was deleted, so the checkpoint is stale. Call
     /// [`StreamCheckpointStore::forget`](super::StreamCheckpointStore::forget) before consuming a
     /// new stream with the same name.
@@ -44,7 +47,9 @@ impl StreamStop {
     pub(super) fn state(&self) -> ConsumerState {
         let (message_id, attempts) = match self {
             Self::Failed { message_id, attempts, .. } => (message_id.clone(), *attempts),
-            Self::MadeAnew { .. } | Self::CheckpointMissing { .. } => (String::new(), 0),
+            Self::Gap(_) | Self::MadeAnew { .. } | Self::CheckpointMissing { .. } => {
+                (String::new(), 0)
+            }
         };
         ConsumerState::Halted { message_id, attempts, reason: self.to_string() }
     }
@@ -56,6 +61,12 @@ impl fmt::Display for StreamStop {
             Self::Failed { offset, reason, .. } => {
                 write!(f, "the message at offset {offset} failed: {reason}")
             }
+            Self::Gap(StreamGap { expected, oldest }) => write!(
+                f,
+                "retention removed offsets {expected} to {} before they were read; to continue \
+                 without them, start the reader once with `OnFailure::skip()`",
+                oldest.saturating_sub(1)
+            ),
             Self::MadeAnew { last_handled } => {
                 f.write_str("the stream was deleted; the reader's checkpoint ")?;
                 if let Some(last) = last_handled {

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     connection::ResubscribeBackoff,
     envelope::Headers,
-    error::{ErrorKind, Result},
+    error::{Error, ErrorKind, Result},
     handler::ConsumerState,
     transport::{ConsumeChannel, STREAM_OFFSET, Settler, Subscription},
 };
@@ -24,12 +24,18 @@ pub(super) struct Subscribed {
     /// The next offset that the reader needs, if known.
     expected: Option<u64>,
     has_delivered: bool,
+    /// The gap at which the reader has to halt.
+    pub(super) gap: Option<StreamGap>,
 }
 
 pub(super) enum Arrival {
     Wanted,
     /// The broker delivers whole chunks, which may begin before the requested offset.
     BeforeStart,
+    /// It follows a gap that the reader must not pass.
+    AfterGap,
+    /// It follows a gap, and the broker has not said whether retention caused that.
+    Unchecked(Error),
     Recreated,
 }
 
@@ -107,7 +113,7 @@ impl Subscribed {
         let channel = reader.cx.client.consuming_link().await?.subscribe(subscription).await?;
         let settler = channel.settler();
         let recreation = Recreation::new(anchor);
-        Ok(Self { channel, settler, recreation, expected, has_delivered: false })
+        Ok(Self { channel, settler, recreation, expected, has_delivered: false, gap: None })
     }
 
     /// Classifies a delivery, and reports a gap before it.
@@ -117,6 +123,9 @@ impl Subscribed {
         offset: u64,
         id: Option<&str>,
     ) -> Arrival {
+        if self.gap.is_some() {
+            return Arrival::AfterGap;
+        }
         if self.recreation.check_delivery(reader, offset, id).await {
             return Arrival::Recreated;
         }
@@ -128,10 +137,25 @@ impl Subscribed {
         self.expected = Some(offset.saturating_add(1));
         // Retention removes whole segments, which can only show as a small gap at the start.
         let is_explained = has_delivered && is_routine(reader, expected, offset);
-        if offset > expected && !is_explained {
-            reader.cx.lifecycle.unless_closing(report_gap(reader, expected, offset)).await;
+        if offset == expected || is_explained {
+            return Arrival::Wanted;
         }
-        Arrival::Wanted
+        match reader.cx.lifecycle.unless_closing(report_gap(reader, expected, offset)).await {
+            Some(Ok(Some(gap))) if reader.on_failure.stops() => {
+                self.gap = Some(gap);
+                Arrival::AfterGap
+            }
+            Some(Ok(_)) => Arrival::Wanted,
+            Some(Err(error)) if reader.on_failure.stops() => Arrival::Unchecked(error),
+            Some(Err(error)) => {
+                tracing::warn!(
+                    stream = %reader.cx.queue, expected, %error,
+                    "stream offsets are missing; cannot check whether retention removed them"
+                );
+                Arrival::Wanted
+            }
+            None => Arrival::AfterGap,
+        }
     }
 }
 
@@ -157,27 +181,22 @@ fn is_routine(reader: &Reader, expected: u64, offset: u64) -> bool {
     reader.filter.is_some() || offset <= expected.saturating_add(1)
 }
 
-async fn report_gap(reader: &Reader, expected: u64, offset: u64) {
+/// Reports the missing offsets from `expected` up to `offset`. Returns those that retention removed.
+async fn report_gap(reader: &Reader, expected: u64, offset: u64) -> Result<Option<StreamGap>> {
     let stream = &reader.cx.queue;
-    let oldest = async { Probe::new(&reader.cx).await?.first_from("first".into()).await };
-    let oldest = match oldest.await {
-        Ok(found) => found.map(|found| found.offset),
-        Err(error) => {
-            tracing::warn!(
-                %stream, expected, %error,
-                "stream offsets are missing; cannot check whether retention removed them"
-            );
-            None
-        }
-    };
+    let oldest = Probe::new(&reader.cx).await?.oldest().await?;
     // Retention may have removed more since this delivery was sent.
-    let kept_from = oldest.unwrap_or(expected).clamp(expected, offset);
-    if kept_from > expected {
+    let kept_from = oldest.clamp(expected, offset);
+    let removed = (kept_from > expected).then_some(StreamGap { expected, oldest: kept_from });
+    if let Some(gap) = removed {
+        reader.add_gap(gap);
+        if reader.on_failure.stops() {
+            return Ok(removed);
+        }
         tracing::warn!(
             %stream, expected, oldest = kept_from,
-            "stream retention removed messages before they were consumed"
+            "stream retention removed messages before they were consumed; skipping them"
         );
-        reader.add_gap(StreamGap { expected, oldest: kept_from });
     }
     if !is_routine(reader, kept_from, offset) {
         let text = format!(
@@ -189,4 +208,5 @@ async fn report_gap(reader: &Reader, expected: u64, offset: u64) {
         reader.add_gap(StreamGap { expected: kept_from, oldest: offset });
         reader.unexplained_gap.raise(text);
     }
+    Ok(removed)
 }

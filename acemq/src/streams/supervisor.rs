@@ -20,9 +20,12 @@ use super::{
     progress::Delivered,
     reader::Reader,
     settle::Position,
+    status::StreamStop,
     subscribe::{Arrival, Subscribed},
 };
 use crate::{
+    connection::ResubscribeBackoff,
+    error::Error,
     handler::{ConsumerState, count, stream_offset},
     transport::{ConsumeEnd, ConsumeEvent, Delivery},
 };
@@ -31,6 +34,8 @@ use crate::{
 enum Lost {
     Channel(ConsumeEnd),
     Recreated,
+    /// The cause of a gap could not be looked up.
+    Unchecked(Error),
     /// The stored checkpoint is behind the reader's commits.
     Checkpoint(CheckpointLoss),
 }
@@ -55,6 +60,7 @@ impl Supervisor {
                 checkpoints.keep_saving(|| saver.checkpoint()).await;
             }
         }));
+        let mut backoff = ResubscribeBackoff::new(&cx.client);
         let mut open = Some(first);
         while let Some(subscribed) = &mut open {
             let Err(lost) = self.pump(subscribed).await else { break };
@@ -64,6 +70,10 @@ impl Supervisor {
                 Lost::Recreated => {
                     self.lost("the stream was recreated".to_owned());
                     reader.restart();
+                }
+                Lost::Unchecked(error) => {
+                    self.lost(error.to_string());
+                    cx.lifecycle.unless_closing(backoff.pause()).await;
                 }
                 Lost::Checkpoint(loss) => _ = cx.lifecycle.unless_closing(self.go_back(loss)).await,
             }
@@ -117,10 +127,13 @@ impl Supervisor {
         let mut filling = None;
         let mut fill_wait = pin!(sleep(Duration::ZERO));
         let batch_size = reader.batches.as_ref().map_or(1, |batches| batches.size.into());
+        let all_slots = u32::try_from(reader.concurrency).unwrap_or(u32::MAX);
         // The channel is read while all handlers are busy, so that its end is noticed at once.
         loop {
             let can_start = !waiting.is_empty() && !is_paused;
             let is_full = waiting.len() >= batch_size;
+            // The stream no longer has the messages before a gap, so those that have arrived come first.
+            let reached_gap = subscribed.gap.filter(|_| waiting.is_empty());
             tokio::select! {
                 biased;
                 () = cx.lifecycle.closing.cancelled() => return Ok(()),
@@ -147,6 +160,13 @@ impl Supervisor {
                     if let Some(slot) = filling.take() {
                         self.start_batch(waiting.drain(..batch_size.min(waiting.len())).collect(), slot);
                     }
+                }
+                _idle = self.slots.acquire_many(all_slots), if reached_gap.is_some() => {
+                    if let Some(stop) = reached_gap.map(StreamStop::Gap) {
+                        tracing::error!(stream = %cx.queue, "stopping the consumer: {stop}");
+                        reader.halt(stop);
+                    }
+                    return Ok(());
                 }
                 event = poll_fn(|context| subscribed.channel.poll_next(context)) => match event {
                     ConsumeEvent::Delivery(delivery) => {
@@ -183,6 +203,8 @@ impl Supervisor {
                 reader.progress.lock().deliver(offset, receipt, id)
             }
             Arrival::BeforeStart => Delivered::Finished,
+            Arrival::AfterGap => return Ok(None),
+            Arrival::Unchecked(error) => return Err(Lost::Unchecked(error)),
             Arrival::Recreated => return Err(Lost::Recreated),
         };
         let headers = delivery.properties.headers.others();

@@ -15,3 +15,5 @@ mod lagging_standby;
 mod refusals;
 #[cfg(all(feature = "_mysql", feature = "_postgres"))]
 mod rotation;
+#[cfg(feature = "_postgres")]
+mod stream_retention;

@@ -8,7 +8,7 @@ use std::{
 
 use acemq::{
     HandlerError, Message,
-    consume::ConsumerState,
+    consume::{ConsumerState, OnFailure},
     streams::{
         MemoryStreamCheckpoints, StreamCheckpointStore, StreamConsumer, StreamGap, StreamOffset,
         StreamStop,
@@ -253,7 +253,7 @@ on_every_rabbitmq! {
         log.mq.close().await.unwrap();
     }
 
-    async fn retention_gap_is_reported(broker: Broker) {
+    async fn skipped_retention_gap_is_reported(broker: Broker) {
         let (mq, stream) = (broker.client().await, broker.name("log"));
         let small = Stream::new(&*stream).max_length_bytes(20_000).segment_bytes(10_000);
         mq.declare_stream(&small).await.unwrap();
@@ -272,6 +272,7 @@ on_every_rabbitmq! {
             for checkpoint in [false, true] {
                 let (record, mut seen) = recorder::<String>();
                 let reader = mq.stream_consumer::<String>(&*stream).from(StreamOffset::Offset(1));
+                let reader = reader.on_failure(OnFailure::skip());
                 let reader = match checkpoint {
                     true => reader.reader("late").checkpoint(checkpoints.clone()),
                     false => reader,

@@ -1,0 +1,127 @@
+//! Messages that retention removes before a reader has had them.
+
+use std::{sync::Arc, time::Duration};
+
+use acemq::{
+    Client,
+    consume::{ConsumerState, OnFailure},
+    health::HealthStatus,
+    streams::{
+        MemoryStreamCheckpoints, StreamCheckpointStore as _, StreamConsumer, StreamConsumerBuilder,
+        StreamGap, StreamOffset,
+    },
+    topology::Stream,
+};
+use testkit::eventually;
+use tokio::sync::Semaphore;
+
+use crate::{
+    consumer::fixture::{SOON, next, recorder},
+    on_every_rabbitmq,
+    support::Broker,
+};
+
+/// A stream that keeps about 20 messages.
+struct ShortLog {
+    mq: Client,
+    stream: String,
+}
+
+impl ShortLog {
+    async fn new(broker: &Broker) -> Self {
+        let log = Self { mq: broker.client().await, stream: broker.name("log") };
+        let small = Stream::new(&*log.stream).max_length_bytes(20_000).segment_bytes(10_000);
+        log.mq.declare_stream(&small).await.unwrap();
+        log
+    }
+
+    fn reader(&self) -> StreamConsumerBuilder<String> {
+        self.mq.stream_consumer(&*self.stream)
+    }
+
+    async fn write(&self, count: usize) {
+        for _ in 0..count {
+            self.mq.send_to_queue(&self.stream, &"x".repeat(1_000)).await.unwrap();
+        }
+    }
+
+    /// Writes until retention has removed `offset`, which the broker does asynchronously.
+    async fn write_until_gone(&self, offset: u64) {
+        eventually("the offset is gone", SOON, async || {
+            self.write(20).await;
+            let (record, mut seen) = recorder();
+            let new = self.reader().from(StreamOffset::First).start(record).await.unwrap();
+            let oldest = next(&mut seen).await.stream_offset().unwrap();
+            new.close().await.unwrap();
+            oldest > offset
+        })
+        .await;
+    }
+}
+
+async fn halted_at_gap(consumer: &StreamConsumer) -> StreamGap {
+    let is_halted = async || matches!(consumer.state(), ConsumerState::Halted { .. });
+    eventually("the reader halts", SOON, is_halted).await;
+    let reason = consumer.stopped_by().unwrap().to_string();
+    assert!(reason.contains("retention") && reason.contains("OnFailure::skip"), "{reason}");
+    consumer.gap().unwrap()
+}
+
+on_every_rabbitmq! {
+    // promise: BX-9
+    async fn reader_behind_retention_halts_and_keeps_checkpoint(broker: Broker) {
+        let log = ShortLog::new(&broker).await;
+        log.write_until_gone(3).await;
+        let checkpoints = MemoryStreamCheckpoints::new();
+        checkpoints.save(&log.stream, "late", 3).await.unwrap();
+        let late = || log.reader().reader("late").checkpoint(checkpoints.clone());
+        let (record, mut seen) = recorder::<String>();
+        let retrying = OnFailure::retry_in_place(3, Duration::from_secs(1));
+        let mut starts = vec![
+            late().start(record.clone()),
+            late().on_failure(retrying).start(record.clone()),
+            log.reader().from(StreamOffset::Offset(3)).start(record.clone()),
+        ];
+        if broker.url == testkit::amqp4_url() {
+            starts.push(late().filter("eu").match_unfiltered().start(record.clone()));
+        }
+        for start in starts {
+            let consumer = start.await.unwrap();
+            assert_eq!(halted_at_gap(&consumer).await.expected, 3);
+            assert_eq!(consumer.counters().handled, 0);
+            assert_eq!(log.mq.health().await.status, HealthStatus::Degraded);
+            consumer.close().await.unwrap();
+            assert_eq!(checkpoints.load(&log.stream, "late").await.unwrap(), Some(3));
+        }
+
+        let skipping = late().on_failure(OnFailure::skip()).start(record).await.unwrap();
+        let first = next(&mut seen).await.stream_offset();
+        assert_eq!(skipping.gap().map(|gap| gap.oldest), first);
+        log.mq.close().await.unwrap();
+    }
+
+    async fn reader_overtaken_by_retention_handles_what_precedes_gap(broker: Broker) {
+        let log = ShortLog::new(&broker).await;
+        log.write(1).await;
+        let gate = Arc::new(Semaphore::new(0));
+        let (record, mut seen) = recorder::<String>();
+        let waits = Arc::clone(&gate);
+        let handler = move |message| {
+            let (recorded, gate) = (record(message), Arc::clone(&waits));
+            async move {
+                drop(gate.acquire().await?);
+                recorded.await
+            }
+        };
+        let slow = log.reader().from(StreamOffset::First).prefetch(5);
+        let consumer = slow.start(handler).await.unwrap();
+        next(&mut seen).await;
+        log.write_until_gone(60).await;
+        gate.add_permits(1);
+
+        let gap = halted_at_gap(&consumer).await;
+        assert_eq!(consumer.counters().handled, gap.expected);
+        assert_eq!(consumer.last_handled_offset(), Some(gap.expected - 1));
+        log.mq.close().await.unwrap();
+    }
+}
