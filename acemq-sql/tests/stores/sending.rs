@@ -6,11 +6,11 @@ use std::{
 };
 
 use acemq::{
-    Client, ErrorKind, HandlerError, Message, Queue, Saga, consume::Router, pipeline::Pipeline,
-    saga::StepContext, scheduler::Scheduler, streams::StreamOffset, testing::MemoryBroker,
-    topology::Stream,
+    Client, ErrorKind, Event, HandlerError, Message, Queue, Saga, consume::Router,
+    outside_transaction, partition::PartitionedPublisher, pipeline::Pipeline, saga::StepContext,
+    scheduler::Scheduler, streams::StreamOffset, testing::MemoryBroker, topology::Stream,
 };
-use acemq_sql::PostgresTx;
+use acemq_sql::{PostgresOutbox, PostgresTx};
 use testkit::{eventually, unique};
 
 use crate::support::postgres::Database;
@@ -137,7 +137,7 @@ async fn send_in_transactional_stream_handler_is_refused() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn every_send_that_a_record_can_replace_is_refused() {
+async fn every_send_and_forward_is_refused_with_one_warning() {
     type State = (Shipping, Arc<(Scheduler, Pipeline<u32>)>);
 
     async fn send_all_ways(
@@ -153,11 +153,13 @@ async fn every_send_that_a_record_can_replace_is_refused() {
         shipping.keep(parcels.send_all(&[1, 2]).await.map_err(acemq::Error::from));
         shipping.keep(scheduler.after(Duration::ZERO, "", PARCELS, &1).await);
         shipping.keep(pipeline.send(&1).await);
+        shipping.keep(shipping.mq.forward("", PARCELS, &order).await);
         Ok(())
     }
 
     let database = Database::create().await;
     let (_broker, shipping) = Shipping::open().await;
+    let (log, _guard) = testkit::logs::of_this_thread();
     let mq = &shipping.mq;
     let steps =
         Pipeline::builder(mq, "labels").last("print", async |_: Message<u32>| anyhow::Ok(()));
@@ -166,7 +168,9 @@ async fn every_send_that_a_record_can_replace_is_refused() {
     let subscribe = mq.subscribe("billing", router);
     let _billing = subscribe.in_transaction(database.idempotency().await).await.unwrap();
     mq.send_to_queue("billing", &1).message_type(PLACED).await.unwrap();
-    shipping.assert_refused("each call", 5).await;
+    shipping.assert_refused("each call", 6).await;
+    // The handler has ignored each error.
+    assert_eq!(log.lines_with(&["WARN", "inside a transaction"]).len(), 1, "{log:?}");
 }
 
 #[tokio::test]
@@ -180,8 +184,8 @@ async fn deliberate_send_forward_request_and_external_step_are_allowed() {
         _: &mut PostgresTx,
     ) -> anyhow::Result<()> {
         let (Shipping { mq, .. }, checkout) = state;
-        acemq::outside_transaction(mq.send_to_queue(PARCELS, &1)).await?;
-        mq.forward("", PARCELS, &order).await?;
+        outside_transaction(mq.send_to_queue(PARCELS, &1)).await?;
+        outside_transaction(mq.forward("", PARCELS, &order)).await?;
         let requester = mq.requester().await?;
         assert_eq!(requester.to::<u32, u32>("", "prices").request(&1).await?, 2);
         let _ = checkout.run(order.id(), &()).await?;
@@ -207,4 +211,68 @@ async fn deliberate_send_forward_request_and_external_step_are_allowed() {
     mq.send_to_queue("billing", &1).message_type(PLACED).await.unwrap();
     eventually("it is handled", SOON, async || billing.counters().acknowledged == 1).await;
     assert_eq!(shipping.parcels().await, 3);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn every_way_out_that_a_refusal_advises_works_in_handler() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Paid(u32);
+
+    impl Event for Paid {
+        const EXCHANGE: &str = "orders";
+        const TYPE: &str = "order.paid";
+    }
+
+    struct Senders {
+        mq: Client,
+        outbox: PostgresOutbox,
+        scheduler: Scheduler,
+        pipeline: Pipeline<u32>,
+        partitions: PartitionedPublisher<u32>,
+    }
+
+    async fn book(
+        senders: Arc<Senders>,
+        order: Message<u32>,
+        tx: &mut PostgresTx,
+    ) -> anyhow::Result<()> {
+        let Senders { mq, outbox, scheduler, pipeline, partitions } = &*senders;
+        let (parcels, events) = (mq.publisher::<u32>("", PARCELS), vec![1, 2]);
+        outbox.add(tx, &mq.record(&Paid(1)).await?).await?;
+        outbox.add(tx, &mq.record(&Paid(1)).after(SOON).await?).await?;
+        outbox.add(tx, &parcels.record(&1).await?).await?;
+        outbox.add(tx, &pipeline.record(&1).await?).await?;
+
+        outside_transaction(mq.send(&Paid(1))).await?;
+        outside_transaction(order.send(&parcels, &1)).await?;
+        outside_transaction(parcels.send_all(&events)).await?;
+        outside_transaction(parcels.send_all(events.iter().rev())).await?;
+        outside_transaction(partitions.send_all([("a", &1), ("b", &2)])).await?;
+        outside_transaction(scheduler.after(Duration::ZERO, "", PARCELS, &1)).await?;
+        outside_transaction(pipeline.send(&1)).await?;
+        outside_transaction(mq.forward("", PARCELS, &order).header("audited", true)).await?;
+        Ok(())
+    }
+
+    let database = Database::create().await;
+    let (_broker, shipping) = Shipping::open().await;
+    let mq = &shipping.mq;
+    let accept = async |_: Message<Paid>| anyhow::Ok(());
+    let _mail = mq.subscribe("mail", Router::new().on_event(accept)).await.unwrap();
+    let steps =
+        Pipeline::builder(mq, "labels").last("print", async |_: Message<u32>| anyhow::Ok(()));
+    let senders = Senders {
+        mq: mq.clone(),
+        outbox: database.outbox().await,
+        scheduler: mq.scheduler().await.unwrap(),
+        pipeline: steps.start().await.unwrap(),
+        partitions: mq.partitions("ledger", 2).await.unwrap().publisher(),
+    };
+    let subscribe = mq.subscribe("billing", Router::with_state(Arc::new(senders)).on(PLACED, book));
+    let billing = subscribe.in_transaction(database.idempotency().await).await.unwrap();
+    mq.send_to_queue("billing", &1).message_type(PLACED).await.unwrap();
+    eventually("it is handled", SOON, async || billing.counters().acknowledged == 1).await;
+    eventually("the parcels are sent", SOON, async || shipping.parcels().await == 7).await;
+    assert_eq!(database.count("acemq_outbox").await, 4);
 }

@@ -100,6 +100,7 @@ pub(crate) struct Inner {
     meters: Meters,
     health_sampler: OnceLock<AbortOnDropHandle<()>>,
     readiness_warnings: Once,
+    refused_send_warning: Once,
     registry: Mutex<ComponentRegistry>,
     paused: watch::Sender<bool>,
     suspect_lock: TryLock,
@@ -221,6 +222,10 @@ impl Client {
 
     pub(crate) fn readiness_warnings(&self) -> &Once {
         &self.0.readiness_warnings
+    }
+
+    pub(crate) fn refused_send_warning(&self) -> &Once {
+        &self.0.refused_send_warning
     }
 
     pub(crate) fn meters(&self) -> &Meters {
