@@ -44,7 +44,7 @@ fn on_postgres(test: impl Fn(&str, &str)) {
 }
 
 fn relays_are_killed(broker: &str, database: &str) {
-    let numbers = crash("relays", broker, database, &["--seconds", "2"]);
+    let numbers = crash("relays", broker, database, &["--seconds", "2", "--transactional"]);
     assert!(numbers.of("relays killed") >= 8);
     // A relay that died between publishing and marking causes duplicates. The same republishing
     // prevents loss if it dies earlier.
@@ -52,7 +52,8 @@ fn relays_are_killed(broker: &str, database: &str) {
     assert!(
         numbers.of("duplicates at the broker") <= numbers.of("killed relays times their batch")
     );
-    // The idempotent consumer suppresses every duplicate.
+    // The consumer suppresses every duplicate. That needs its transaction: the run's lease of a second
+    // can lapse on a busy machine, and a duplicate may then take effect.
     assert_eq!(numbers.of("effects doubled"), 0);
 }
 

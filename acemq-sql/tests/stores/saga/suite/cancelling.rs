@@ -99,11 +99,7 @@ fn charging_first(hotel: &Hotel) -> Numbers {
 async fn cancel_counts_claim_as_started_attempt() {
     let mut hotel = Hotel::open().await;
     hotel.saga = charging_first(&hotel);
-    hotel.world.pause_at("charge");
-    let crashing = hotel.book().await;
-    hotel.world.until_paused("charge").await;
-    drop(crashing);
-    make_due(&hotel.database).await;
+    hotel.crash_at("charge").await;
     let crashed = hotel.until(SagaStatus::Running).await;
     assert_eq!((crashed.steps[0].attempts.begun, crashed.is_cancellable), (0, false));
     let operator = SagaInstances::of("order", &hotel.store);

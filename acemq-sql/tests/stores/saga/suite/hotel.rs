@@ -231,6 +231,18 @@ impl Hotel {
         self.saga.worker().start()
     }
 
+    /// Starts the booking `b-1`, drops its worker at `point`, and ends the lease.
+    pub(super) async fn crash_at(&self, point: &'static str) {
+        self.world.pause_at(point);
+        let _ = self.saga.start("b-1", &100).await.unwrap();
+        // A full worker does not poll. The server could run the claim of a dropped one after the lease
+        // has been ended, and so lease the instance again.
+        let crashing = self.saga.worker().concurrency(1).start();
+        self.world.until_paused(point).await;
+        drop(crashing);
+        make_due(&self.database).await;
+    }
+
     /// What a webhook's HTTP handler does.
     pub(super) async fn confirm(&self, id: &str) -> NotifyOutcome {
         let mut tx = self.database.pool.begin().await.unwrap();

@@ -184,11 +184,7 @@ async fn crashes_at_pivot_halt_despite_deadline() {
     let mut hotel = Hotel::open().await;
     let charged = hotel.builder().deadline(HOUR).max_crashes(0).external_step("c", charge, refund);
     hotel.saga = charged.external_action("ship", ship).pivot().build().unwrap();
-    hotel.world.pause_at("ship");
-    let crashing = hotel.book().await;
-    hotel.world.until_paused("ship").await;
-    drop(crashing);
-    make_due(&hotel.database).await;
+    hotel.crash_at("ship").await;
     expire_deadlines(&hotel.database).await;
     let _worker = hotel.saga.worker().start();
     assert_eq!(hotel.until_halted().await.cause, Some(FailureCause::Failed));
