@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use lapin::{
-    Connection, ConnectionProperties,
+    BasicProperties, Connection, ConnectionProperties,
     options::{BasicAckOptions, BasicGetOptions},
 };
 
@@ -32,6 +32,16 @@ pub(crate) async fn take_one(broker: &Broker, queue: &str) -> OnTheWire {
     let mut messages = take(broker, queue).await;
     assert_eq!(messages.len(), 1, "{messages:#?}");
     messages.remove(0)
+}
+
+/// Publishes a message that has only these properties to a queue of RabbitMQ.
+pub(crate) async fn put(broker: &Broker, queue: &str, properties: BasicProperties, body: &[u8]) {
+    let plain = Connection::connect(&broker.url, ConnectionProperties::default()).await.unwrap();
+    let channel = plain.create_channel().await.unwrap();
+    channel.confirm_select(Default::default()).await.unwrap();
+    let sent = channel.basic_publish("".into(), queue.into(), Default::default(), body, properties);
+    assert!(sent.await.unwrap().await.unwrap().is_ack());
+    plain.close(200, "OK".into()).await.unwrap();
 }
 
 fn in_memory(message: &acemq::testing::MemoryMessage) -> OnTheWire {

@@ -132,7 +132,7 @@ fn utf16_and_latin1_are_decoded() {
     for order in [u16::to_le_bytes, u16::to_be_bytes] {
         let body: Vec<_> = format!("\u{feff}{utf16}").encode_utf16().flat_map(order).collect();
         assert_eq!(text(&body).unwrap(), "ö🦀");
-        assert!(text(&body[2..]).is_err(), "UTF-16 is not guessed");
+        assert_eq!(text(&body[2..]).unwrap(), "ö🦀");
         assert!(text(&[&body[..], &[0]].concat()).is_err());
         assert!(text(&[&body[..], &order(0xd800)].concat()).is_err());
     }

@@ -4,5 +4,6 @@ mod avro;
 mod events;
 mod evolution;
 mod keys;
+mod other_publishers;
 mod slow;
 mod versions;
