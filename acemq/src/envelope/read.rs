@@ -8,7 +8,7 @@ use super::{
     CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, ImpliedTypes, KnownHeader,
     ORDERING_KEY, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, PROPERTY_PREFIX, REPLAY_COUNT,
     REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION,
-    Replayed, Route, Scalar, escaped,
+    Replayed, Route, Scalar, escaped, mark_generated,
 };
 use crate::util::{SmallString, clock::from_epoch_millis};
 
@@ -29,12 +29,13 @@ pub(crate) struct ReadContext<'a> {
 pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
     let id = table
         .text(KnownHeader::Id)
-        .or_else(|| context.message_id.filter(|id| !id.is_empty()).map(Into::into))
-        .unwrap_or_else(SmallString::random_id);
+        .or_else(|| context.message_id.filter(|id| !id.is_empty()).map(Into::into));
+    let is_generated = id.is_none();
+    let id = id.unwrap_or_else(SmallString::random_id);
     let (message_type, implied_types) = message_type(table.text(KnownHeader::Type), &context);
     let headers = table.others();
     let route = route(headers);
-    Envelope {
+    let mut envelope = Envelope {
         correlation_id: table
             .text(KnownHeader::Correlation)
             .or_else(|| context.correlation_id.filter(|id| !id.is_empty()).map(Into::into))
@@ -77,7 +78,11 @@ pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
             .map(|(name, value)| (name.clone(), value.clone()))
             .collect(),
         route,
+    };
+    if is_generated {
+        mark_generated(&mut envelope.unknown, &envelope.id);
     }
+    envelope
 }
 
 /// The `type` property replaces the routing key only where that is empty or just a queue name,

@@ -26,6 +26,9 @@ pub(super) fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing
         copy.properties.message_id.take_if(|_| !delivery.properties.has_id());
         return copy;
     }
+    if !delivery.properties.has_id() {
+        envelope::mark_generated(properties.headers.others_mut(), &id);
+    }
     let replay = envelope::ReplayStamp {
         from: &settings.from,
         at: core.client.clock().now(),

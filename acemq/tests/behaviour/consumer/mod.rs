@@ -13,6 +13,7 @@ pub(crate) mod fixture;
 #[cfg(all(feature = "toml", feature = "xml", feature = "yaml"))]
 mod formats;
 pub(crate) mod gate;
+mod generated_ids;
 mod group;
 mod idempotency;
 mod interceptors;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use acemq::{
-    ConsumerBuilder, Envelope, HandlerError, Message,
+    ConsumerBuilder, Envelope, ErrorKind, HandlerError, Message,
     idempotency::{MemoryIdempotencyStore, SharedIdempotencyStore},
     itinerary::Itinerary,
     pipeline::Pipeline,
@@ -130,4 +130,47 @@ on_every_broker! {
         assert!(hop.headers["x-acemq-causation"].contains("m-1"), "{hop:?}");
         fixture.mq.close().await.unwrap();
     }
+}
+
+// promise: PL-15
+#[tokio::test(start_paused = true)]
+async fn steps_with_bare_keys_in_one_inbox_all_run() {
+    let fixture = Fixture::new(&Broker::memory(), &["a", "b", "c"]).await;
+    let (seen, inbox) = (Seen::default(), MemoryIdempotencyStore::new());
+    let bare = || {
+        let inbox = inbox.clone();
+        move |consumer: ConsumerBuilder<()>| consumer.idempotent(inbox).key_shared_with_family()
+    };
+    let line = Pipeline::builder(&fixture.mq, &*fixture.name)
+        .step("a", seen.step("a"))
+        .consumer(bare())
+        .step("b", seen.step("b"))
+        .consumer(bare())
+        .last("c", seen.last())
+        .consumer(bare());
+    let line = line.start().await.unwrap();
+    line.send(&"1".to_owned()).await.unwrap();
+    seen.eventually(&["1a", "1ab", "1ab."]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn steps_with_one_idempotency_key_run_at_every_visit_or_do_not_start() {
+    let fixture = Fixture::new(&Broker::memory(), &["a", "b"]).await;
+    let (seen, inbox) = (Seen::default(), MemoryIdempotencyStore::new());
+    let start = |is_bare: bool| {
+        let inbox = inbox.clone();
+        let keyed = move |consumer: ConsumerBuilder<()>| {
+            let consumer = consumer.idempotent(inbox).idempotency_key(|_| "order-1");
+            if is_bare { consumer.key_shared_with_family() } else { consumer }
+        };
+        let steps = Pipeline::builder(&fixture.mq, &*fixture.name).step("a", seen.step("a"));
+        steps.consumer(keyed.clone()).last("b", seen.last()).consumer(keyed).start()
+    };
+    let error = start(true).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config);
+    assert!(error.to_string().contains("`key_shared_with_family`"), "{error}");
+
+    let line = start(false).await.unwrap();
+    line.send(&"1".to_owned()).through(["a", "a", "b"]).await.unwrap();
+    seen.eventually(&["1a", "1aa", "1aa."]).await;
 }

@@ -277,12 +277,6 @@ async fn inbox_parks_message_without_id_or_key_on_rabbitmq_4() {
         assert_eq!((shop.handled().len(), metrics.value(WITHOUT_ID)), (1, 2.0));
         assert!(shop.reasons(".parked", 2).await[0].contains("`idempotency_key`"));
 
-        // Each parked message has got an id.
-        eventually("they are replayed", SOON, async || {
-            let _ = shop.mq.replay(&*shop.queue).parked().await.unwrap();
-            shop.handled().len() == 3
-        })
-        .await;
         consumer.close().await.unwrap();
 
         let order_of = |message: &Message<()>| {
