@@ -127,6 +127,9 @@ async fn trace(
     ensure!(is_found, "{id} was not traced: {lines:?}");
     let gaps = &lines[1]["not_searched"];
     // The one gap is the broker, which it was not given.
-    ensure!(gaps.as_array().is_some_and(|gaps| gaps.len() == 1), "a table was not searched: {gaps}");
+    ensure!(
+        gaps.as_array().is_some_and(|gaps| gaps.len() == 1),
+        "a table was not searched: {gaps}"
+    );
     lines[1]["seconds"].as_f64().context("the summary has no time")
 }

@@ -76,7 +76,11 @@ async fn to_effect(bench: &Bench) -> Result<Vec<Pair>> {
     let pairs = alternate_sides(bench.rounds, async |side| {
         let took = with_backlog(bench, side, Keys::Even, async |relay, queue| {
             let consumer = default_consumer(&bench.mq, queue).concurrency(HANDLERS);
-            let consumer = if side == Side::Acemq { consumer.ordered_by_key().assume_single_consumer() } else { consumer };
+            let consumer = if side == Side::Acemq {
+                consumer.ordered_by_key().assume_single_consumer()
+            } else {
+                consumer
+            };
             time_effects(relay, consumer, &orders, &effects, bench.messages).await
         })
         .await?;

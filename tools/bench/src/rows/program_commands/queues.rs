@@ -129,7 +129,8 @@ async fn count(bench: &Bench) -> Result<Vec<Pair>> {
         let took = time_to_exit(command, file.reopen()?).await?;
         require_lines(&file, messages)?;
         let mut command = program::acemq(bench)?;
-        let rest = command.args(["consume", &queue, "--prefetch=256", "--no-management"]).output().await?;
+        let rest =
+            command.args(["consume", &queue, "--prefetch=256", "--no-management"]).output().await?;
         let untouched = String::from_utf8(rest.stdout)?.matches("\"redelivered\":false").count();
         ensure!(untouched == others, "only {untouched} of {others} other messages are untouched");
         mq.delete_queue(&queue).await?;

@@ -41,7 +41,7 @@ fn fixture(name: &str) -> Result<PathBuf> {
 #[tokio::test]
 #[ignore = "writes fixtures"]
 async fn messages() -> Result<()> {
-    std::fs::create_dir_all(fixture("claims")?.join(".acemq-store"))?;
+    fs::create_dir_all(fixture("claims")?.join(".acemq-store"))?;
     let claims = service::claim_check(fixture("claims")?).threshold(16);
     let broker = OwnBroker::start().await;
     let mq = acemq::connect(broker.url()).client_name("shop").await?;
