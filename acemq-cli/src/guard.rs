@@ -72,7 +72,10 @@ impl<'a> Guard<'a> {
         if self.allow_reorder || home_of(queue).is_some() {
             return Ok(false);
         }
-        Ok(self.plain_peek(queue).await.may_be_ordered().await?)
+        if let Some(is_ordered) = self.plain_peek(queue).await.is_ordered().await? {
+            return Ok(is_ordered);
+        }
+        Ok(matches!(self.probe(queue).await?, Some(PeekHazard::Quorum | PeekHazard::UnknownType)))
     }
 
     /// The risk of reading a queue, as far as AMQP reveals it.

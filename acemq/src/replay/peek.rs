@@ -17,7 +17,6 @@ use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
     topology::holds_failures,
-    transport::QueueType,
 };
 
 /// The default limit of [`Peek::messages`].
@@ -289,19 +288,16 @@ impl Peek {
         hazard::delivery_limit(&*link, &self.queue).await
     }
 
-    /// Whether the queue has a single active consumer, or is a quorum queue whose arguments cannot be
-    /// read. For the CLI.
+    /// Whether the queue has a single active consumer. `None` if its arguments cannot be read. For
+    /// the CLI.
     ///
     /// # Errors
     /// As [`messages`](Self::messages).
     #[doc(hidden)]
-    pub async fn may_be_ordered(&self) -> Result<bool> {
+    pub async fn is_ordered(&self) -> Result<Option<bool>> {
         let link = self.client.consuming_link().await?;
         inspect(&*link, &self.queue, "inspect").await?;
-        Ok(match self.safety.is_ordered(&*link, &self.queue).await? {
-            Some(is_ordered) => is_ordered,
-            None => matches!(link.queue_type(&self.queue).await?, Some(QueueType::Quorum) | None),
-        })
+        self.safety.is_ordered(&*link, &self.queue).await
     }
 
     /// Fails as a read would if the queue is refused, and returns whether it is a delay queue. For

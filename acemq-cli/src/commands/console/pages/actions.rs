@@ -195,8 +195,8 @@ fn back(action: &Action) -> String {
     }
 }
 
-const REORDERS: &str = "The target is an ordered queue. A replayed message is handled after later \
-                        messages with the same ordering key.";
+const REORDERS: &str = "The target is an ordered queue, or its arguments cannot be read. A replayed \
+                        message is handled after later messages with the same ordering key.";
 
 fn reorders(action: &Action) -> bool {
     matches!(action.task, Task::Move(Move { reorders: true, .. }))
@@ -317,7 +317,7 @@ pub(super) async fn confirm(
             page(&app, &action, rate.as_deref()).refusing(View::from(refusal))
         })?;
         if reorders(&action) && reorder.is_none() {
-            let refusal = Failure::usage("the target is an ordered queue")
+            let refusal = Failure::usage("the replay can change the order of a key's messages")
                 .help("tick \"Replay out of order\" to replay anyway");
             return Err(page(&app, &action, rate.as_deref()).refusing(View::from(refusal)));
         }

@@ -112,7 +112,7 @@ pub(super) async fn preview(
     });
     let ordered = match &target {
         Target::File(_) => Vec::new(),
-        Target::Origin(_) => ordered(app, snapshot.targets(&selection).await?).await,
+        Target::Origin(_) => ordered(app, snapshot.keyed_targets(&selection).await?).await,
     };
     let reorders = !ordered.is_empty();
     details.extend(reorders.then(|| ("ordered", ordered.join(", "))));
@@ -175,16 +175,17 @@ fn targets(app: &App, counts: &[(String, u64)]) -> Page<String> {
     Ok(Vec::from_iter(each).join(", "))
 }
 
-/// The targets that may be ordered. If one cannot be checked now, the replay checks it again.
-async fn ordered(app: &App, targets: Vec<(String, u64)>) -> Vec<String> {
+/// The targets that the replay would refuse: ordered ones, and those with unknown arguments that get a
+/// message with an ordering key. If one cannot be checked now, the replay checks it again.
+async fn ordered(app: &App, targets: Vec<(String, bool)>) -> Vec<String> {
     let management = app.management.lock().clone();
     let mut ordered = Vec::new();
-    for (queue, _) in targets {
+    for (queue, has_key) in targets {
         let peek = match &management {
             Ok(management) => app.mq.peek(&*queue).with_management(management),
             Err(_) => app.mq.peek(&*queue),
         };
-        if peek.may_be_ordered().await.unwrap_or(false) {
+        if peek.is_ordered().await.is_ok_and(|is_ordered| is_ordered.unwrap_or(has_key)) {
             ordered.push(queue);
         }
     }

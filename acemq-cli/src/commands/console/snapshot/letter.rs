@@ -36,8 +36,8 @@ pub(super) const SCHEMA: &str = "
     PRAGMA journal_mode = MEMORY;
     CREATE TABLE letters (position INTEGER PRIMARY KEY, fingerprint TEXT, cause TEXT, id TEXT,
         kind TEXT, reason TEXT, attempt INTEGER, published INTEGER, failed INTEGER, tiebreak INTEGER,
-        target TEXT, size INTEGER, is_partial INTEGER, is_unreadable INTEGER, preview TEXT,
-        words TEXT, message TEXT, avro TEXT);
+        target TEXT, has_key INTEGER, size INTEGER, is_partial INTEGER, is_unreadable INTEGER,
+        preview TEXT, words TEXT, message TEXT, avro TEXT);
     CREATE INDEX by_failure ON letters (failed, tiebreak);
     CREATE INDEX by_cause ON letters (cause, failed, tiebreak);
     CREATE INDEX by_fingerprint ON letters (fingerprint);
@@ -143,6 +143,7 @@ pub(super) async fn insert(
             .push_bind(message.failed_at().map_or(UNDATED, millis))
             .push_bind(position)
             .push_bind(message.replay_target(home(message)))
+            .push_bind(message.envelope().ordering_key().is_some())
             .push_bind(i64::try_from(message.body().len()).ok())
             .push_bind(fields.is_partial)
             .push_bind(fields.is_unreadable)

@@ -172,6 +172,13 @@ impl Snapshot {
         query.build_query_as().fetch_all(&self.pool).await.map_err(failed)
     }
 
+    /// The same queues, each with whether one of its messages has an ordering key.
+    pub(crate) async fn keyed_targets(&self, of: &Selection) -> Result<Vec<(String, bool)>> {
+        let mut query = self.query("SELECT target, max(has_key)", of).await?;
+        query.push(" GROUP BY 1 ORDER BY 1");
+        query.build_query_as().fetch_all(&self.pool).await.map_err(failed)
+    }
+
     pub(crate) async fn count(&self, of: &Selection) -> Result<u64> {
         let mut query = self.query("SELECT count(*)", of).await?;
         query.build_query_scalar().fetch_one(&self.pool).await.map_err(failed)
