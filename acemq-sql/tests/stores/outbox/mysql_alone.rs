@@ -304,6 +304,8 @@ async fn claim_reads_no_scheduled_rows() {
     outbox.add_all(&mut transaction, &records).await.unwrap();
     transaction.commit().await.unwrap();
     outbox.inspect(None).await.unwrap();
+    // MySQL also counts the rows of its data dictionary, which it reads when it first opens a table.
+    sqlx::raw_sql("SELECT 1 FROM acemq_outbox_keys").execute(&pool).await.unwrap();
     let rows_read = async || {
         let status = sqlx::raw_sql("SHOW SESSION STATUS LIKE 'Handler_read_next'");
         let row = status.fetch_one(&pool).await.unwrap();

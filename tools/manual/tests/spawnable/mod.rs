@@ -7,9 +7,9 @@
 use std::{fs, net::SocketAddr, path::Path};
 
 use acemq::{
-    Client, Consumer, Event, OutboxRecord, OutboxRelay, Publisher, Saga, actuator, connection,
-    consume, maintenance, management, outbox, partition, pipeline, portable, recurring, replay,
-    request, saga, scheduler, streams, testing,
+    Client, Consumer, Event, OutboxRecord, OutboxRelay, Publisher, Saga, actuator, claim_check,
+    connection, consume, maintenance, management, outbox, partition, pipeline, portable, recurring,
+    replay, request, saga, scheduler, streams, testing,
 };
 use acemq_sql::{
     PostgresIdempotency, PostgresOutbox, PostgresSagaStore, PostgresTx, Republish,
@@ -62,6 +62,7 @@ fn components<E: Event + serde::Serialize>() {
     spawn_methods! {
         actuator::ActuatorBuilder { serve(), serve_at(any::<SocketAddr>()) }
         actuator::Actuator { close() }
+        claim_check::FileClaimCheckStore { create_if_absent() }
         Consumer { pause(), resume(), set_prefetch(1), close() }
         consume::ConsumerGroup { scale_to(1), pause(), resume(), set_prefetch(1), close() }
         consume::ConsumerBuilder<u32> { deliveries() }
@@ -80,7 +81,7 @@ fn components<E: Event + serde::Serialize>() {
         }
         replay::Replay { outcome(), close() }
         replay::Peek { messages(), reasons(), find(""), scan(|_| true) }
-        replay::Peek { hazard(), delivery_limit(), may_be_ordered(), check() }
+        replay::Peek { hazard(), delivery_limit(), is_ordered(), check() }
         request::Requester { close() }
         request::Responder { close() }
         request::SendRequest<'_, u32> { message() }
@@ -121,7 +122,7 @@ fn stores<C: portable::Connection, D: driver::Driver>() {
         PostgresIdempotency { create_table_if_absent(), purge_expired_with(drop), counts() }
         PostgresOutbox {
             create_table_if_absent(), add(tx(), any()), add_all(tx(), any()), statement(any()),
-            entries(any()), inspect(None),
+            statements(any()), entries(any()), inspect(None), check_keys_table(),
             state_of(""), since_last_published(), published_count(any()), discard_stuck(any()),
             states_of(any()), retry_each(any()), discard_each(any()), entries_without_bodies(any()),
             published_count_up_to(any(), 1), purge_published_with(any(), drop), retry_all_with(drop),

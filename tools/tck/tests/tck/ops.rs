@@ -107,7 +107,8 @@ async fn schedule_outbox_and_claim_check_ops_reach_group() {
     assert_eq!(driver.ok("outbox", record)["id"], "r-1");
     driver.ok("publish", message("q", "large"));
     driver.handled(json!({ "later": 1, "relayed": 1, "large": 1 })).await;
-    assert_eq!(std::fs::read_dir(directory).unwrap().count(), 1);
+    let entries = std::fs::read_dir(directory).unwrap();
+    assert_eq!(entries.filter(|entry| entry.as_ref().unwrap().path().is_file()).count(), 1);
     driver.finish();
 }
 
