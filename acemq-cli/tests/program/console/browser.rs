@@ -108,7 +108,7 @@ async fn markup_in_message_is_escaped_and_fits_phone() {
     browser.until(&format!("document.querySelector('textarea') && {is_safe}")).await;
     browser.click("Preview replay").await;
     // The message has an ordering key, and the broker truncates what it says of so long a name.
-    browser.sees("#confirm", "Replay out of order").await;
+    browser.sees(".tick", "Replay out of order").await;
     browser.evaluate("document.querySelector('[name=reorder]').click()").await;
     confirm(&browser, "Replay 1 edited message").await;
     assert_eq!(scene.messages(&scene.queue).await[0].body(), &body);
