@@ -241,7 +241,11 @@ on_every_broker! {
             store.lists().waiting.push_back(record);
         }
         eventually("all is marked", SOON, async || store.lists().published.len() == 50).await;
-        assert_eq!(store.lists().published, ids);
+        // A relaxed relay marks the records in the order in which their confirms wake it.
+        let mut published = store.lists().published.clone();
+        published.sort();
+        ids.sort();
+        assert_eq!(published, ids);
         assert_eq!(messages(&mq, &queue).await, 50);
         relay.close().await.unwrap();
         tidy(&mq, &queue).await;
