@@ -45,7 +45,7 @@ impl Settings {
         (self.needs_single_active_consumer() && competes).then_some(COMPETES)
     }
 
-    /// Checks the queue as it exists, whoever has declared it.
+    /// Checks the existing queue, also if another client has declared it.
     pub(super) async fn check_queue(&self) -> Result<()> {
         if !self.needs_dead_letters() && !self.needs_single_active_consumer() {
             return Ok(());
