@@ -97,7 +97,7 @@ pub(super) async fn serve_if_replica() -> Result<()> {
         billing = billing.on_dead_letter(Router::new().on_event(give_up));
     }
     if release == Release::CountingCrashes {
-        billing = billing.consumer(|consumer| consumer.crash_limit(3));
+        billing = billing.consumer(|consumer| consumer.crash_limit(5));
     }
     let _billing = billing.in_transaction(PostgresIdempotency::new(pool)).await?;
     println!("{STARTED}");

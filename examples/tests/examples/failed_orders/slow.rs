@@ -139,6 +139,6 @@ async fn order_that_reaches_the_crash_limit_fails() -> Result<()> {
     .await;
     let reason = sqlx::query_scalar("SELECT reason FROM outcomes");
     let reason: String = reason.fetch_one(&shop.pool).await?;
-    ensure!(reason.starts_with("the process crashed 3 times"), "{reason}");
+    ensure!(reason.starts_with("the process crashed 5 times"), "{reason}");
     Ok(shop.mq.close().await?)
 }

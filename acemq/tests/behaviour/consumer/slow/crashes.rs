@@ -118,13 +118,73 @@ async fn on_rabbitmq_4() {
     assert_only_poison_dead_lettered(testkit::amqp4_url(), "on_rabbitmq_4", &[0], 5).await;
 }
 
-/// With a limit of 3, one crash while a suspect is running dead-letters it.
-// promise: RT-6
-#[tokio::test]
-#[ignore = "needs RabbitMQ"]
-async fn second_poison_is_not_blamed_on_suspects() {
-    let test = "second_poison_is_not_blamed_on_suspects";
-    assert_only_poison_dead_lettered(testkit::amqp4_url(), test, &[0, 19], 3).await;
+/// The lowest `crash_limit` that a quorum queue of the RabbitMQ 4 under test allows.
+pub(super) async fn lowest_crash_limit() -> u32 {
+    if testkit::is_rabbitmq_4_3(&testkit::amqp4_url()).await { 3 } else { 5 }
+}
+
+/// These depend on the broker's version.
+mod calls {
+    use lapin::{Connection, ConnectionProperties, options::BasicNackOptions, types::AMQPValue};
+
+    use super::*;
+
+    // promise: RT-6
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn two_poisons_are_dead_lettered_alone_at_lowest_limit() {
+        let test = "calls::two_poisons_are_dead_lettered_alone_at_lowest_limit";
+        let limit = lowest_crash_limit().await;
+        assert_only_poison_dead_lettered(testkit::amqp4_url(), test, &[0, 19], limit).await;
+    }
+
+    /// Leaves a message that two crashes have made a suspect, and that a consumer has then returned.
+    async fn return_a_suspect(url: &str, fixture: &Fixture) {
+        let connection = Connection::connect(url, ConnectionProperties::default()).await.unwrap();
+        let channel = connection.create_channel().await.unwrap();
+        let mut headers = lapin::types::FieldTable::default();
+        headers.insert("x-acemq-crashes".into(), AMQPValue::LongLongInt(2));
+        let properties = lapin::BasicProperties::default().with_headers(headers);
+        let queue = || fixture.queue.as_str().into();
+        let body = b"\"o-1\"";
+        channel
+            .basic_publish("".into(), queue(), Default::default(), body, properties)
+            .await
+            .unwrap();
+        fixture.eventually_ready(&fixture.queue, 1).await;
+        let got = channel.basic_get(queue(), Default::default()).await.unwrap().unwrap();
+        got.delivery.nack(BasicNackOptions { requeue: true, multiple: false }).await.unwrap();
+        fixture.eventually_ready(&fixture.queue, 1).await;
+        connection.close(200, "OK".into()).await.unwrap();
+    }
+
+    // promise: RT-6
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn returned_suspect_is_handled_or_its_low_limit_is_refused() {
+        let run = async |broker: Broker| {
+            let fixture = Fixture::new(&broker).await;
+            return_a_suspect(&broker.url, &fixture).await;
+            let (record, mut seen) = recorder::<String>();
+            let start = |queue: &str, limit| {
+                fixture.mq.consumer(queue).crash_limit(limit).start(record.clone())
+            };
+            let lowest = lowest_crash_limit().await;
+            for limit in 3..lowest {
+                let error = start(&fixture.queue, limit).await.unwrap_err();
+                assert_eq!(error.kind(), acemq::ErrorKind::Config);
+                assert!(error.to_string().ends_with("raise it to 5"), "{error}");
+            }
+            let _consumer = start(&fixture.queue, lowest).await.unwrap();
+            assert_eq!(next(&mut seen).await.payload(), "o-1");
+
+            let classic = broker.name("classic");
+            fixture.mq.declare_queue(&Queue::new(&*classic).classic()).await.unwrap();
+            let _consumer = start(&classic, 3).await.unwrap();
+            fixture.mq.close().await.unwrap();
+        };
+        Broker::rabbitmq(testkit::amqp4_url()).run(run).await;
+    }
 }
 
 /// A service on the in-memory broker. A crash drops its connections and consumers.
@@ -243,6 +303,21 @@ async fn concurrent_handlers_and_other_queues_are_not_blamed() {
         assert_eq!(service.dead_letters("orders").await, ["poison"]);
         assert_eq!(service.dead_letters("mails").await, [""; 0]);
         assert_eq!(service.handled.lock().unwrap().len(), 60);
+    }
+}
+
+/// With a limit of 3, one crash while a suspect is running dead-letters it.
+// promise: RT-6
+#[tokio::test(start_paused = true)]
+async fn second_poison_is_not_blamed_on_suspects() {
+    for position in 1..=30 {
+        let service = Service::default();
+        let mut payloads = Vec::from_iter(poisoned());
+        payloads.insert(position, "poison".to_owned());
+        service.fill(Queue::new("orders"), "orders", payloads).await;
+        service.run(&["orders"], |builder| builder.crash_limit(3)).await;
+        assert_eq!(service.dead_letters("orders").await, ["poison"; 2], "at {position}");
+        assert_eq!(service.handled.lock().unwrap().len(), 30, "at {position}");
     }
 }
 

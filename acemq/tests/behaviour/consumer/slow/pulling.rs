@@ -154,7 +154,7 @@ async fn reader_keeps_order_and_loses_nothing_through_cut_and_sigterm_on_rabbitm
 async fn message_that_crashes_reader_is_dead_lettered_alone() {
     if let Some((url, queue)) = Replica::settings() {
         let mq = acemq::connect(url).await.unwrap();
-        let mut jobs = mq.consumer::<u32>(queue).crash_limit(3).deliveries().await.unwrap();
+        let mut jobs = mq.consumer::<u32>(queue).crash_limit(5).deliveries().await.unwrap();
         while let Some((job, acker)) = jobs.next().await {
             assert_ne!(*job.payload(), POISON);
             println!("did job {}", job.payload());
@@ -181,7 +181,7 @@ async fn message_that_crashes_reader_is_dead_lettered_alone() {
         }
         let dead = fixture.take(&fixture.dead_letters()).await;
         assert_eq!(dead.payload(), &POISON.to_string());
-        let reason = "the process crashed 3 times while this message was in flight";
+        let reason = "the process crashed 5 times while this message was in flight";
         assert_eq!(dead.envelope().error(), Some(reason));
         assert_eq!(fixture.ready(&fixture.dead_letters()).await, 0);
         fixture.mq.close().await.unwrap();

@@ -167,7 +167,7 @@ async fn only_poison_is_dead_lettered(broker: &Broker, config: Config, poison: i
 }
 
 mod calls {
-    use super::*;
+    use super::{super::crashes::lowest_crash_limit, *};
 
     async fn each_call(crash_limit: Option<u32>) {
         let kinds = [Kind::OnDeadLetter, Kind::Reader, Kind::ExitingReader, Kind::Forwarding];
@@ -188,15 +188,16 @@ mod calls {
     // promise: RT-6
     #[tokio::test]
     #[ignore = "needs RabbitMQ"]
-    async fn poison_is_dead_lettered_alone_at_crash_limit_of_3() {
-        each_call(Some(3)).await;
+    async fn poison_is_dead_lettered_alone_at_lowest_crash_limit() {
+        each_call(Some(lowest_crash_limit().await)).await;
     }
 
     // promise: RT-6
     #[tokio::test]
     #[ignore = "needs RabbitMQ"]
     async fn crashes_of_only_the_second_handler_dead_letter_no_healthy_message() {
-        let config = Config { kind: Kind::OnDeadLetter, crash_limit: Some(3), ..Config::default() };
+        let crash_limit = Some(lowest_crash_limit().await);
+        let config = Config { kind: Kind::OnDeadLetter, crash_limit, ..Config::default() };
         on_rabbitmq_4(async |it| only_poison_is_dead_lettered(&it, config, -POISON).await).await;
     }
 }
