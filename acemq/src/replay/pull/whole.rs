@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::{Pull, RETURN_POLL, Reading};
 use crate::{
     error::Result,
+    replay::coverage::incomplete,
     transport::{Link, Order, QuorumNack},
 };
 
@@ -66,16 +67,17 @@ impl Pull {
             }
             _ => self.nack_keeps_place(),
         };
+        let mut settled = Ok(());
         if should_nack {
             self.current.channel.cancel().await?;
             self.reading = Reading::Cancelled;
             self.current.channel.settler().requeue_through(u64::MAX);
-            wait_until_settled(&*self.link, &self.queue, self.step_timeout).await?;
+            settled = wait_until_settled(&*self.link, &self.queue, self.step_timeout).await;
         }
-        match self.reading {
+        settled.and(match self.reading {
             Reading::Cancelled => self.current.channel.close().await,
             _ => self.current.channel.close_ordered(Order::Required).await,
-        }
+        })
     }
 
     fn nack_keeps_place(&self) -> bool {
@@ -88,9 +90,14 @@ impl Pull {
 /// Closing the channel before that can lose them.
 async fn wait_until_settled(link: &dyn Link, queue: &str, bound: Duration) -> Result<()> {
     let deadline = Instant::now() + bound;
-    while link.inspect_queue(queue).await?.is_some_and(|queue| queue.consumers > 0)
-        && Instant::now() < deadline
-    {
+    while link.inspect_queue(queue).await?.is_some_and(|queue| queue.consumers > 0) {
+        if Instant::now() >= deadline {
+            let why = format!(
+                "another reader is consuming it, or the broker has not taken the messages back \
+                 within {bound:?}; try again"
+            );
+            return Err(incomplete(queue, &why));
+        }
         sleep(RETURN_POLL).await;
     }
     Ok(())

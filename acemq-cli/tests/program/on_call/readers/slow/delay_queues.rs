@@ -86,6 +86,39 @@ async fn reads_keep_the_order_of_a_busy_delay_queue_without_a_delivery_limit() {
     assert_eq!(site.take_all(DELAY_QUEUE).await, Vec::from_iter(0..sent));
 }
 
+/// The broker shows that it has taken the messages back only by its count of consumers.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn discard_that_the_broker_does_not_confirm_fails() {
+    let (_host, site) = site().await;
+    site.with_delay_queue(5).await;
+    // The filter holds up the read until another reader has subscribed.
+    let (seen, mut first) = tokio::sync::mpsc::unbounded_channel();
+    let (subscribed, wait) = std::sync::mpsc::channel();
+    let wait = Mutex::new(wait);
+    let is_last = move |message: &QueuedMessage| {
+        if message.position() == 5 {
+            seen.send(()).unwrap();
+            tokio::task::block_in_place(|| wait.lock().recv()).unwrap();
+        }
+        message.position() == 5
+    };
+    let mq = acemq::connect(&*site.url).connect_timeout(Duration::from_secs(2)).await.unwrap();
+    let discard = mq.replay("jobs").out_of(DELAY_QUEUE).filter(is_last).discard().start().unwrap();
+    first.recv().await.unwrap();
+    let connection = lapin::Connection::connect(&site.url, Default::default()).await.unwrap();
+    let channel = connection.create_channel().await.unwrap();
+    let (options, arguments) = Default::default();
+    let other = channel.basic_consume(DELAY_QUEUE.into(), "".into(), options, arguments);
+    let _other = other.await.unwrap();
+    subscribed.send(()).unwrap();
+
+    let error = discard.outcome().await.into_result().unwrap_err();
+    assert!(error.to_string().contains("did not confirm the acknowledgements"), "{error}");
+    channel.close(200, "OK".into()).await.unwrap();
+    site.holds(DELAY_QUEUE, 4).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn filtered_discard_outlasts_silence_on_a_slow_link() {
