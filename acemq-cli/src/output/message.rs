@@ -79,6 +79,8 @@ impl<'a> From<&'a QueuedMessage> for MessageView<'a> {
 #[derive(Serialize)]
 struct Fields<'a> {
     id: &'a str,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    id_is_generated: bool,
     r#type: &'a str,
     version: u32,
     correlation_id: &'a str,
@@ -130,6 +132,7 @@ impl<'a> MessageView<'a> {
         let replayed = envelope.replayed();
         Fields {
             id: envelope.id(),
+            id_is_generated: envelope.has_generated_id(),
             r#type: envelope.message_type(),
             version: envelope.version(),
             correlation_id: envelope.correlation_id(),

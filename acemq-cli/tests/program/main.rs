@@ -11,6 +11,7 @@ mod database;
 mod draining;
 mod environment;
 mod files;
+mod generated_ids;
 mod help;
 mod messages;
 mod offline;

@@ -14,7 +14,9 @@ pub(crate) fn mark_generated(headers: &mut Headers, id: &str) {
 
 impl Envelope {
     /// Whether the id was generated, or contains one that was, as in `{id}/again`.
-    pub(crate) fn has_generated_id(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_generated_id(&self) -> bool {
         let generated = self.unknown.get(GENERATED_ID).and_then(HeaderValue::as_str);
         generated.is_some_and(|generated| self.id.contains(generated))
     }

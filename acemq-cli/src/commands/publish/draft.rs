@@ -49,6 +49,7 @@ pub(super) struct Draft {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fields {
     id: Option<String>,
+    id_is_generated: bool,
     message_type: Option<String>,
     version: Option<u32>,
     correlation_id: Option<String>,
@@ -74,7 +75,7 @@ impl From<&TraceArguments> for Fields {
 impl Fields {
     pub(super) fn apply<'a>(&self, mut message: SendMessage<'a>) -> SendMessage<'a> {
         if let Some(id) = &self.id {
-            message = message.id(id);
+            message = if self.id_is_generated { message.generated_id(id) } else { message.id(id) };
         }
         if let Some(message_type) = &self.message_type {
             message = message.message_type(message_type);
@@ -119,6 +120,8 @@ impl Fields {
 #[expect(dead_code, reason = "the ignored fields tell known keys from misspelled ones")]
 pub(super) struct Given {
     id: Option<String>,
+    #[serde(default)]
+    id_is_generated: bool,
     r#type: Option<String>,
     version: Option<u32>,
     correlation_id: Option<String>,
@@ -262,6 +265,7 @@ impl Draft {
         };
         let fields = Fields {
             id: given.id,
+            id_is_generated: given.id_is_generated,
             message_type: given.r#type,
             version: given.version,
             correlation_id: arguments.correlation_id.clone().or(given.correlation_id),
