@@ -243,6 +243,13 @@ async fn every_way_out_that_a_refusal_advises_works_in_handler() {
         outbox.add(tx, &mq.record(&Paid(1)).after(SOON).await?).await?;
         outbox.add(tx, &parcels.record(&1).await?).await?;
         outbox.add(tx, &pipeline.record(&1).await?).await?;
+        let keyed = |key| parcels.record(&1).ordering_key(key);
+        outbox.add_all(tx, &[keyed("b").await?, keyed("a").await?]).await?;
+        for statement in outbox.statements(&keyed("c").await?).await? {
+            let query = sqlx::query(sqlx::AssertSqlSafe(statement.sql));
+            let query = statement.values.into_iter().fold(query, |query, value| query.bind(value));
+            query.execute(&mut **tx).await?;
+        }
 
         outside_transaction(mq.send(&Paid(1))).await?;
         outside_transaction(order.send(&parcels, &1)).await?;
@@ -274,5 +281,5 @@ async fn every_way_out_that_a_refusal_advises_works_in_handler() {
     mq.send_to_queue("billing", &1).message_type(PLACED).await.unwrap();
     eventually("it is handled", SOON, async || billing.counters().acknowledged == 1).await;
     eventually("the parcels are sent", SOON, async || shipping.parcels().await == 7).await;
-    assert_eq!(database.count("acemq_outbox").await, 4);
+    assert_eq!(database.count("acemq_outbox").await, 7);
 }

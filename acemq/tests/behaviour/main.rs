@@ -12,6 +12,7 @@
 
 #[cfg(feature = "actuator")]
 mod actuator;
+mod advice;
 mod bad_input;
 mod claim_check;
 #[cfg(all(feature = "avro", feature = "encryption"))]
