@@ -11,7 +11,7 @@ use std::{
 };
 
 use crate::{
-    envelope::{EXPIRED, HeaderValue, Headers, PROPERTY_PREFIX},
+    envelope::{HeaderValue, Headers, PROPERTY_PREFIX, remaining_expiration},
     error::{Error, ErrorKind, Result},
     transport::Properties,
     util::clock::epoch_millis,
@@ -68,16 +68,10 @@ pub(super) fn store(properties: &Properties, headers: &mut Headers) -> Result<()
 
 /// Shortens the expiration of a record that has waited for `age`. Only whole seconds count, so a record
 /// that is relayed promptly equals a direct send.
-///
-/// A late record is published too, so that it reaches its queue's dead letters. The broker would
-/// deliver it to a consumer that is ready, which therefore needs the mark.
 pub(super) fn deduct_from_expiration(properties: &mut Properties, age: Duration) {
     let Some(expiration) = properties.expiration() else { return };
     let left = expiration.saturating_sub(Duration::from_secs(age.as_secs()));
-    if left.is_zero() {
-        properties.headers.insert(EXPIRED.to_owned(), true.into());
-    }
-    properties.expiration = Some(left.as_millis().max(1).to_string());
+    properties.expiration = Some(remaining_expiration(left, properties.headers.others_mut()));
 }
 
 /// Replaces the timestamp, if there is one.

@@ -76,6 +76,9 @@
 //! twice, or an `idempotent` handler runs twice. `in_transaction` stays exact for as long as the key is
 //! retained.
 //!
+//! A record's expiration counts from its writer's time. If that clock is behind, a record loses at most
+//! the time since the relay last emptied the outbox, which is one poll while the relay keeps up.
+//!
 //! # Limits
 //!
 //! - A record with an ordering key fails with `Unsupported`, and so does the whole relay if an ordered

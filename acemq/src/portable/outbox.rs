@@ -1,9 +1,11 @@
 //! The outbox: its table, its settings and adding records.
 
+mod age;
 mod store;
 
 use std::{fmt, slice};
 
+use self::age::CaughtUp;
 use super::{
     connection::{Connection, Value},
     database::Database,
@@ -63,6 +65,7 @@ pub struct PortableOutbox<C> {
     table: Table<C>,
     max_attempts: u32,
     signal: OutboxSignal,
+    caught_up: CaughtUp,
 }
 
 impl<C: Connection> PortableOutbox<C> {
@@ -72,6 +75,7 @@ impl<C: Connection> PortableOutbox<C> {
             table: Table::new(database, &SCHEMA),
             max_attempts: DEFAULT_ATTEMPTS,
             signal: OutboxSignal::new(),
+            caught_up: CaughtUp::default(),
         }
     }
 
@@ -80,7 +84,8 @@ impl<C: Connection> PortableOutbox<C> {
     /// # Errors
     /// [`ErrorKind::Config`] unless each part is a plain identifier of at most 50 characters.
     pub fn table(self, name: &str) -> Result<Self> {
-        Ok(Self { table: self.table.named(name)?, signal: OutboxSignal::new(), ..self })
+        let table = self.table.named(name)?;
+        Ok(Self { table, signal: OutboxSignal::new(), caught_up: CaughtUp::default(), ..self })
     }
 
     /// Sets the number of failed attempts after which a record is stuck. Default 10, at least 1.
@@ -202,7 +207,12 @@ impl<C: Connection> TransactionalOutbox<Tx<C>> for PortableOutbox<C> {
 
 impl<C> Clone for PortableOutbox<C> {
     fn clone(&self) -> Self {
-        Self { table: self.table.clone(), signal: self.signal.clone(), ..*self }
+        Self {
+            table: self.table.clone(),
+            signal: self.signal.clone(),
+            caught_up: self.caught_up.clone(),
+            ..*self
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Properties that are preserved across steps.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::{Fixture, arrivals, shout, with_headers};
@@ -61,6 +63,13 @@ fn expected(arrived: &Properties) -> Properties {
     }
 }
 
+/// Checks and removes the expiration, from which the step has deducted its time.
+fn without_expiration(onward: &Properties) -> Properties {
+    let left = onward.expiration().unwrap();
+    assert!((Duration::from_secs(30)..=Duration::from_secs(60)).contains(&left), "{left:?}");
+    Properties { expiration: None, ..onward.clone() }
+}
+
 on_every_broker! {
     async fn hop_keeps_properties_except_per_delivery_ones(broker: Broker) {
         let fixture = Fixture::new(&broker, &["a", "b"]).await;
@@ -72,7 +81,7 @@ on_every_broker! {
         let onward = fixture.take_at("b").await;
         // The content encoding described the old body.
         let expected = Properties { content_encoding: None, ..expected(&arrived) };
-        assert_eq!(*onward.properties, expected);
+        assert_eq!(without_expiration(&onward.properties), expected);
         assert_eq!(onward.body, "\"O-1\"");
         step.close().await.unwrap();
         fixture.mq.close().await.unwrap();
@@ -93,12 +102,12 @@ on_every_broker! {
         fixture.publish("a", arrived.clone(), " \"\\u006f-1\" ").await;
         let onward = fixture.take_at("b").await;
         assert_eq!(onward.body, " \"\\u006f-1\" ");
-        assert_eq!(*onward.properties, expected(&arrived));
+        assert_eq!(without_expiration(&onward.properties), expected(&arrived));
 
         // A missing content type stays missing.
         arrived.content_type = None;
         fixture.publish("a", arrived.clone(), "\"o-1\"").await;
-        assert_eq!(*fixture.take_at("b").await.properties, expected(&arrived));
+        assert_eq!(without_expiration(&fixture.take_at("b").await.properties), expected(&arrived));
         line.close().await.unwrap();
         fixture.mq.close().await.unwrap();
     }

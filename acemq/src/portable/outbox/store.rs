@@ -3,7 +3,10 @@
 //! Standard SQL has no `SKIP LOCKED`. A claim selects candidates, leases those that are still
 //! available, and reads the ones that carry its token.
 
-use std::time::Duration;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use super::{PortableOutbox, REASON_WIDTH};
 use crate::{
@@ -26,6 +29,15 @@ const IS_DUE: &str = "state = 'pending' AND created_at <= ?";
 const IS_SCHEDULED: &str = "state = 'pending' AND created_at > ?";
 const IS_STUCK: &str = "state = 'stuck'";
 
+/// The oldest available records that fit a request.
+struct Candidates {
+    /// Their stored ids, oldest first.
+    ids: Vec<String>,
+    ages: BTreeMap<String, Duration>,
+    /// Whether no other record was available.
+    is_all: bool,
+}
+
 impl<C: Connection> OutboxStore for PortableOutbox<C> {
     async fn claim_batch(&self, size: usize, lease: Duration) -> Result<Vec<ClaimedRecord>> {
         self.claim(ClaimRequest::new(size, lease)).await
@@ -36,7 +48,8 @@ impl<C: Connection> OutboxStore for PortableOutbox<C> {
             return Err(unordered());
         }
         let table = &self.table;
-        let ids = self.candidates(request).await?;
+        let started = Instant::now();
+        let Candidates { ids, ages, is_all } = self.candidates(request).await?;
         let token = encoding::token();
         let lease =
             format!("UPDATE {table} SET token = ?, available_at = ? WHERE available_at <= ?");
@@ -51,8 +64,12 @@ impl<C: Connection> OutboxStore for PortableOutbox<C> {
         for ids in ids.chunks(SLICE) {
             let (select, values) = restricted_to(ids, &select, &values[..1]);
             for row in table.query(&format!("{select} ORDER BY created_at"), &values).await? {
-                claimed.push(claimed_record(row, &token)?);
+                let age = ages.get(&row[0]).copied().unwrap_or_default();
+                claimed.push(claimed_record(row, &token)?.with_age(age));
             }
+        }
+        if is_all {
+            self.caught_up.set(started);
         }
         Ok(claimed)
     }
@@ -187,23 +204,28 @@ impl<C: Connection> OutboxStore for PortableOutbox<C> {
 }
 
 impl<C: Connection> PortableOutbox<C> {
-    /// The stored ids of the oldest available records that fit the request.
-    async fn candidates(&self, request: ClaimRequest) -> Result<Vec<String>> {
+    async fn candidates(&self, request: ClaimRequest) -> Result<Candidates> {
         let table = &self.table;
-        let sql =
-            format!("SELECT id, body_length FROM {table} WHERE {IS_DUE} AND available_at <= ?");
-        let mut ids = Vec::new();
+        let sql = format!(
+            "SELECT id, body_length, created_at, available_at FROM {table} \
+             WHERE {IS_DUE} AND available_at <= ?"
+        );
+        let rows = table.first(request.limit(), &sql, &[now().into(), now().into()]).await?;
+        let mut is_all = rows.len() < request.limit();
+        let (mut ids, mut ages) = (Vec::new(), BTreeMap::new());
         let mut bytes = 0;
-        for [id, length] in
-            table.first(request.limit(), &sql, &[now().into(), now().into()]).await?
-        {
+        for [id, length, created_at, available_at] in rows {
             bytes += to_number::<u64>(&length)?;
             if bytes > request.bytes && !ids.is_empty() {
+                is_all = false;
                 break;
             }
+            let is_untouched = available_at == created_at;
+            let longest = if is_untouched { self.caught_up.longest_wait() } else { Duration::MAX };
+            ages.insert(id.clone(), age(&created_at)?.min(longest));
             ids.push(id);
         }
-        Ok(ids)
+        Ok(Candidates { ids, ages, is_all })
     }
 
     async fn update_held(
@@ -222,11 +244,10 @@ impl<C: Connection> PortableOutbox<C> {
 
     async fn retry_stuck(&self, ids: &[String]) -> Result<u64> {
         let sql = format!(
-            "UPDATE {} SET state = 'pending', attempts = 0, available_at = created_at \
-             WHERE {IS_STUCK}",
+            "UPDATE {} SET state = 'pending', attempts = 0, available_at = ? WHERE {IS_STUCK}",
             self.table
         );
-        let retried = self.table.execute_on(ids, &sql, &[]).await?;
+        let retried = self.table.execute_on(ids, &sql, &[now().into()]).await?;
         self.signal.wake();
         Ok(retried)
     }

@@ -12,13 +12,17 @@ use acemq::{
     Client, ConsumerBuilder, Message, OutboxRelay, Queue, RetryPolicy,
     consume::{OnFailure, Router},
     outbox::MemoryOutboxStore,
+    pipeline::Pipeline,
     testing::MemoryBroker,
 };
 use testkit::eventually;
 use tokio::time::sleep;
 
 use super::fixture::{Fixture, SOON};
-use crate::on_every_broker;
+use crate::{
+    on_every_broker,
+    pipeline::transactions::{Database, Tx},
+};
 
 const EXPIRATION: Duration = Duration::from_secs(10);
 /// A message can wait this long once, but not twice.
@@ -102,6 +106,105 @@ on_every_broker! {
         fixture.eventually_ready(&fixture.dead_letters(), 1).await;
         assert_eq!(mq.replay(queue).await.unwrap().moved, 1);
         eventually("it is handled", SOON, async || consumer.counters().acknowledged == 1).await;
+        mq.close().await.unwrap();
+    }
+
+    // promise: RT-14
+    async fn forwarded_copy_that_returns_from_delay_queue_keeps_deadline(broker: Broker) {
+        let Fixture { mq, queue } = &Fixture::new(&broker).await;
+        let later = broker.name("later");
+        let delay = Queue::new(&*later).classic().message_ttl(HOUR).dead_letter_exchange("");
+        mq.declare_queue(&delay.dead_letter_routing_key(queue)).await.unwrap();
+        let postpone = async |(mq, later): (Client, String), code: Message<u32>| {
+            mq.forward("", later, &code).await.map(drop)
+        };
+        let consumer = mq.consumer(queue).with_state((mq.clone(), later));
+        let consumer = consumer.start(postpone).await.unwrap();
+        mq.send_to_queue(queue, &1).expiration(Duration::from_secs(1)).await.unwrap();
+        eventually("it is dead-lettered", SOON, async || consumer.counters().rejected == 1).await;
+        mq.close().await.unwrap();
+    }
+
+    async fn forwarded_copy_that_expires_reaches_reader_of_custom_dead_letter_queue(broker: Broker) {
+        let (triage, expired) = (Fixture::new(&broker).await, Fixture::new(&broker).await);
+        let (mq, unread) = (&triage.mq, broker.name("unread"));
+        let queue = Queue::new(&*unread).classic().dead_letter_exchange("");
+        mq.declare_queue(&queue.dead_letter_routing_key(&*expired.queue)).await.unwrap();
+        let consumer = mq.consumer(&*triage.queue).with_state((mq.clone(), unread));
+        let pass_on = async |(mq, unread): (Client, String), code: Message<u32>| {
+            mq.forward("", unread, &code).await.map(drop)
+        };
+        let _consumer = consumer.start(pass_on).await.unwrap();
+        let send = mq.send_to_queue(&triage.queue, &1).id("code");
+        send.expiration(Duration::from_secs(1)).await.unwrap();
+        assert_eq!(expired.take(&expired.queue).await.id(), "code");
+        mq.close().await.unwrap();
+    }
+}
+
+/// Takes as many seconds as its payload says.
+async fn render(code: Message<u32>) -> anyhow::Result<bool> {
+    sleep(Duration::from_secs((*code.payload()).into())).await;
+    Ok(true)
+}
+
+// promise: RT-14
+#[tokio::test(start_paused = true)]
+async fn forwarded_copy_has_the_time_that_is_left() {
+    async fn triage(mq: Client, code: Message<u32>) -> anyhow::Result<()> {
+        let copy = mq.forward("", "codes", &code);
+        render(code).await?;
+        copy.await?;
+        Ok(())
+    }
+
+    // The seconds in the first handler and in the second queue.
+    for (working, waiting, is_mailed) in [(6, 0, true), (11, 0, false), (6, 12, false)] {
+        let (broker, mailer) = (MemoryBroker::new(), Mailer::new(0, failure));
+        // A paused clock moves only the clocks that exist already.
+        let ahead = connected(&broker).await;
+        sleep(HOUR).await;
+        let mq = connected(&broker).await;
+        mq.declare_queue(&Queue::new("triage").dead_letters()).await.unwrap();
+        let _triage = mq.consumer("triage").with_state(mq.clone()).start(triage).await.unwrap();
+        mq.send_to_queue("triage", &working).expiration(EXPIRATION).await.unwrap();
+        sleep(Duration::from_secs(waiting)).await;
+        let consumer = ahead.consumer("codes").with_state(mailer.clone());
+        let _consumer = consumer.start(Mailer::mail).await.unwrap();
+        sleep(HOUR).await;
+        let expected = if is_mailed { (1, 0) } else { (0, 1) };
+        assert_eq!((mailer.runs(), dead_letters(&broker)), expected, "{working} {waiting}");
+    }
+}
+
+// promise: RT-14
+#[tokio::test(start_paused = true)]
+async fn run_that_expires_in_a_step_is_dead_lettered_at_the_next() {
+    async fn render_in(code: Message<u32>, _: &mut Tx) -> anyhow::Result<bool> {
+        render(code).await
+    }
+
+    // The seconds in each of two steps, and the step at which the run ends.
+    let runs = [(4, None), (6, Some("mail")), (11, Some("sign"))];
+    for (has_outbox, (working, end)) in
+        [false, true].into_iter().flat_map(|it| runs.map(|run| (it, run)))
+    {
+        let (broker, mailer) = (MemoryBroker::new(), Mailer::new(0, failure));
+        let (mq, database) = (connected(&broker).await, Database::default());
+        let steps = Pipeline::builder(&mq, "login").with_state(mailer.clone());
+        let steps = steps.with_inbox(database.clone(), database.clone());
+        let steps = match has_outbox {
+            true => steps.filter("render", render_in).filter("sign", render_in),
+            false => steps.filter("render", render).filter("sign", render),
+        };
+        let _login = steps.last("mail", Mailer::mail).start().await.unwrap();
+        let _relay = OutboxRelay::builder(&mq, database.outbox.clone()).start();
+        mq.publisher::<u32>("login", "render").expiration(EXPIRATION).send(&working).await.unwrap();
+        sleep(HOUR).await;
+        let has_dead_letter =
+            |step: &&str| !broker.queue(&format!("login.{step}.dlq")).unwrap().is_empty();
+        let ended = ["render", "sign", "mail"].into_iter().find(has_dead_letter);
+        assert_eq!((mailer.runs(), ended), (end.is_none().into(), end), "{has_outbox} {working}");
         mq.close().await.unwrap();
     }
 }

@@ -225,7 +225,7 @@ async fn compressed_input_stays_readable_after_filter_in_transaction() {
 }
 
 on_every_rabbitmq! {
-    async fn step_in_transaction_forwards_properties_except_expiration(broker: Broker) {
+    async fn step_in_transaction_forwards_properties(broker: Broker) {
         let service = start(&broker).await;
         let first = service.fixture.mq.publisher::<String>(&*service.fixture.name, "check");
         let first = first.priority(7).expiration(SOON).app_id("shop").standard_properties();
@@ -234,7 +234,8 @@ on_every_rabbitmq! {
 
         let last: Message<String> = service.database.outbox.records()[1].to_message().await.unwrap();
         let set = last.properties();
-        assert_eq!((set.priority(), set.expiration()), (Some(7), None));
+        assert_eq!(set.priority(), Some(7));
+        assert!(set.expiration().is_some_and(|left| left <= SOON), "{set:?}");
         let texts = [set.app_id(), set.message_type(), set.correlation_id()];
         assert_eq!(texts, ["shop", "check", "checkout"].map(Some));
         assert!(set.timestamp().is_some());

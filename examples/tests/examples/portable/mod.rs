@@ -1,6 +1,7 @@
 //! The portable stores on H2, PostgreSQL and MariaDB.
 
 mod errors;
+mod expiring;
 #[path = "../../../h2_shop/client.rs"]
 mod h2;
 mod handlers;
