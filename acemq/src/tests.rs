@@ -32,6 +32,32 @@ fn imports_follow_layers_without_cycles() {
     }
 }
 
+/// The folders of `consume` that decide about failures.
+const DISCIPLINES: [&str; 3] = ["copying", "ordered", "rejecting"];
+
+#[test]
+fn run_loop_and_disciplines_do_not_import_each_others_insides() {
+    let consume = split("crate::consume");
+    let graph = layered("acemq", &["tests", "conformance"]);
+    let mut checked = 0;
+    for (file, imports) in graph.iter().filter(|(file, _)| file.starts_with(&consume)) {
+        let Some(from) = file.get(2).map(String::as_str) else { continue };
+        let allowed: &[&str] = match from {
+            "run" => &["failures_queue", "rate"],
+            "settle" => &["failures_queue", "run"],
+            _ if DISCIPLINES.contains(&from) => &["failures_queue", "run", "settle"],
+            _ => continue,
+        };
+        for import in imports.iter().filter(|it| it.starts_with(&consume) && it[2] != from) {
+            assert!(allowed.contains(&&*import[2]), "{file:?} imports {import:?}");
+            // Only what the folder's `mod.rs` exports.
+            assert_eq!(import.len(), 4, "{file:?} imports {import:?}");
+            checked += 1;
+        }
+    }
+    assert!(checked > 50, "imports were not recognized");
+}
+
 #[test]
 fn sql_imports_follow_layers_without_cycles() {
     check_acyclic(file_graph(&layered("acemq-sql", &["tests"]), "crate"));

@@ -27,6 +27,11 @@ impl Client {
         self.0.transport.memory_broker()
     }
 
+    /// How long to wait before trying again. It is `wait`, unless a memory broker injects faults.
+    pub(crate) fn wait_after_fault(&self, wait: Duration) -> Duration {
+        self.memory_broker().map_or(wait, |broker| broker.shorten(wait))
+    }
+
     /// Publishes a message and waits for its confirm.
     ///
     /// The permit is held until the broker answers, even if this future is dropped. A message that
@@ -345,11 +350,6 @@ fn failure_error(failure: PublishFailure, message: &Outgoing) -> Error {
             ),
         )
         .maybe_published(written),
-        PublishFailure::Injected => {
-            let reason = "the memory broker injected a lost confirm".to_owned();
-            let lost = PublishFailure::Lost { written: true, reason };
-            return failure_error(lost, message).injected();
-        }
     };
     with_message_context(error, message)
 }

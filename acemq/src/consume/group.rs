@@ -2,7 +2,6 @@
 
 use std::{
     fmt,
-    future::IntoFuture,
     sync::{Arc, MutexGuard},
 };
 
@@ -10,8 +9,8 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    component::shutdown, conflicts::NO_PREFETCH, consumer::Consumer, control::Control,
-    start::StartConsumer,
+    build::{Plan, StartConsumer},
+    run::{Consumer, Control, NO_PREFETCH, shutdown},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -29,7 +28,7 @@ use crate::{
 /// [`close`](Self::close) shuts it down gracefully.
 #[must_use = "dropping a group of consumers stops it"]
 pub struct ConsumerGroup {
-    spec: StartConsumer,
+    plan: Plan,
     counters: Arc<Counters>,
     members: Mutex<Members>,
     /// Serializes changes.
@@ -44,13 +43,6 @@ struct Members {
     prefetch: u16,
     paused: bool,
     closed: bool,
-}
-
-/// Starts a group when awaited. Created by [`StartConsumer::group`](super::StartConsumer::group).
-#[must_use = "nothing starts until this is awaited"]
-pub struct StartConsumerGroup {
-    spec: StartConsumer,
-    members: usize,
 }
 
 impl StartConsumer {
@@ -70,39 +62,42 @@ impl StartConsumer {
     /// # mq.close().await
     /// # }
     /// ```
-    pub fn group(self, members: usize) -> StartConsumerGroup {
-        StartConsumerGroup { spec: self, members }
-    }
-}
-
-impl StartConsumerGroup {
-    async fn run(self) -> Result<ConsumerGroup> {
-        let Self { spec, members: wanted } = self;
-        let members = Members {
-            active: Vec::new(),
-            leaving: Vec::new(),
-            prefetch: spec.settings.prefetch,
-            paused: false,
-            closed: false,
-        };
-        let group = ConsumerGroup {
-            spec,
-            counters: Arc::default(),
-            members: Mutex::new(members),
-            changing: tokio::sync::Mutex::default(),
-        };
-        group.check_size(wanted)?;
-        group.spec.check().await?;
-        group.grow(wanted).await?;
-        Ok(group)
+    ///
+    /// # Errors
+    /// Those of [`ConsumerGroup::scale_to`] and [`ConsumerBuilder::start`](crate::ConsumerBuilder::start).
+    ///
+    /// # Cancellation
+    /// Dropping the future stops the members already started.
+    pub async fn group(self, members: usize) -> Result<ConsumerGroup> {
+        ConsumerGroup::start(self.plan()?, members).await
     }
 }
 
 impl ConsumerGroup {
+    pub(crate) async fn start(plan: Plan, size: usize) -> Result<Self> {
+        let members = Members {
+            active: Vec::new(),
+            leaving: Vec::new(),
+            prefetch: plan.settings.prefetch,
+            paused: false,
+            closed: false,
+        };
+        let group = Self {
+            plan,
+            counters: Arc::default(),
+            members: Mutex::new(members),
+            changing: tokio::sync::Mutex::default(),
+        };
+        group.check_size(size)?;
+        group.plan.check().await?;
+        group.grow(size).await?;
+        Ok(group)
+    }
+
     /// The name of the consumed queue.
     #[must_use]
     pub fn queue(&self) -> &str {
-        &self.spec.settings.queue
+        &self.plan.settings.queue
     }
 
     /// The number of members, excluding those being removed. A closed group keeps its last size,
@@ -210,8 +205,9 @@ impl ConsumerGroup {
             let members = self.members.lock();
             (members.prefetch, members.paused)
         };
-        let start =
-            |_| self.spec.start(Control::new(prefetch, paused), Some(Arc::clone(&self.counters)));
+        let start = |_| {
+            self.plan.start_member(Control::new(prefetch, paused), Some(Arc::clone(&self.counters)))
+        };
         let mut started = Vec::with_capacity(count);
         let mut failed = None;
         for member in join_all((0..count).map(start)).await {
@@ -271,11 +267,11 @@ impl ConsumerGroup {
             let why = "a group needs at least 1 member; pause or close it instead";
             return Err(self.error(ErrorKind::Config, "scale", why));
         }
-        if members > 1 && self.spec.settings.exclusive {
+        if members > 1 && self.plan.settings.exclusive {
             let why = "an exclusive consumer can have only 1 member";
             return Err(self.error(ErrorKind::Config, "scale", why));
         }
-        if members > 1 && self.spec.settings.is_ordered() {
+        if members > 1 && self.plan.is_ordered() {
             let why = "an ordered consumer can have only 1 member; raise its concurrency, or use \
                  `Client::partitions`";
             return Err(self.error(ErrorKind::Config, "scale", why));
@@ -300,25 +296,7 @@ impl ConsumerGroup {
     }
 
     fn deadline(&self) -> Instant {
-        Instant::now() + self.spec.settings.client.options().drain_timeout
-    }
-}
-
-impl IntoFuture for StartConsumerGroup {
-    type Output = Result<ConsumerGroup>;
-    type IntoFuture = BoxFuture<'static, Result<ConsumerGroup>>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
-    }
-}
-
-impl fmt::Debug for StartConsumerGroup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StartConsumerGroup")
-            .field("queue", &self.spec.settings.queue)
-            .field("members", &self.members)
-            .finish_non_exhaustive()
+        Instant::now() + self.plan.settings.client.options().drain_timeout
     }
 }
 

@@ -34,7 +34,8 @@ impl<'a> Attempt<'a> {
         Self { job, received, started: Instant::now(), span, intercepted: None }
     }
 
-    /// Begins the attempt of a batch's member. It counts only if it is concluded.
+    /// Begins the attempt of a batch's member. If the batch fails, the member runs again alone, so the metrics
+    /// count this attempt only in [`conclude`](Self::conclude).
     pub(super) fn in_batch(job: &'a Job<'a>, received: Arc<Received>, batch: &MessageSpan) -> Self {
         let span = begin_span(job, &received);
         batch.span().follows_from(span.span());
@@ -85,11 +86,7 @@ impl<'a> Attempt<'a> {
         self.received = Arc::new(received.with_envelope(context.envelope.clone()));
         allowed.map_err(|error| {
             let reason = format!("an interceptor refused it: {error}");
-            if error.is_fatal() {
-                Verdict::Rejected(reason)
-            } else {
-                Verdict::retried(reason, &error)
-            }
+            if error.is_fatal() { Verdict::Fatal(reason) } else { Verdict::retried(reason, &error) }
         })
     }
 
@@ -101,7 +98,7 @@ impl<'a> Attempt<'a> {
             self.received.envelope.id(),
             reason,
             self.started,
-            cx.in_progress_wait,
+            cx.handling.in_progress_wait,
         );
     }
 
@@ -143,7 +140,7 @@ impl<'a> Attempt<'a> {
 fn count_attempt(job: &Job<'_>, received: &Received) {
     job.cx.meter.attempted(received.envelope.attempt);
     if job.attempts == 1 {
-        job.cx.identity.observe(received, &job.cx.meter);
+        job.cx.handling.identity.observe(received, &job.cx.meter);
     }
 }
 

@@ -1,4 +1,7 @@
 //! Merges the store calls of concurrent handlers.
+//!
+//! With a call for each claim and each confirmation, the store's connections and commits would limit a busy
+//! consumer. Collecting calls for a while would slow down an idle one. So a call waits only while another runs.
 
 use std::time::Duration;
 

@@ -45,18 +45,20 @@ pub(super) async fn decode<T, C: Decode<T>>(
         // Boxed, so that healthy messages do not carry room for it.
         Err(error) => Box::pin(wait_after(job, error, call)).await?,
     };
-    decoded.map_err(|error| {
-        let cause = chain(&error);
-        if received.properties.headers.others().contains_key(SPRING_BATCH) {
-            Verdict::Undecodable(format!(
-                "could not be decoded: it is a batch from Spring's `BatchingRabbitTemplate`, which \
+    decoded.map_err(|error| undecodable(job, received, &error))
+}
+
+fn undecodable(job: &Job<'_>, received: &Received, error: &Error) -> Verdict {
+    let cause = chain(error);
+    if received.properties.headers.others().contains_key(SPRING_BATCH) {
+        Verdict::Undecodable(format!(
+            "could not be decoded: it is a batch from Spring's `BatchingRabbitTemplate`, which \
                  is not supported; publish each message by itself ({cause})"
-            ))
-        } else if error.is_mismatch() && job.cx.waits_for_reader {
-            let message_type = received.envelope.message_type();
-            Verdict::Mismatch(format!("this release cannot decode type {message_type:?}: {cause}"))
-        } else {
-            Verdict::Undecodable(format!("could not be decoded: {cause}"))
-        }
-    })
+        ))
+    } else if error.is_mismatch() && job.cx.handling.waits_for_reader {
+        let message_type = received.envelope.message_type();
+        Verdict::Mismatch(format!("this release cannot decode type {message_type:?}: {cause}"))
+    } else {
+        Verdict::Undecodable(format!("could not be decoded: {cause}"))
+    }
 }

@@ -29,7 +29,8 @@ impl<'a> Destination<'a> {
             return None;
         }
         let headers = delivery.properties.headers.others();
-        // With another dead-letter exchange, that queue may have been a mere delay.
+        // The broker's history names the queue that dead-lettered the message. If that went through another
+        // exchange than acemq's, it may be a user's delay queue, whose routing says nothing about the event.
         let is_dead_letter = &*delivery.exchange == DEAD_LETTER_EXCHANGE;
         Self::recorded(headers).or_else(|| Self::before_death(delivery).filter(|_| is_dead_letter))
     }
@@ -85,7 +86,8 @@ impl<'a> Destination<'a> {
             deaths(delivery.properties.headers.others())
                 .filter(|death| !text(death, "queue").is_some_and(holds_failures))
         };
-        // Outside acemq's exchange, a client may have given up on it after a later wait queue.
+        // Other clients delay a retry by letting it expire in a queue. Such an expiry is not the failure, so the
+        // queue that rejected the message is preferred.
         let is_final = |death: &&'a Headers| {
             &*delivery.exchange == DEAD_LETTER_EXCHANGE || text(death, "reason") != Some("expired")
         };

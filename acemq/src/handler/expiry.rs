@@ -58,6 +58,6 @@ impl Received {
     /// The verdict on a message whose deadline has passed.
     pub(crate) fn expiry_verdict(&self) -> Option<Verdict> {
         let is_late = self.expires_at? < self.clock.time_of_day();
-        is_late.then(|| Verdict::Rejected("its expiration passed while it waited".to_owned()))
+        is_late.then(|| Verdict::Fatal("its expiration passed while it waited".to_owned()))
     }
 }

@@ -23,7 +23,7 @@ pub(super) async fn forward_after_outage(job: &Job<'_>, held: HeldOutput) -> Ver
 pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward) -> Verdict {
     // The redelivery will be forwarded instead.
     if !job.source.is_open() {
-        return Verdict::Returned;
+        return Verdict::Interrupted;
     }
     let publish = async {
         // The slot is kept until the message is written, which preserves the order. Only the
@@ -34,7 +34,7 @@ pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward)
     };
     let error = tokio::select! {
         biased;
-        () = job.cx.lifecycle.abort.cancelled() => return Verdict::Returned,
+        () = job.cx.lifecycle.abort.cancelled() => return Verdict::Interrupted,
         published = publish => published.err(),
     };
     let target = Target::Named(target);
@@ -44,12 +44,10 @@ pub(super) async fn forward(job: &Job<'_>, Forward { message, target }: Forward)
     };
     let reason = format!("it was handled and did not arrive at {target}: {}", chain(&error));
     match error.kind() {
-        ErrorKind::TooLarge => Verdict::Rejected(reason),
-        ErrorKind::Closed => Verdict::Returned,
+        ErrorKind::TooLarge => Verdict::Fatal(reason),
+        ErrorKind::Closed => Verdict::Interrupted,
         // A broker or network outage uses no attempt.
-        _ if error.is_transient() => {
-            Verdict::ForwardFailed { target, reason, is_injected: error.is_injected() }
-        }
+        _ if error.is_transient() => Verdict::ForwardFailed { target, reason },
         _ => Verdict::failed(reason),
     }
 }

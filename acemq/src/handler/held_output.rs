@@ -42,5 +42,5 @@ pub(crate) async fn hold_output<T, F: Future<Output = Result<T>>>(
         }
         encoded.map(Some)
     };
-    wait_out(job, outage, in_turn).await?.ok_or(Verdict::Returned)
+    wait_out(job, outage, in_turn).await?.ok_or(Verdict::Interrupted)
 }

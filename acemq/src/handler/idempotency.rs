@@ -1,4 +1,8 @@
 //! Acquiring, renewing, confirming and releasing a handler's idempotency claim.
+//!
+//! Without a transaction, the handler's effect and its record cannot commit together. A claim is therefore a
+//! lease: it keeps a duplicate out while the handler runs, and expires if the process dies. Once the handler has
+//! succeeded, its confirmation is retried through any outage, because the message would otherwise run again.
 
 use std::{
     collections::HashSet,
@@ -81,7 +85,8 @@ impl Deduplicator {
             Coalesced::Done(claim) => Ok(claim),
             Coalesced::Alone(_turn) => bounded(|| self.store.claim(key)).await?,
         };
-        // An earlier handler may have finished during the call, after its lease expired.
+        // The store grants a key whose lease has expired. Its earlier handler may have finished in this process
+        // during the call, and this one would repeat its effect.
         let has_run = matches!(claim, Ok(Claim::Owned(_))) && self.has_run(key);
         Ok(if has_run { Ok(Claim::InProgress) } else { claim })
     }
@@ -157,7 +162,7 @@ impl Deduplicator {
                     key = lease.key(),
                     "the consumer closed before recording a handled message; it may be handled again"
                 );
-                return Verdict::Returned;
+                return Verdict::Interrupted;
             }
         }
         Verdict::Accepted

@@ -41,7 +41,7 @@ impl fmt::Debug for Next {
 pub(super) fn wrap<T: Send + 'static>(
     middleware: &[Middleware],
     received: &Arc<Received>,
-    handler: impl Future<Output = Result<T, HandlerError>> + Send + 'static,
+    handler: BoxFuture<'static, Result<T, HandlerError>>,
 ) -> BoxFuture<'static, Result<Option<T>, HandlerError>> {
     let output = Arc::new(Mutex::new(None));
     let slot = Arc::clone(&output);

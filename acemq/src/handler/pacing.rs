@@ -53,7 +53,8 @@ struct Failures {
 }
 
 impl Failures {
-    /// Messages that fail together, as at a lost connection, are not a repeat.
+    /// A lost connection fails many messages at once, which is no lasting fault. So the failures have to be at
+    /// least one backoff apart.
     fn is_repeating(&self) -> bool {
         self.last - self.first >= MIN_BACKOFF && self.last.elapsed() < REPORTED_FOR
     }

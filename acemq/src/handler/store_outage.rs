@@ -1,5 +1,8 @@
 //! Holding deliveries during a store outage, and reporting it in the consumer's state.
 //!
+//! An outage is no fault of the message, so it must not use up attempts and end in dead letters. The delivery
+//! keeps calling the store instead.
+//!
 //! The consumer is `Waiting` meanwhile, and tries a database that is down at least every 5 seconds. It
 //! also waits for a store that refuses logins, or lacks a grant or a table. A start fails at once for
 //! those causes, except that a consumer which lacks only the grant on its inbox does start, and is
@@ -49,20 +52,23 @@ pub(super) async fn wait_out<T, F: Future<Output = Result<T>>>(
     outage: Outage<'_>,
     call: impl Fn() -> F,
 ) -> Result<T, Verdict> {
-    // It runs beside the calls, because one call to an unreachable store can take 30 seconds.
-    let handed_over = async {
-        if job.in_place.is_none() {
-            return pending().await;
-        }
-        sleep(HAND_OVER_AFTER).await;
-        job.source.hand_over().await;
-        job.cx.interrupted().await;
-    };
     tokio::select! {
         biased;
         result = retry(job, outage, call) => result,
-        () = handed_over => Err(Verdict::Returned),
+        // It runs beside the calls, because one call to an unreachable store can take 30 seconds.
+        () = hand_over(job) => Err(Verdict::Interrupted),
     }
+}
+
+/// A message that is retried in place holds up others, which another replica may be able to handle.
+/// Resolves once the consumer has left its queue.
+async fn hand_over(job: &Job<'_>) {
+    if job.in_place.is_none() {
+        return pending().await;
+    }
+    sleep(HAND_OVER_AFTER).await;
+    job.source.hand_over().await;
+    job.cx.interrupted().await;
 }
 
 async fn retry<T, F: Future<Output = Result<T>>>(
@@ -71,17 +77,17 @@ async fn retry<T, F: Future<Output = Result<T>>>(
     call: impl Fn() -> F,
 ) -> Result<T, Verdict> {
     loop {
-        let error = match call().await {
+        match call().await {
             Ok(result) => return Ok(result),
-            Err(error) => error,
-        };
-        tokio::select! {
-            () = job.cx.interrupted() => return Err(Verdict::Returned),
-            () = outage.pause(&error) => {}
+            Err(error) => back_off(job, &mut outage, error).await?,
         }
-        if !job.source.is_open() {
-            return Err(Verdict::Returned);
-        }
+    }
+}
+
+async fn back_off(job: &Job<'_>, outage: &mut Outage<'_>, error: Error) -> Result<(), Verdict> {
+    tokio::select! {
+        () = job.cx.interrupted() => Err(Verdict::Interrupted),
+        () = outage.pause(&error) => job.source.is_open().then_some(()).ok_or(Verdict::Interrupted),
     }
 }
 

@@ -57,7 +57,6 @@
 //! | The delivery mode and message id | The copy is persistent, and gets an id if it had none. |
 //! | `CC`, `x-death`, the delivery count and `redelivered()` | Those from the first queue are removed. A crash of the forwarder can repeat a message without marking it. |
 
-mod batch;
 mod consumer;
 mod count;
 mod declare;
@@ -69,11 +68,7 @@ mod subscription;
 #[doc(hidden)]
 pub use self::hash::partition_of;
 pub use self::{
-    batch::PartitionedBatchBuilder,
-    consumer::{
-        HaltedPartition, PartitionedConsumer, PartitionedConsumerBuilder, StartPartitionedConsumer,
-    },
+    consumer::{HaltedPartition, PartitionedConsumer},
     declare::{DeclarePartitions, Partitions},
     publisher::PartitionedPublisher,
-    subscription::SubscribePartitions,
 };

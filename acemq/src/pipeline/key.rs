@@ -30,7 +30,7 @@ pub(super) fn keyed_by_visit<T: 'static, C>(
     mut consumer: ConsumerBuilder<T, C>,
 ) -> ConsumerBuilder<T, C> {
     let custom = consumer.key.make.take();
-    consumer.settings.identity.needs_ids |= custom.is_none();
+    consumer.options.handling.identity.needs_ids |= custom.is_none();
     let core = Arc::clone(core);
     consumer.idempotency_key(move |message| {
         let key = custom.as_ref().map_or_else(|| message.id().to_owned(), |make| make(message));

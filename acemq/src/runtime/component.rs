@@ -128,6 +128,13 @@ impl Report {
     pub(crate) fn new(kind: ComponentKind, name: &str, condition: Condition) -> Self {
         Self { kind, name: name.to_owned(), group: None, condition, is_stopped: false }
     }
+
+    /// Reports `fault`, unless an earlier one is reported already.
+    pub(crate) fn degrade(&mut self, fault: Option<Condition>) {
+        if let (Condition::Up(_), Some(fault)) = (&self.condition, fault) {
+            self.condition = fault;
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

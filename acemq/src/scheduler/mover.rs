@@ -72,7 +72,7 @@ impl DueMover {
         let publish = |copy| publish(job, copy).map(Option::transpose);
         let redeclare = || async { self.declares && self.declare().await.is_ok() };
         let sent = publish_to_delay_queue(delay_queue, copy, publish, redeclare).await;
-        let Some(sent) = sent.transpose() else { return Ok(Verdict::Returned) };
+        let Some(sent) = sent.transpose() else { return Ok(Verdict::Interrupted) };
         match sent {
             Ok(()) => {
                 self.counters.hopped();
@@ -96,7 +96,7 @@ impl DueMover {
         sleep_until(scheduled.due, self.client.clock()).await;
         let now = self.client.clock().time_of_day();
         let Some(sent) = publish(job, Arc::new(scheduled.delivery(received, now))).await else {
-            return Ok(Verdict::Returned);
+            return Ok(Verdict::Interrupted);
         };
         let error = match sent {
             Ok(()) => {
@@ -150,7 +150,6 @@ impl DueMover {
                     job.cx.pacing.succeeded(&target);
                     return moved;
                 }
-                Err(error) if error.is_injected() => continue,
                 Err(error) => {
                     tracing::warn!(
                         message_id = received.envelope.id(), %error,
@@ -160,8 +159,9 @@ impl DueMover {
                 }
             }
             // The failure affects all messages, so requeueing this one would not help.
-            if !job.cx.sleep(backoff.next_delay()).await || !job.source.is_open() {
-                return Verdict::Returned;
+            let wait = self.client.wait_after_fault(backoff.next_delay());
+            if !job.cx.sleep(wait).await || !job.source.is_open() {
+                return Verdict::Interrupted;
             }
         }
     }

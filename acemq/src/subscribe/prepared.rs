@@ -1,114 +1,97 @@
-//! A subscription with its presets and overrides applied, before anything is declared.
+//! Declaring and starting a subscription, once its presets and handlers are known.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use crate::{
-    connection::Client,
-    consume::{
-        Consumer, ConsumerBuilder, FailuresQueue, Mode, Presets, Router, StartConsumer,
-        router::{InTransaction, Kind, Plain},
-    },
+    consume::{Consumer, ConsumerBuilder, FailuresQueue, Plan, Presets, StartConsumer},
     error::{Conflict, Error, ErrorKind, Result},
-    handler::{BatchTransactionalStore, SharedTransactionalStore, TransactionalStore},
     topology::{DEAD_LETTER_EXCHANGE, Queue, Topology, dead_letter_queue, names::failures_queue},
     util::BoxFuture,
 };
 
-/// A subscription whose handlers still lack their inbox.
-pub(crate) struct Unrouted<K: Kind, C> {
-    queue: Queue,
-    consumer: ConsumerBuilder<()>,
-    router: Router<(), K, C>,
-    on_dead_letter: Option<Router<(), K, C>>,
+/// The queues in which a subscription's messages are handled: its own, which is `()`, or partitions.
+pub trait Queues: 'static {
+    /// The handle of the running subscription.
+    type Consumer: 'static;
+
+    #[doc(hidden)]
+    fn start(self, prepared: Prepared) -> BoxFuture<'static, Result<Self::Consumer>>;
 }
 
-pub(crate) struct Prepared {
+/// A subscription of which nothing is declared yet.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Prepared {
     pub(crate) queue: Queue,
-    topology: Topology,
+    pub(super) topology: Topology,
     pub(crate) start: StartConsumer,
     /// The subscription of `{queue}.failures`.
-    failures: Option<Box<Self>>,
+    pub(super) failures: Option<(Queue, StartConsumer)>,
 }
 
-impl<K: Kind, C> Unrouted<K, C> {
-    pub(super) fn new(
-        client: &Client,
-        name: &str,
-        presets: Presets,
-        router: Router<(), K, C>,
-        on_dead_letter: Option<Router<(), K, C>>,
-    ) -> Self {
-        let (queue, consumer) = presets.build(client, name);
-        Self { queue, consumer, router, on_dead_letter }
-    }
+impl Queues for () {
+    type Consumer = Consumer;
 
-    fn route(
-        self,
-        route: impl FnOnce(ConsumerBuilder<()>, Router<(), K, C>) -> StartConsumer,
-        route_failures: impl FnOnce(ConsumerBuilder<()>, Router<(), K, C>) -> StartConsumer,
-    ) -> Prepared {
-        let Self { queue, mut consumer, router, on_dead_letter } = self;
-        let failures = on_dead_letter.map(|router| {
-            if let Some(conflict) = conflict_with_failures(&queue) {
-                consumer.settings.fault = Some(conflict);
+    fn start(self, mut prepared: Prepared) -> BoxFuture<'static, Result<Consumer>> {
+        Box::pin(async move {
+            prepared.connect_failures(&[]);
+            let (plan, failures) = prepared.declare().await?;
+            let failures = start_failures(failures).await?;
+            let started = plan.start().await;
+            if let (Err(_), Some(failures)) = (&started, &failures) {
+                // The start's error is the one to report.
+                let _ = failures.close().await;
             }
-            let name = failures_queue(&consumer.settings.queue);
-            let (queue, failures) = Presets::default().build(&consumer.settings.client, &name);
-            let start = route_failures(failures.for_failures_of(&mut consumer), router);
-            let topology = Topology::from(queue.clone());
-            Box::new(Prepared { queue, topology, start, failures: None })
-        });
-        let topology = router.topology(queue.clone());
-        Prepared { queue, topology, start: route(consumer, router), failures }
+            Ok(started?.with_failures(failures))
+        })
     }
 }
 
-impl<C: Send + Sync + 'static> Unrouted<Plain, C> {
-    pub(crate) fn plain(self) -> Prepared {
-        self.route(ConsumerBuilder::route, ConsumerBuilder::route)
+impl Prepared {
+    /// Sends the dead letters of the queue and of its `partitions` to `{queue}.failures`, if it has one.
+    pub(crate) fn connect_failures(&mut self, partitions: &[String]) {
+        let Some((queue, StartConsumer { options, .. })) = &mut self.failures else { return };
+        let name = Arc::clone(&options.queue);
+        let mut topology = Topology::from(queue.clone());
+        for source in [&self.queue.spec.name].into_iter().chain(partitions) {
+            topology = topology.bind(&*name, DEAD_LETTER_EXCHANGE, dead_letter_queue(source));
+        }
+        let types = Arc::clone(&options.handling.identity.events);
+        options.reads_failures = Some(Arc::new(FailuresQueue { name, types, topology }));
+        self.start.options.reports_failures.clone_from(&options.reads_failures);
     }
 
-    pub(super) fn batches(self, fill: (u16, Duration)) -> Prepared {
-        self.route(|consumer, router| consumer.route_batches(fill, router), ConsumerBuilder::route)
+    /// Declares the queue and its bindings. Returns its plan, and that of `{queue}.failures`.
+    pub(crate) async fn declare(self) -> Result<(Plan, Option<Plan>)> {
+        // First, because a queue's arguments cannot be changed once it is declared.
+        let plan = self.start.plan()?;
+        let failures = self.failures.map(|(_, start)| start.plan()).transpose()?;
+        if plan.settings.declares {
+            let declared = plan.settings.client.declare(&self.topology).await;
+            declared.map_err(|error| explain_conflict(&plan.settings.queue, error))?;
+        }
+        Ok((plan, failures))
     }
 }
 
-impl<X: 'static, C: Send + Sync + 'static> Unrouted<InTransaction<X>, C> {
-    pub(crate) fn in_transaction(
-        self,
-        inbox: impl TransactionalStore<Transaction = X>,
-    ) -> Prepared {
-        let inbox = self.consumer.configure_store(inbox);
-        let route = |consumer: ConsumerBuilder<()>, router| {
-            consumer.route_in_transaction(Arc::clone(&inbox), router)
-        };
-        self.route(route, route)
+/// Starts the consumer of `{queue}.failures`. Call it before any consumer can copy a dead letter there.
+pub(crate) async fn start_failures(plan: Option<Plan>) -> Result<Option<Consumer>> {
+    let Some(plan) = plan else { return Ok(None) };
+    if let Some(queue) = plan.settings.reads_failures.as_ref().filter(|_| plan.settings.declares) {
+        plan.settings.client.declare(&queue.topology).await?;
     }
+    plan.start().await.map(Some)
+}
 
-    pub(super) fn batches_in_transaction(
-        self,
-        fill: (u16, Duration),
-        inbox: impl BatchTransactionalStore<Transaction = X>,
-    ) -> Prepared {
-        let inbox = self.consumer.configure_store(inbox);
-        self.route(
-            |consumer, router| {
-                consumer.route_batches_in_transaction(fill, Arc::clone(&inbox), router)
-            },
-            |consumer, router| consumer.route_in_transaction(Arc::clone(&inbox), router),
-        )
-    }
-
-    pub(crate) fn in_shared_transaction(
-        self,
-        inbox: impl SharedTransactionalStore<Transaction = X>,
-    ) -> Prepared {
-        let inbox = self.consumer.configure_store(inbox);
-        self.route(
-            |consumer, router| consumer.route_in_shared_transaction(Arc::clone(&inbox), router),
-            |consumer, router| consumer.route_in_transaction(Arc::clone(&inbox), router),
-        )
-    }
+/// The queue `{queue}.failures` and its consumer, for the subscription `source` of `queue`.
+pub(super) fn failures_of(
+    queue: &Queue,
+    source: &mut ConsumerBuilder<()>,
+) -> (Queue, ConsumerBuilder<()>) {
+    source.options.fault = conflict_with_failures(queue).or(source.options.fault);
+    let mut failures =
+        Presets::consumer(&source.options.client, &failures_queue(&source.options.queue));
+    (Presets::default().apply(&mut failures.options), failures.for_failures_of(source))
 }
 
 /// Why this queue cannot have `on_dead_letter`.
@@ -127,58 +110,6 @@ fn conflict_with_failures(queue: &Queue) -> Option<&'static str> {
         )
     } else {
         None
-    }
-}
-
-impl Prepared {
-    pub(super) fn start(mut self) -> BoxFuture<'static, Result<Consumer>> {
-        Box::pin(async move {
-            self.declare().await?;
-            let failures = self.start_failures(&[]).await?;
-            let started = self.start.await;
-            if let (Err(_), Some(failures)) = (&started, &failures) {
-                // The start's error is the one to report.
-                let _ = failures.close().await;
-            }
-            Ok(started?.with_failures(failures))
-        })
-    }
-
-    pub(crate) async fn declare(&self) -> Result<()> {
-        let settings = &self.start.settings;
-        // Checked first, because a queue's arguments cannot be changed once it is declared.
-        self.start.check_settings()?;
-        if let Some(failures) = &self.failures {
-            failures.start.check_settings()?;
-        }
-        if settings.declares {
-            let declared = settings.client.declare(&self.topology).await;
-            declared.map_err(|error| explain_conflict(&settings.queue, error))?;
-        }
-        Ok(())
-    }
-
-    /// Starts the consumer of `{queue}.failures`, if there is one, for the dead letters of the queue
-    /// and its `partitions`. Call it before their consumers start.
-    pub(crate) async fn start_failures(
-        &mut self,
-        partitions: &[String],
-    ) -> Result<Option<Consumer>> {
-        let Some(failures) = self.failures.take() else { return Ok(None) };
-        let Self { mut topology, mut start, .. } = *failures;
-        let settings = &mut start.settings;
-        let name = Arc::clone(&settings.queue);
-        for source in [&self.queue.spec.name].into_iter().chain(partitions) {
-            topology = topology.bind(&*name, DEAD_LETTER_EXCHANGE, dead_letter_queue(source));
-        }
-        if settings.declares {
-            settings.client.declare(&topology).await?;
-        }
-        let types = Arc::clone(&settings.identity.events);
-        let queue = Arc::new(FailuresQueue { name, types, topology });
-        settings.mode = Mode::Failures(Arc::clone(&queue));
-        self.start.settings.copies_failures = Some(queue);
-        start.await.map(Some)
     }
 }
 

@@ -1,6 +1,6 @@
 //! One message and its copies, between a broker and two idempotent consumers.
 //!
-//! Follows `handler/stages.rs` and `consume/settle.rs`. A claim is one step here; its statements
+//! Follows `handler/stages.rs` and `consume/settle/copier.rs`. A claim is one step here; its statements
 //! are in [`idempotency`](crate::idempotency).
 
 use stateright::{Model, Property};

@@ -1,6 +1,6 @@
 //! Starting a consumer whose handler is a router.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use super::{
     Router,
@@ -8,7 +8,7 @@ use super::{
     route::{InTransaction, Kind, Output, Plain},
 };
 use crate::{
-    consume::{builder::ConsumerBuilder, start::StartConsumer},
+    consume::build::{Batches, ConsumerBuilder, StartConsumer},
     error::HandlerError,
     handler::{
         Ack, BatchTransactionalStore, BorrowingHandler, Message, SharedTransactionalStore,
@@ -17,58 +17,48 @@ use crate::{
     itinerary::Itinerary,
 };
 
-/// Each store is [configured](Self::configure_store) already.
-impl ConsumerBuilder<()> {
-    pub(crate) fn route<C: Send + Sync + 'static>(
+impl<C: Send + Sync + 'static> Router<(), Plain, C> {
+    pub(crate) fn start(self, consumer: ConsumerBuilder<()>) -> StartConsumer {
+        self.attach(consumer, false).start(|message| call_one(message, ()))
+    }
+
+    pub(crate) fn start_batches(
         self,
-        router: Router<(), Plain, C>,
+        consumer: ConsumerBuilder<()>,
+        batches: Batches,
     ) -> StartConsumer {
-        router.attach(self, false).start(|message| call_one(message, ()))
+        self.attach(consumer, true).batch(batches.size, batches.wait).start(call_each)
     }
+}
 
-    pub(crate) fn route_in_transaction<D: TransactionalStore, C: Send + Sync + 'static>(
+impl<X: Send + 'static, C: Send + Sync + 'static> Router<(), InTransaction<X>, C> {
+    pub(crate) fn start_in(
         self,
-        store: Arc<D>,
-        router: Router<(), InTransaction<D::Transaction>, C>,
+        consumer: ConsumerBuilder<()>,
+        store: &Arc<impl TransactionalStore<Transaction = X>>,
     ) -> StartConsumer {
-        let builder = router.attach(self, false);
-        let (settings, processor) = builder.into_transactional(store, one_in_transaction());
-        StartConsumer::new(settings, processor)
+        self.attach(consumer, false).start_borrowing(Arc::clone(store), one_in_transaction())
     }
 
-    pub(crate) fn route_in_shared_transaction<D: SharedTransactionalStore, C>(
+    pub(crate) fn start_sharing(
         self,
-        store: Arc<D>,
-        router: Router<(), InTransaction<D::Transaction>, C>,
-    ) -> StartConsumer
-    where
-        C: Send + Sync + 'static,
-    {
-        router.attach(self, false).start_in_shared_transaction(store, one_in_transaction())
-    }
-
-    pub(crate) fn route_batches<C: Send + Sync + 'static>(
-        self,
-        (size, wait): (u16, Duration),
-        router: Router<(), Plain, C>,
+        consumer: ConsumerBuilder<()>,
+        store: &Arc<impl SharedTransactionalStore<Transaction = X>>,
     ) -> StartConsumer {
-        router.attach(self, true).batch(size, wait).start(call_each)
+        self.attach(consumer, false).start_sharing(Arc::clone(store), one_in_transaction())
     }
 
-    pub(crate) fn route_batches_in_transaction<D: BatchTransactionalStore, C>(
+    pub(crate) fn start_batches_in(
         self,
-        (size, wait): (u16, Duration),
-        store: Arc<D>,
-        router: Router<(), InTransaction<D::Transaction>, C>,
-    ) -> StartConsumer
-    where
-        C: Send + Sync + 'static,
-    {
+        consumer: ConsumerBuilder<()>,
+        batches: Batches,
+        store: &Arc<impl BatchTransactionalStore<Transaction = X>>,
+    ) -> StartConsumer {
         let many = BorrowingHandler::new(|batch: Message<Vec<_>>, transaction| {
             Box::pin(call_each_in_transaction(batch.into_payload(), transaction))
         });
-        let builder = router.attach(self, true).batch(size, wait);
-        builder.start_with_handlers(store, one_in_transaction(), many)
+        let consumer = self.attach(consumer, true);
+        consumer.start_borrowing_batches(batches, Arc::clone(store), one_in_transaction(), many)
     }
 }
 

@@ -42,7 +42,8 @@ impl State {
         if let Some(queue) = queues.iter().min()
             && self.faults.strikes(Fault::LostConfirm, queue, &message)
         {
-            return Err(PublishFailure::Injected);
+            let reason = "the memory broker injected a lost confirm".to_owned();
+            return Err(PublishFailure::Lost { written: true, reason });
         }
         if is_taken { Ok(()) } else { Err(PublishFailure::Rejected) }
     }

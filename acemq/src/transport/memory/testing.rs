@@ -1,6 +1,6 @@
 //! The test handle of a memory broker.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio_util::task::TaskTracker;
 
@@ -61,8 +61,12 @@ impl MemoryBroker {
         new
     }
 
-    pub(crate) fn injects_crashes(&self) -> bool {
-        self.broker.act(|state| state.faults.rates.crash > 0.0)
+    /// An injected fault does not strike a message twice, so the backoff after it would only slow a test down.
+    /// It is not zero, because a real failure beside those faults must not spin.
+    pub(crate) fn shorten(&self, wait: Duration) -> Duration {
+        let FaultRates { lost_confirm, crash, rerun, .. } =
+            self.broker.act(|state| state.faults.rates);
+        if lost_confirm + crash + rerun > 0.0 { wait / 1_000 } else { wait }
     }
 
     pub(crate) fn injected_faults(&self) -> Vec<String> {

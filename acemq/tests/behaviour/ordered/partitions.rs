@@ -266,3 +266,23 @@ async fn outbox_record_routes_to_partition_of_key() {
     assert_eq!(key_of(&payload), "customer-42");
     mq.close().await.unwrap();
 }
+
+#[tokio::test]
+async fn partitions_take_the_builders_options_unless_they_change_the_order() {
+    let mq = acemq::connect(acemq::testing::MemoryBroker::new().url()).await.unwrap();
+    let orders = mq.partitions("orders", 2).await.unwrap();
+    let (sender, mut seen) = tokio::sync::mpsc::unbounded_channel();
+    let handle = async |seen: tokio::sync::mpsc::UnboundedSender<u32>, order: Message<u32>| {
+        seen.send(order.into_payload())
+    };
+    let builder = || orders.consumer().with_state(sender.clone());
+    for refused in
+        [builder().ordered_by_key(), builder().reject_failures(acemq::consume::OnFailure::skip())]
+    {
+        let error = refused.start(handle).await.unwrap_err();
+        assert!(error.to_string().contains("partitions have their own order"), "{error}");
+    }
+    let _consumer = builder().prefetch(1).start(handle).await.unwrap();
+    orders.publisher::<u32>().send("a", &7).await.unwrap();
+    assert_eq!(seen.recv().await, Some(7));
+}

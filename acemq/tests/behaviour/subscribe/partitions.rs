@@ -290,3 +290,25 @@ async fn invalid_changed_or_missing_partitions_are_refused() {
         assert_eq!(kind(subscribe.partitions(8).await), ErrorKind::Conflict);
     }
 }
+
+on_every_broker! {
+    async fn batches_keep_each_key_in_order_in_its_partition(broker: Broker) {
+        let mq = broker.client().await;
+        let queue = partitions_of(&broker, "billing", 2);
+        let (handled, sizes) = (Log::default(), Log::default());
+        let record_all = async |logs: (Log<Changed>, Log<usize>), batch: Vec<Message<Changed>>| -> Handled {
+            logs.1.lock().unwrap().push(batch.len());
+            logs.0.lock().unwrap().extend(batch.into_iter().map(Message::into_payload));
+            Ok(())
+        };
+        let router = Router::with_state((Arc::clone(&handled), Arc::clone(&sizes)));
+        let subscribe = mq.subscribe(&*queue, router.on(Changed::TYPE, record_all));
+        let _consumer = subscribe.partitions(2).batch(8, Duration::from_millis(200)).await.unwrap();
+        for round in 0..3 {
+            send_round(&mq, &queue, round).await;
+        }
+        assert_in_order(&handled, 3).await;
+        assert!(sizes.lock().unwrap().iter().any(|size| *size > 1), "{sizes:?}");
+        mq.close().await.unwrap();
+    }
+}

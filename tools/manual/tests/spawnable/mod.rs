@@ -64,6 +64,7 @@ fn components<E: Event + serde::Serialize>() {
         actuator::Actuator { close() }
         claim_check::FileClaimCheckStore { create_if_absent() }
         Consumer { pause(), resume(), set_prefetch(1), close() }
+        consume::StartConsumer { group(1) }
         consume::ConsumerGroup { scale_to(1), pause(), resume(), set_prefetch(1), close() }
         consume::ConsumerBuilder<u32> { deliveries() }
         consume::Deliveries<u32> { close() }

@@ -1,0 +1,139 @@
+//! A consumer whose settings are valid, and its start.
+
+use std::sync::Arc;
+
+use tokio::sync::OnceCell;
+
+use super::{
+    checks::{self, QueueNeeds},
+    routers,
+};
+use crate::{
+    consume::{
+        copying::{Copying, CopyingSettings, check_crash_limit},
+        ordered::{Ordered, OrderedSettings},
+        rejecting::Rejecting,
+        run::{Consumer, Control, Discipline, FailureStreak, Settings, Shared},
+    },
+    error::Result,
+    handler::{Counters, OnFailure, Processor},
+    runtime::Phase,
+};
+
+/// It can start several consumers: the members of a group, or one for each partition.
+#[derive(Clone)]
+pub(crate) struct Plan {
+    pub(crate) settings: Settings,
+    discipline: DisciplineSettings,
+    processor: Arc<dyn Processor>,
+    needs: QueueNeeds,
+    phase: Phase,
+    /// Shared by the members of a group.
+    streak: Arc<FailureStreak>,
+    /// Set by the first member of a group.
+    route_checked: OnceCell<()>,
+}
+
+#[derive(Clone)]
+pub(super) enum DisciplineSettings {
+    Copying(CopyingSettings),
+    Ordered(OrderedSettings),
+    Rejecting(OnFailure),
+}
+
+impl Plan {
+    pub(super) fn new(
+        settings: Settings,
+        discipline: DisciplineSettings,
+        processor: Arc<dyn Processor>,
+        needs: QueueNeeds,
+        phase: Phase,
+    ) -> Result<Self> {
+        routers::check(&settings)?;
+        if let DisciplineSettings::Copying(CopyingSettings { retry, .. }) = &discipline {
+            checks::retention(&settings, retry, &*processor)?;
+        }
+        let (streak, route_checked) = Default::default();
+        Ok(Self { settings, discipline, processor, needs, phase, streak, route_checked })
+    }
+
+    /// The same consumer on another queue.
+    pub(crate) fn for_queue(&self, queue: &str) -> Self {
+        let mut plan = Self { streak: Arc::default(), ..self.clone() };
+        plan.settings.queue = queue.into();
+        plan
+    }
+
+    pub(crate) fn is_ordered(&self) -> bool {
+        matches!(self.discipline, DisciplineSettings::Ordered(_))
+    }
+
+    /// Whether dead letters go to queues of the consumer's own.
+    fn copies_dead_letters(&self) -> bool {
+        match &self.discipline {
+            DisciplineSettings::Copying(_) => true,
+            DisciplineSettings::Ordered(ordered) => ordered.copier.is_some(),
+            DisciplineSettings::Rejecting(_) => false,
+        }
+    }
+
+    pub(crate) async fn start(self) -> Result<Consumer> {
+        self.check().await?;
+        self.start_member(Control::new(self.settings.prefetch, false), None).await
+    }
+
+    /// The checks that need a server. Call it before the first consumer starts.
+    pub(crate) async fn check(&self) -> Result<()> {
+        let Self { settings, processor, needs, .. } = self;
+        needs.check(settings).await?;
+        checks::warn_about_concurrency(settings, &**processor);
+        if self.copies_dead_letters() {
+            needs.warn_if_temporary(settings);
+        }
+        let mut reorders = settings.concurrency > 1;
+        if let DisciplineSettings::Copying(CopyingSettings { retry, crash_limit, .. }) =
+            &self.discipline
+        {
+            check_crash_limit(settings, *crash_limit).await?;
+            checks::delay_queues(settings, retry).await?;
+            reorders |= retry.max_attempts() > 1;
+        }
+        if reorders && !self.is_ordered() {
+            checks::warn_if_queue_is_ordered(settings).await;
+        }
+        checks::store(settings, &**processor).await
+    }
+
+    /// Starts one consumer. A member of a group gets the `group`'s counters.
+    pub(crate) async fn start_member(
+        &self,
+        control: Control,
+        group: Option<Arc<Counters>>,
+    ) -> Result<Consumer> {
+        let discipline: Arc<dyn Discipline> = match self.discipline.clone() {
+            DisciplineSettings::Copying(settings) => {
+                Arc::new(Copying::new(settings, self.processor.lease()))
+            }
+            DisciplineSettings::Ordered(settings) => Arc::new(Ordered::new(settings)),
+            DisciplineSettings::Rejecting(on_failure) => Arc::new(Rejecting(on_failure)),
+        };
+        let (settings, processor) = (self.settings.clone(), Arc::clone(&self.processor));
+        let peers = (Arc::clone(&self.streak), group);
+        let shared = Arc::new(Shared::new(settings, processor, discipline, control, peers));
+        let desired = shared.watch().current();
+        let subscribed = if let Some(state) = desired.suspended {
+            shared.cx.state.send_replace(state);
+            None
+        } else {
+            self.settings.client.yield_to_recoveries().await?;
+            if self.copies_dead_letters() {
+                self.route_checked
+                    .get_or_try_init(|| checks::failure_route(&self.settings))
+                    .await?;
+            }
+            Some(shared.subscribe(desired.prefetch, false).await?)
+        };
+        routers::register(&shared)?;
+        Consumer::spawn(shared, subscribed, self.phase)
+    }
+}
