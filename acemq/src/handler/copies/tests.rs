@@ -5,9 +5,8 @@ use std::{assert_matches, future::poll_fn, sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use super::Message;
 use crate::{
-    Client, Queue, RetryPolicy,
+    Client, Message, Queue, RetryPolicy,
     envelope::{HeaderValue, Headers},
     error::HandlerError,
     idempotency::MemoryIdempotencyStore,
