@@ -55,7 +55,7 @@ use crate::{consume::StartConsumer, error::ErrorKind};
 #[must_use = "a consumer does nothing until it is started"]
 pub struct ConsumerBuilder<T, C = AnyFormat, F = Each, Q = ()> {
     pub(crate) options: Options,
-    pub(super) store: Option<SharedIdempotencyStore>,
+    pub(crate) store: Option<SharedIdempotencyStore>,
     pub(crate) key: MessageKey<T>,
     pub(crate) order_key: Option<MakeOrderKey<T>>,
     pub(crate) codec: C,
@@ -394,10 +394,6 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
     pub fn codec<D>(self, codec: D) -> ConsumerBuilder<T, D, F, Q> {
         let Self { options, store, key, order_key, feed, queues, .. } = self;
         ConsumerBuilder { options, store, key, order_key, codec, feed, queues }
-    }
-
-    pub(crate) fn is_idempotent(&self) -> bool {
-        self.store.is_some()
     }
 
     /// Replaces the feed with `new`, and returns the old one.

@@ -12,9 +12,10 @@ use std::{
 use tokio::sync::Semaphore;
 
 use super::{
-    checks::QueueNeeds,
+    checks::{self, QueueNeeds},
     options::Options,
     plan::{DisciplineSettings, Plan},
+    routers,
 };
 use crate::{
     consume::{
@@ -81,7 +82,10 @@ impl StartConsumer {
             declares: options.declares,
             rate_limit: options.rate_limit,
         };
-        Plan::new(settings, discipline, processor, needs, options.phase)
+        routers::check(&settings)?;
+        checks::retention(&settings, &retry, &*processor)?;
+        let (phase, (streak, route_checked)) = (options.phase, Default::default());
+        Ok(Plan { settings, discipline, processor, needs, phase, streak, route_checked })
     }
 }
 

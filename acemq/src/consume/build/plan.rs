@@ -24,14 +24,14 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) settings: Settings,
-    discipline: DisciplineSettings,
-    processor: Arc<dyn Processor>,
-    needs: QueueNeeds,
-    phase: Phase,
+    pub(super) discipline: DisciplineSettings,
+    pub(super) processor: Arc<dyn Processor>,
+    pub(super) needs: QueueNeeds,
+    pub(super) phase: Phase,
     /// Shared by the members of a group.
-    streak: Arc<FailureStreak>,
+    pub(super) streak: Arc<FailureStreak>,
     /// Set by the first member of a group.
-    route_checked: OnceCell<()>,
+    pub(super) route_checked: OnceCell<()>,
 }
 
 #[derive(Clone)]
@@ -42,21 +42,6 @@ pub(super) enum DisciplineSettings {
 }
 
 impl Plan {
-    pub(super) fn new(
-        settings: Settings,
-        discipline: DisciplineSettings,
-        processor: Arc<dyn Processor>,
-        needs: QueueNeeds,
-        phase: Phase,
-    ) -> Result<Self> {
-        routers::check(&settings)?;
-        if let DisciplineSettings::Copying(CopyingSettings { retry, .. }) = &discipline {
-            checks::retention(&settings, retry, &*processor)?;
-        }
-        let (streak, route_checked) = Default::default();
-        Ok(Self { settings, discipline, processor, needs, phase, streak, route_checked })
-    }
-
     /// The same consumer on another queue.
     pub(crate) fn for_queue(&self, queue: &str) -> Self {
         let mut plan = Self { streak: Arc::default(), ..self.clone() };

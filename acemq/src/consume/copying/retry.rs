@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     consume::{
-        failures_queue::reported,
+        failures_queue::{is_reported, mark_reported},
         run::{Shared, Task, Unsettled},
         settle::{Copier, DeadLetter, requeue_as},
     },
@@ -202,8 +202,8 @@ pub(super) async fn move_to_tail(delivery: Unsettled<'_>, has_run: bool) -> bool
     } else {
         copy = copies::with_crashes(received, copy);
     }
-    if reported::is_marked(received) {
-        reported::mark(&mut copy, received);
+    if is_reported(received) {
+        mark_reported(&mut copy, received);
     }
     Destination { exchange: &received.exchange, routing_key: &received.routing_key }
         .record(&mut copy.properties, cx.client.frame_max());
@@ -222,7 +222,7 @@ pub(super) async fn requeue_by_copy(delivery: Unsettled<'_>, has_run: bool) -> S
 pub(super) async fn move_all_to_tail(consumer: &Arc<Shared>, tasks: Vec<Task>) -> Vec<Task> {
     let try_move = async |task: Task| {
         let received = Arc::new(consumer.read(task.delivery.clone()));
-        let token = consumer.token(&task.settler, &received, &task.admission);
+        let token = consumer.token(&task.settler, &received, &task.admission, None);
         let is_moved =
             move_to_tail(Unsettled { consumer, token: &token, received: &received }, false).await;
         drop(token);

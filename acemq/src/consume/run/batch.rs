@@ -101,7 +101,7 @@ impl Shared {
         let sources: Vec<_> = (deliveries.iter())
             .map(|(received, settler, admission)| BatchSource {
                 shared: self,
-                token: self.token(settler, received, admission),
+                token: self.token(settler, received, admission, None),
                 has_failed: AtomicBool::new(false),
             })
             .collect();

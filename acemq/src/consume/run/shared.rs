@@ -4,7 +4,7 @@ use std::{
     any::Any,
     future::pending,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU16, Ordering::Relaxed},
     },
     time::Duration,
@@ -33,7 +33,10 @@ use crate::{
     interceptor::Settlement,
     runtime::Report,
     transport::{Link, Settler},
-    util::{BoxFuture, sync::Mutex},
+    util::{
+        BoxFuture,
+        sync::{Mutex, TryLockGuard},
+    },
 };
 
 /// The state of one consumer, shared by its workers, supervisor and handle.
@@ -116,8 +119,19 @@ impl Shared {
         settler: &'a Arc<dyn Settler>,
         delivered: &'a Arc<Received>,
         admission: &'a Admission,
+        isolation: Option<TryLockGuard>,
     ) -> AckToken<'a> {
-        AckToken::new(settler, delivered, admission, self.unreported_acks.as_ref())
+        AckToken {
+            settler,
+            delivered,
+            admission,
+            is_isolated: isolation.is_some(),
+            halt: OnceLock::new(),
+            precedes_shutdown: AtomicBool::new(false),
+            isolation: Mutex::new(isolation),
+            used: AtomicBool::new(false),
+            unreported: self.unreported_acks.as_ref().map(|acks| (acks, OnceLock::new())),
+        }
     }
 
     /// Lets a message wait in the consumer until the token is dropped. A waiting message occupies the

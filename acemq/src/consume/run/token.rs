@@ -25,44 +25,18 @@ pub(crate) struct AckToken<'a> {
     pub(crate) admission: &'a Admission,
     /// Whether its task had an [isolation lock](super::dispatch::Task::isolation).
     pub(crate) is_isolated: bool,
-    isolation: Mutex<Option<TryLockGuard>>,
     /// Set if the discipline holds the delivery instead of settling it.
     pub(crate) halt: OnceLock<Arc<Halt>>,
     /// Whether the failure is known to be older than any shutdown, which then cannot have caused it.
     pub(crate) precedes_shutdown: AtomicBool,
-    used: AtomicBool,
+    pub(super) isolation: Mutex<Option<TryLockGuard>>,
+    pub(super) used: AtomicBool,
     /// A memory broker is not idle until the counters, metrics and interceptors have seen each ack. So
     /// a token of its tracker is held from the ack until this is dropped.
-    unreported_acks: Option<&'a TaskTracker>,
-    unreported: OnceLock<TaskTrackerToken>,
+    pub(super) unreported: Option<(&'a TaskTracker, OnceLock<TaskTrackerToken>)>,
 }
 
-impl<'a> AckToken<'a> {
-    pub(super) fn new(
-        settler: &'a Arc<dyn Settler>,
-        delivered: &'a Arc<Received>,
-        admission: &'a Admission,
-        unreported_acks: Option<&'a TaskTracker>,
-    ) -> Self {
-        Self {
-            settler,
-            delivered,
-            admission,
-            is_isolated: false,
-            isolation: Mutex::default(),
-            halt: OnceLock::new(),
-            precedes_shutdown: AtomicBool::new(false),
-            used: AtomicBool::new(false),
-            unreported_acks,
-            unreported: OnceLock::new(),
-        }
-    }
-
-    /// Keeps `lock` until the token is dropped.
-    pub(super) fn isolate(&mut self, lock: TryLockGuard) {
-        (self.is_isolated, self.isolation) = (true, Mutex::new(Some(lock)));
-    }
-
+impl AckToken<'_> {
     pub(crate) fn release_isolation(&self) {
         self.isolation.lock().take();
     }
@@ -105,8 +79,8 @@ impl<'a> AckToken<'a> {
 
     fn begin_final_settlement(&self) {
         self.mark_used();
-        if let Some(acks) = self.unreported_acks {
-            self.unreported.get_or_init(|| acks.token());
+        if let Some((acks, token)) = &self.unreported {
+            token.get_or_init(|| acks.token());
         }
     }
 }

@@ -25,7 +25,7 @@ use super::{
     token::AckToken,
 };
 use crate::{
-    consume::failures_queue::reported,
+    consume::failures_queue::reported_verdict,
     handler::{self, DeliverySource, Job, Received, Settle, Verdict, count},
     interceptor::Settlement,
     topology::holds_failures,
@@ -86,7 +86,7 @@ impl Shared {
         let skipped = self.skip_list.verdict(received, admission.key());
         skipped.or_else(|| match &self.settings.reads_failures {
             Some(failures) => failures.verdict(received),
-            None => reported::verdict(received),
+            None => reported_verdict(received),
         })
     }
 
@@ -110,14 +110,11 @@ impl Shared {
             let received = Arc::new(received);
             let mut slot = WorkerSlot {
                 shared: &self,
-                token: self.token(&settler, &received, &admission),
+                token: self.token(&settler, &received, &admission, isolation),
                 in_place: self.discipline.in_place(&admission),
                 follows_failed_batch: task.follows_failed_batch,
                 released: AtomicBool::new(false),
             };
-            if let Some(lock) = isolation {
-                slot.token.isolate(lock);
-            }
             slot.process(failures.saturating_add(1)).await;
             match slot.token.halt.take() {
                 None => self.dispatcher.done(&admission),

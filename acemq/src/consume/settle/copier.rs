@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::{
     connection::ConnectionState,
     consume::{
-        failures_queue::{FailuresQueue, reported},
+        failures_queue::{FailuresQueue, is_reported, reported_copy},
         run::{Settings, Shared, Unsettled},
     },
     error::{ErrorKind, Result},
@@ -194,7 +194,7 @@ impl Copier {
         Destination { exchange: &received.exchange, routing_key: &received.routing_key }
             .record(&mut copy.properties, cx.client.frame_max());
         let mut copy = Arc::new(copy);
-        let mut failures = self.failures.as_deref().filter(|_| !reported::is_marked(received));
+        let mut failures = self.failures.as_deref().filter(|_| !is_reported(received));
         let crashes = (self.crashes_of_report)(received);
         let mut has_reported = false;
         loop {
@@ -247,7 +247,7 @@ impl Copier {
             let tries_again = if has_reported {
                 // Marked before any wait. A shutdown would requeue the original, whose handler would run
                 // again although its failure has been reported.
-                let marked = reported::copy(received, &copy, &cx.queue);
+                let marked = reported_copy(received, &copy, &cx.queue);
                 !requeue_as(delivery, marked).await && delivery.keep_for(wait).await
             } else {
                 delivery.postpone(wait, Some(error.kind())).await

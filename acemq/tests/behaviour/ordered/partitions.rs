@@ -269,7 +269,7 @@ async fn outbox_record_routes_to_partition_of_key() {
 
 #[tokio::test]
 async fn partitions_take_the_builders_options_unless_they_change_the_order() {
-    let mq = acemq::connect(acemq::testing::MemoryBroker::new().url()).await.unwrap();
+    let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
     let orders = mq.partitions("orders", 2).await.unwrap();
     let (sender, mut seen) = tokio::sync::mpsc::unbounded_channel();
     let handle = async |seen: tokio::sync::mpsc::UnboundedSender<u32>, order: Message<u32>| {
