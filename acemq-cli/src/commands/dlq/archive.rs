@@ -7,30 +7,7 @@
 
 use std::{fs::File, io, path::Path};
 
-use crate::{
-    failure::{Failure, Result},
-    input,
-};
-
-/// Checks the value of `--save`.
-pub(crate) fn check_flag(save: Option<&Path>) -> Result {
-    if save.is_some_and(input::is_standard_input) {
-        return Err(Failure::usage("--save needs a file, which can be synced to disk"));
-    }
-    Ok(())
-}
-
-/// The failure of a discard without `--yes`.
-pub(crate) fn unconfirmed(save: Option<&Path>) -> Failure {
-    match save {
-        Some(_) => Failure::usage("nothing was discarded: deletion needs confirmation")
-            .help("run it again with --yes"),
-        None => {
-            Failure::usage("nothing was discarded: deletion is permanent and needs confirmation")
-                .help("run it again with --yes, and with --save FILE to keep a copy")
-        }
-    }
-}
+use crate::failure::{Failure, Result};
 
 /// [Creates](create) the file of `--save`.
 pub(crate) fn create_for_flag(path: &Path) -> Result<File> {

@@ -6,6 +6,7 @@
 
 pub(super) mod archive;
 pub(super) mod breakdown;
+pub(super) mod deletion;
 pub(super) mod edit;
 pub(super) mod filter;
 pub(super) mod follow;

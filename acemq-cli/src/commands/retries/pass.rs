@@ -1,13 +1,7 @@
 //! `acemq retries now` and `acemq retries discard`: a pass over each delay queue that takes out the
 //! selected messages.
 
-use std::{
-    collections::HashMap,
-    fs::File,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::SystemTime,
-};
+use std::{collections::HashMap, fs::File, path::Path, sync::Arc, time::SystemTime};
 
 use acemq::replay::{QueuedMessage, ReplayBuilder};
 use clap::Args;
@@ -18,6 +12,7 @@ use super::scope::{DelayQueue, DelayQueues, Scope, is_local, require_complete};
 use crate::{
     commands::dlq::{
         archive,
+        deletion::Deletion,
         filter::{Filter, Named},
         follow::{ended_early, follow},
         tally::Tally,
@@ -51,12 +46,8 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = DISCARD_EXAMPLES)]
 pub(super) struct Discard {
-    /// Confirm the deletion
-    #[arg(long, short)]
-    yes: bool,
-    /// Delete each message only once it is on disk in this new file, which `acemq dlq import` reads
-    #[arg(long, value_name = "FILE")]
-    save: Option<PathBuf>,
+    #[command(flatten)]
+    deletion: Deletion,
     #[command(flatten)]
     pass: Pass,
 }
@@ -106,15 +97,12 @@ impl Now {
 
 impl Discard {
     pub(super) async fn run(self, context: &Context) -> Result {
-        let Self { yes, save, pass } = self;
-        let save = save.as_deref();
-        archive::check_flag(save)?;
-        let dry_run = pass.dry_run || !yes;
-        let plan = Plan { discards: true, dry_run, save: save.filter(|_| !dry_run) };
-        if pass.run(plan, context).await? > 0 && !yes && !pass.dry_run {
-            return Err(archive::unconfirmed(save));
-        }
-        Ok(())
+        let Self { deletion, pass } = self;
+        let discard = async |dry_run: bool, save: Option<&Path>| {
+            let plan = Plan { discards: true, dry_run, save: save.filter(|_| !dry_run) };
+            pass.run(plan, context).await
+        };
+        deletion.run(pass.dry_run, discard).await
     }
 }
 
