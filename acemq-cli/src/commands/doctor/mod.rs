@@ -64,6 +64,7 @@ mod search_path;
 mod settings;
 mod snapshot;
 mod stores;
+mod table;
 mod unpurged;
 mod vacuum;
 
@@ -88,9 +89,6 @@ use crate::{
     management::{HOW_TO_NAME, ManagementArguments},
     output::counted,
 };
-
-/// How long a connection may take to close: one that an alarm has blocked never does.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Diagnose the broker and the database, and suggest fixes
 ///
@@ -173,7 +171,7 @@ impl Doctor {
             reached.map_err(|failure| findings.push(no_management(failure, &self.management))).ok();
         check_connected(&mq, management.as_ref(), &self.queue, &self.broker, findings).await;
         // No message is in flight, so a timeout loses nothing.
-        timeout(CLOSE_TIMEOUT, mq.close()).await.ok();
+        timeout(stores::CLOSE_TIMEOUT, mq.close()).await.ok();
         Ok(())
     }
 

@@ -2,28 +2,31 @@
 
 use std::time::Duration;
 
-use acemq::{ErrorKind, outbox::OutboxStore as _};
-use acemq_sql::{SqlDatabase, SqlOutbox, TableFault};
+use acemq::outbox::OutboxStore as _;
+use acemq_sql::{SqlDatabase, SqlOutbox};
 use clap::Args;
 use sqlx::Pool;
 use tokio::time::timeout;
 
 use super::{
-    CLOSE_TIMEOUT, clock,
+    clock,
     finding::{Finding, Status},
-    read_only, sagas, search_path, snapshot, unpurged, vacuum,
+    read_only, sagas, search_path, snapshot,
+    table::Table,
+    unpurged, vacuum,
 };
 use crate::{
     context::Context,
-    database::{Database, DatabaseArguments, TableArguments, at_table, on_database},
-    exit::Exit,
-    failure::{Failure, Result},
+    database::{Database, DatabaseArguments, at_table, on_database},
+    failure::Result,
     output::{counted, elapsed},
     rotation::Rotating,
 };
 
 /// A record that waits for longer than this is late.
 const LATE: Duration = Duration::from_secs(60);
+/// How long a connection may take to close: one that an alarm has blocked never does.
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 // The tables to check.
 #[derive(Args, Debug)]
@@ -40,15 +43,6 @@ pub(crate) struct Stores {
     /// Failed attempts after which a record is stuck [default: 10]
     #[arg(long, value_name = "COUNT", env = "ACEMQ_RELAY_MAX_ATTEMPTS", hide_env_values = true, value_parser = clap::value_parser!(u32).range(1..))]
     max_attempts: Option<u32>,
-}
-
-/// A table to check.
-pub(crate) struct Table<'a> {
-    pub(crate) name: &'a str,
-    /// Whether the user named it, so that it must exist.
-    pub(super) is_named: bool,
-    /// The flags that select it in a suggested command.
-    flags: Vec<&'a str>,
 }
 
 impl Stores {
@@ -138,30 +132,6 @@ impl Stores {
         let table =
             |name| Table { name, is_named: true, flags: [flags, &["--table", name]].concat() };
         named.iter().map(String::as_str).map(table).collect()
-    }
-}
-
-impl Table<'_> {
-    pub(crate) fn place(&self) -> TableArguments {
-        match self.name.split_once('.') {
-            Some((schema, name)) => {
-                TableArguments { table: Some(name.into()), schema: Some(schema.into()) }
-            }
-            None => TableArguments { table: Some(self.name.into()), schema: None },
-        }
-    }
-
-    fn failed(&self, check: &'static str, error: acemq::Error) -> Finding {
-        if error.kind() == ErrorKind::NotFound && !self.is_named {
-            return Status::Unknown
-                .of(check, format!("table {} is missing or hidden from this user", self.name));
-        }
-        let failure = match TableFault::of(&error) {
-            Some(fault) => Failure::new(Exit::of(error.kind()), fault.to_string())
-                .help("check the URL and table name, and that the migrations have run"),
-            None => error.into(),
-        };
-        Finding::failed(check, failure).about(self.name)
     }
 }
 

@@ -11,7 +11,7 @@ use sqlx::Pool;
 
 use super::{
     finding::{Finding, Status},
-    stores::Table,
+    table::Table,
 };
 use crate::{
     output::{counted, elapsed},

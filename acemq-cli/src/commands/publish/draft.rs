@@ -11,10 +11,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use acemq::{Headers, publish::SendMessage};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
+use clap::Args;
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 use serde_json::{Map, Value, value::RawValue};
 
-use super::TraceArguments;
 use crate::{
     commands::dlq::{home_of, retention},
     duration::parse_timestamp,
@@ -62,6 +62,27 @@ pub(super) struct Fields {
     priority: Option<u8>,
     expiration: Option<Duration>,
     is_transient: bool,
+}
+
+// References to other messages, which `acemq request` does not take.
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = "Envelope")]
+pub(super) struct TraceArguments {
+    /// Correlation id [default: the message id]
+    #[arg(long, value_name = "ID")]
+    correlation_id: Option<String>,
+    /// Id of the message that caused this one
+    #[arg(long, value_name = "ID")]
+    causation_id: Option<String>,
+    /// Entity whose messages stay in order, such as an order's id
+    #[arg(long, value_name = "KEY")]
+    ordering_key: Option<String>,
+    /// Application-defined claim header
+    #[arg(long, value_name = "URI")]
+    claim: Option<String>,
+    /// Reply queue
+    #[arg(long, value_name = "QUEUE")]
+    reply_to: Option<String>,
 }
 
 impl From<&TraceArguments> for Fields {

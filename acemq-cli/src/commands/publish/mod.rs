@@ -21,12 +21,16 @@ use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use self::{draft::Draft, source::Source};
+use self::{
+    draft::{Draft, TraceArguments},
+    source::{Input, Source},
+};
 use crate::{
     commands::dlq::retention,
     connect::BrokerArguments,
     context::Context,
     failure::{Failure, Result, ignore_broken_pipe},
+    input,
     outgoing::{EnvelopeArguments, Target, TargetArguments},
     output::Line,
 };
@@ -71,27 +75,6 @@ pub(crate) struct Publish {
     broker: BrokerArguments,
 }
 
-// References to other messages, which `acemq request` does not take.
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Envelope")]
-struct TraceArguments {
-    /// Correlation id [default: the message id]
-    #[arg(long, value_name = "ID")]
-    correlation_id: Option<String>,
-    /// Id of the message that caused this one
-    #[arg(long, value_name = "ID")]
-    causation_id: Option<String>,
-    /// Entity whose messages stay in order, such as an order's id
-    #[arg(long, value_name = "KEY")]
-    ordering_key: Option<String>,
-    /// Application-defined claim header
-    #[arg(long, value_name = "URI")]
-    claim: Option<String>,
-    /// Reply queue
-    #[arg(long, value_name = "QUEUE")]
-    reply_to: Option<String>,
-}
-
 const EXAMPLES: &str = "\
 Examples:
   acemq publish --queue orders '{\"id\": \"o-1\"}'
@@ -115,7 +98,11 @@ impl Publish {
             return Err(Failure::usage("--compress cannot be used with --envelopes")
                 .help("remove --compress; each body keeps its encoding"));
         }
-        let source = Source::new(&self)?;
+        let source = Source {
+            input: self.input()?,
+            content_type: self.envelope.content_type.clone(),
+            arguments: self.trace.clone(),
+        };
         let target = match self.envelopes {
             // Each message may name its destination.
             true => self.target.target(),
@@ -130,6 +117,23 @@ impl Publish {
         let closed = mq.close().await;
         self.report(outcome, context)?;
         Ok(closed?)
+    }
+
+    fn input(&self) -> Result<Input> {
+        if let Some(body) = &self.body {
+            return Ok(Input::Body(body.clone().into()));
+        }
+        let files = input::files_or_standard_input(self.file.clone())?;
+        input::check(&files)?;
+        match (self.lines, self.envelopes) {
+            (true, _) => Ok(Input::Lines(files)),
+            (_, true) => Ok(Input::Envelopes(files)),
+            _ if files.len() > 1 && self.envelope.id.is_some() => {
+                Err(Failure::usage("--id cannot be used with several files")
+                    .help("omit --id, or publish one file at a time"))
+            }
+            _ => Ok(Input::Files(files)),
+        }
     }
 
     async fn publish_all(

@@ -7,10 +7,7 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 use tokio::sync::mpsc::Sender;
 
-use super::{
-    Draft, Publish, TraceArguments,
-    draft::{self, Fields},
-};
+use super::draft::{self, Draft, Fields, TraceArguments};
 use crate::{
     failure::{Failure, Result},
     input,
@@ -18,12 +15,12 @@ use crate::{
 
 /// The input and its format.
 pub(super) struct Source {
-    input: Input,
-    content_type: Option<String>,
-    arguments: TraceArguments,
+    pub(super) input: Input,
+    pub(super) content_type: Option<String>,
+    pub(super) arguments: TraceArguments,
 }
 
-enum Input {
+pub(super) enum Input {
     Body(Bytes),
     /// One body per file.
     Files(Vec<PathBuf>),
@@ -34,29 +31,6 @@ enum Input {
 }
 
 impl Source {
-    pub(super) fn new(publish: &Publish) -> Result<Self> {
-        let input = match &publish.body {
-            Some(body) => Input::Body(body.clone().into()),
-            None => {
-                let files = input::files_or_standard_input(publish.file.clone())?;
-                input::check(&files)?;
-                match (publish.lines, publish.envelopes) {
-                    (true, _) => Input::Lines(files),
-                    (_, true) => Input::Envelopes(files),
-                    _ if files.len() > 1 && publish.envelope.id.is_some() => {
-                        let text = "--id cannot be used with several files";
-                        return Err(
-                            Failure::usage(text).help("omit --id, or publish one file at a time")
-                        );
-                    }
-                    _ => Input::Files(files),
-                }
-            }
-        };
-        let content_type = publish.envelope.content_type.clone();
-        Ok(Self { input, content_type, arguments: publish.trace.clone() })
-    }
-
     /// Reads until the input ends or fails, or the receiver is gone. Blocks.
     pub(super) fn read(self, sender: &Sender<Result<Draft>>) {
         // This error only ends the reading, since the receiver is gone.

@@ -12,7 +12,7 @@ use acemq::{
 };
 use tokio::time::timeout;
 
-use super::{coverage::Coverage, queues::is_part_of};
+use super::coverage::Coverage;
 use crate::{
     commands::doctor::{delay_target, failures_queues, subscription_of},
     guard::has_single_active_consumer,
@@ -269,4 +269,10 @@ impl Depth {
         ];
         format!("{} has {}", self.queue, Vec::from_iter(facts.into_iter().flatten()).join(", "))
     }
+}
+
+/// Whether `name` is the queue or one of its partitions.
+pub(crate) fn is_part_of(name: &str, queue: &str) -> bool {
+    let number = name.rsplit(|c: char| !c.is_ascii_digit()).next().and_then(|end| end.parse().ok());
+    name == queue || number.is_some_and(|number| name == partition_queue(queue, number))
 }

@@ -14,7 +14,6 @@ use acemq_sql::search::Key;
 
 use super::{
     broker::Depth,
-    inbox::Inbox,
     state::State,
     story::{Place, Step, Tone},
 };
@@ -22,6 +21,21 @@ use crate::output::elapsed;
 
 /// The management API's counts may not include a message that is younger than this.
 const STATISTICS_LAG: Duration = Duration::from_secs(15);
+
+/// How a queue's consumer records what it has handled.
+#[derive(Clone, Copy)]
+pub(super) enum Inbox {
+    /// By message id, for this long.
+    ById(Duration),
+    /// By keys that are not known to be message ids.
+    Custom,
+    /// No given table has a key of the queue.
+    Unseen,
+    /// A table that may have its keys has failed, or lags.
+    Unreliable,
+    /// The queue is a later step of a pipeline, which the run need not reach.
+    Ahead,
+}
 
 /// What is known about a queue.
 #[derive(Clone)]

@@ -1,29 +1,14 @@
 //! Looks up a message's idempotency keys, and finds out what a missing one proves.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use acemq::{inbox_key, topology::names::home_of};
 
-use super::{queues::is_part_of, tracer::Tracer};
+use super::{broker::is_part_of, delivery::Inbox, tracer::Tracer};
 
 const KEYS_PER_READ: usize = 1_000;
 /// How many keys of a queue show how its consumer makes them.
 const SAMPLED: usize = 50;
-
-/// How a queue's consumer records what it has handled.
-#[derive(Clone, Copy)]
-pub(super) enum Inbox {
-    /// By message id, for this long.
-    ById(Duration),
-    /// By keys that are not known to be message ids.
-    Custom,
-    /// No given table has a key of the queue.
-    Unseen,
-    /// A table that may have its keys has failed, or lags.
-    Unreliable,
-    /// The queue is a later step of a pipeline, which the run need not reach.
-    Ahead,
-}
 
 impl Tracer<'_> {
     /// Looks for the keys of a message in these queues.

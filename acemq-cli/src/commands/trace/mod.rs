@@ -63,10 +63,9 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 use tokio::time::timeout;
 
 pub(super) use self::{
-    broker::Broker,
+    broker::{Broker, is_part_of},
     letters::Letters,
     question::{DEFAULT_LIMIT, Question},
-    queues::is_part_of,
     sources::{Flags, Sources, Tables, addresses},
     tracer::Tracer,
 };

@@ -7,12 +7,11 @@ use unicode_width::UnicodeWidthStr as _;
 
 use super::{
     rows::{Row, Timeline, timelines},
-    scope::to_the_second,
     story::{Place, Story, Tone},
 };
 use crate::{
     failure::Result,
-    output::{Line, Output, counted},
+    output::{Line, Output, counted, timestamp_in_seconds},
     store::age,
 };
 
@@ -95,7 +94,7 @@ impl Printer<'_> {
     }
 
     fn row(&mut self, row: &Row<'_>) -> Result {
-        let stamp = row.at.map(to_the_second).unwrap_or_default();
+        let stamp = row.at.map(timestamp_in_seconds).unwrap_or_default();
         let (date, time) = stamp.trim_end_matches('Z').split_once('T').unwrap_or_default();
         if let Some(at) = row.at.filter(|_| date != self.date) {
             let age =

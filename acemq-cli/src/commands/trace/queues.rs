@@ -3,11 +3,11 @@
 
 use std::{collections::BTreeSet, ptr, time::SystemTime};
 
-use acemq::topology::names::{home_of, partition_queue};
+use acemq::topology::names::home_of;
 
 use super::{
-    delivery::{self, Evidence},
-    inbox::Inbox,
+    broker::is_part_of,
+    delivery::{self, Evidence, Inbox},
     letters::{Letters, letter_queues},
     message::Message,
     state::State,
@@ -221,10 +221,4 @@ fn steps_until_hop(message: &Message<'_>, all: &[Message<'_>]) -> Option<usize> 
 /// Whether a step is in the queue or one of its partitions.
 fn is_in(step: &Step, queue: &str) -> bool {
     step.place.as_queue().is_some_and(|name| is_part_of(name, queue))
-}
-
-/// Whether `name` is the queue or one of its partitions.
-pub(crate) fn is_part_of(name: &str, queue: &str) -> bool {
-    let number = name.rsplit(|c: char| !c.is_ascii_digit()).next().and_then(|end| end.parse().ok());
-    name == queue || number.is_some_and(|number| name == partition_queue(queue, number))
 }

@@ -1,9 +1,6 @@
 //! Describes what a trace has searched, and within which bounds.
 
-use std::{
-    mem,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::mem;
 
 use acemq_sql::search::Window;
 
@@ -14,7 +11,7 @@ use super::{
     story::Remedy,
     tracer::Tracer,
 };
-use crate::output::timestamp;
+use crate::output::timestamp_in_seconds;
 
 /// More dead-letter queues than this are only counted.
 const NAMED_QUEUES: usize = 5;
@@ -82,13 +79,8 @@ impl Tracer<'_> {
         format!(
             "unpublished records and unfinished sagas, and those published or finished from {} \
              until {}",
-            to_the_second(since),
-            until.map_or_else(|| "now".to_owned(), to_the_second)
+            timestamp_in_seconds(since),
+            until.map_or_else(|| "now".to_owned(), timestamp_in_seconds)
         )
     }
-}
-
-pub(super) fn to_the_second(at: SystemTime) -> String {
-    let fraction = at.duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
-    timestamp(at - Duration::from_nanos(fraction.into()))
 }

@@ -22,9 +22,9 @@ use tokio::task::spawn_blocking;
 use super::{
     history,
     outcome::{self, Row},
-    parts::{block, empty, failure, field, number, page_links, post, progress, sentence},
+    parts::{block, empty, failure, field, number, page_links, post, progress},
     request::{Operator, Page, State, form, query},
-    view::View,
+    view::{View, sentence},
 };
 use crate::{
     commands::console::{

@@ -6,10 +6,10 @@ use maud::{Markup, html};
 use super::{
     freshness::{change, is_current, is_pending},
     parameters::Parameters,
-    parts::{act, ago, amount, empty, excerpt, failure, number, post, progress, sentence},
+    parts::{act, ago, amount, empty, excerpt, failure, number, post, progress},
     queues::{causes, period_note},
     request::{Page, State, home, left_action, link, query, queue_path},
-    view::View,
+    view::{View, sentence},
 };
 use crate::{
     commands::console::{

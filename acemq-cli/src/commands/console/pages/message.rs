@@ -17,9 +17,9 @@ use serde::Deserialize;
 use super::{
     moves::{self, Edit},
     parameters::Parameters,
-    parts::{act, ago, amount, body, field, moment, sentence, text_form, trace_link},
+    parts::{act, ago, amount, body, field, moment, text_form, trace_link},
     request::{Page, State, draft, form, home, link, query, queue_path},
-    view::View,
+    view::{View, sentence},
 };
 use crate::{
     avro::AvroText,

@@ -6,7 +6,10 @@ use std::time::SystemTime;
 
 use maud::{Markup, html};
 
-use super::parts::{ago, number, sentence};
+use super::{
+    parts::{ago, number},
+    view::sentence,
+};
 
 pub(super) const UNKNOWN: &str = "unknown";
 const PARTIAL: &str = "partial";

@@ -6,14 +6,12 @@ use maud::{Markup, html};
 
 use super::{
     parameters::Parameters,
-    parts::{
-        amount, chart, empty, failure, no_database, number, search_form, sentence, table_failure,
-    },
+    parts::{amount, chart, empty, failure, no_database, number, search_form, table_failure},
     queues::{summaries, why_none},
     quorum::Origin,
     request::{Page, State},
     sagas,
-    view::View,
+    view::{View, sentence},
 };
 use crate::{
     commands::{

@@ -4,7 +4,10 @@ use std::time::SystemTime;
 
 use maud::{Markup, html};
 
-use super::request::{HAS_PAGE, link};
+use super::{
+    request::{HAS_PAGE, link},
+    view::sentence,
+};
 use crate::{
     commands::console::{
         actions::Action,
@@ -21,20 +24,6 @@ use crate::{
 
 /// How many bytes of a binary body are shown.
 const DUMPED: usize = 256;
-
-/// An error text of the CLI as a sentence. A name at its start, as in `orders: …` or
-/// `checkout/o-1 …`, keeps its case.
-pub(super) fn sentence(text: &str) -> String {
-    let mut sentence = text.to_owned();
-    let first_word = text.split([' ', ',']).next().unwrap_or_default();
-    if !first_word.is_empty() && first_word.chars().all(|c| c.is_ascii_lowercase()) {
-        sentence[..1].make_ascii_uppercase();
-    }
-    if !text.is_empty() && !text.ends_with(['.', '?', '…']) {
-        sentence.push('.');
-    }
-    sentence
-}
 
 /// `12,345`.
 pub(super) fn number(number: u64) -> String {

@@ -12,10 +12,10 @@ use serde::Deserialize;
 use super::{
     freshness::{change, is_current, is_pending},
     parameters::Parameters,
-    parts::{ago, amount, chart, empty, failure, number, post, search_form, sentence},
+    parts::{ago, amount, chart, empty, failure, number, post, search_form},
     quorum::{Origin, offer},
     request::{Page, State, link, query, queue_path},
-    view::View,
+    view::{View, sentence},
 };
 use crate::{
     commands::{

@@ -7,9 +7,9 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{
-    parts::{act, body, field, moment, sentence, trace_link},
+    parts::{act, body, field, moment, trace_link},
     request::{Page, State, link, query},
-    view::View,
+    view::{View, sentence},
 };
 use crate::{
     avro::AvroText,

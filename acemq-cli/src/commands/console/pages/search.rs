@@ -10,12 +10,12 @@ use super::{
     dead_letters::search_notes,
     freshness::{change, is_current, is_pending},
     parameters::Parameters,
-    parts::{amount, empty, sentence},
+    parts::{amount, empty},
     queues::{why_none, with_dead_letters},
     quorum::{Origin, offer},
     request::{Page, State, link, query, queue_path},
     timeline,
-    view::View,
+    view::{View, sentence},
 };
 use crate::{
     commands::{

@@ -6,7 +6,6 @@ use axum::{
 };
 use maud::{Markup, html};
 
-use super::parts::sentence;
 use crate::{exit::Exit, failure::Failure};
 
 /// The content of a page. The layout adds the frame.
@@ -80,4 +79,18 @@ impl IntoResponse for View {
         response.extensions_mut().insert(self);
         response
     }
+}
+
+/// An error text of the CLI as a sentence. A name at its start, as in `orders: …` or
+/// `checkout/o-1 …`, keeps its case.
+pub(super) fn sentence(text: &str) -> String {
+    let mut sentence = text.to_owned();
+    let first_word = text.split([' ', ',']).next().unwrap_or_default();
+    if !first_word.is_empty() && first_word.chars().all(|c| c.is_ascii_lowercase()) {
+        sentence[..1].make_ascii_uppercase();
+    }
+    if !text.is_empty() && !text.ends_with(['.', '?', '…']) {
+        sentence.push('.');
+    }
+    sentence
 }

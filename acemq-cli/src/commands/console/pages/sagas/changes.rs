@@ -6,7 +6,10 @@ use acemq::saga::{SagaInstance, SagaStatus, SagaStep};
 use axum::{body::Bytes, extract::Path, http::Uri, response::Redirect};
 use serde::Deserialize;
 
-use super::{Which, forms::Decision, href};
+use super::{
+    forms::Decision,
+    links::{Which, href},
+};
 use crate::{
     commands::{
         console::{

@@ -7,7 +7,7 @@ use axum::{
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::Which;
+use super::links::Which;
 use crate::commands::console::{
     app::App,
     pages::{

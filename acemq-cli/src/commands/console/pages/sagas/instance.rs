@@ -5,18 +5,17 @@ use axum::http::Uri;
 use maud::{Markup, html};
 
 use super::{
-    Which, about, badge,
     forms::{Decision, Draft},
-    href, resume_all_link,
+    links::{Which, about, badge, href, resume_all_link},
 };
 use crate::{
     commands::{
         console::{
             app::App,
             pages::{
-                parts::{act, ago, amount, block, field, moment, sentence, trace_link},
+                parts::{act, ago, amount, block, field, moment, trace_link},
                 request::{Page, State, link, query},
-                view::View,
+                view::{View, sentence},
             },
         },
         saga::{

@@ -7,7 +7,7 @@ use axum::http::Uri;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::{anchor, badge, resume_all_link};
+use super::links::{anchor, badge, resume_all_link};
 use crate::{
     commands::{
         console::{
