@@ -19,7 +19,7 @@ const SQLITE_NOTADB: &str = "26";
 /// Converts a database error. `context` returns the start of the message, such as "cannot claim
 /// records".
 pub(crate) fn failed(context: impl FnOnce() -> String) -> impl FnOnce(sqlx::Error) -> Error {
-    move |cause| error(&context(), cause, |_| None)
+    move |cause| error(&context(), cause, &|_| None)
 }
 
 /// Like [`failed`], and names the table `privileges` that the operation needs if it is refused.
@@ -30,7 +30,7 @@ pub(crate) fn failed_needing(
     let advice = move |kind| {
         (kind == ErrorKind::Refused).then(|| format!("the user needs {privileges} on the table"))
     };
-    move |cause| error(&context(), cause, advice)
+    move |cause| error(&context(), cause, &advice)
 }
 
 /// Like [`failed_needing`], in a transaction whose schema or role the application may have changed.
@@ -48,14 +48,11 @@ pub(crate) fn failed_in_transaction(
         ),
         _ => None,
     };
-    move |cause| error(&context(), cause, advice)
+    move |cause| error(&context(), cause, &advice)
 }
 
-fn error(
-    context: &str,
-    cause: sqlx::Error,
-    advice: impl FnOnce(ErrorKind) -> Option<String>,
-) -> Error {
+/// `advice` is not generic, because this function would be compiled again for every statement.
+fn error(context: &str, cause: sqlx::Error, advice: &dyn Fn(ErrorKind) -> Option<String>) -> Error {
     if let Some((kind, what)) = explained(&cause) {
         return Error::new(kind, format!("{context}: {what}")).with_source(cause);
     }

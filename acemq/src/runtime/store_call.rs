@@ -64,11 +64,19 @@ pub(crate) async fn bounded_by<T, F: Future<Output = Result<T>>>(
     action: &str,
     call: impl FnOnce() -> F,
 ) -> Result<T> {
-    let failed = |how: &str| Error::new(ErrorKind::Store, format!("cannot {action}: {how}"));
     let call = AssertUnwindSafe(async { call().await }).catch_unwind();
     match tokio::time::timeout(timeout, call).await {
         Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(failed("the store panicked")),
-        Err(_) => Err(failed(&format!("no response within {timeout:?}"))),
+        Ok(Err(_)) => Err(panicked(action)),
+        Err(_) => Err(unanswered(action, timeout)),
     }
+}
+
+// These are not closures of `bounded_by`, which is compiled again for every call of a store.
+fn panicked(action: &str) -> Error {
+    Error::new(ErrorKind::Store, format!("cannot {action}: the store panicked"))
+}
+
+fn unanswered(action: &str, timeout: Duration) -> Error {
+    Error::new(ErrorKind::Store, format!("cannot {action}: no response within {timeout:?}"))
 }
