@@ -3,6 +3,7 @@
 //! Integers become 64-bit, except in acemq's own headers. Those keep their wire width, so that a
 //! relayed message matches one published directly.
 
+use serde::{Serialize, Serializer, ser::SerializeMap as _};
 use serde_json::{Map, Number, Value};
 
 use crate::{
@@ -29,7 +30,23 @@ pub(crate) fn check(headers: &Headers) -> Result<()> {
 
 /// Renders headers that have passed [`check`].
 pub(crate) fn render(headers: &Headers) -> String {
-    Value::Object(object(headers).unwrap_or_default()).to_string()
+    serde_json::to_string(&Borrowed(headers)).unwrap_or_default()
+}
+
+/// Serializes headers without copying their names and texts.
+struct Borrowed<'h>(&'h Headers);
+
+impl Serialize for Borrowed<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(self.0.len()))?;
+        for (name, value) in self.0 {
+            match value {
+                HeaderValue::Text(text) => map.serialize_entry(name, text)?,
+                other => map.serialize_entry(name, &to_json(other))?,
+            }
+        }
+        map.end()
+    }
 }
 
 pub(crate) fn parse(text: &str) -> Result<Headers> {
