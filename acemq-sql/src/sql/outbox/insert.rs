@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{
     rows::{KnownColumns, SettingColumns},
-    stamps::{Stamping, stamped_by},
+    stamps::{StampedInsert, Stamping, stamped_by},
     template::{Template, with_values},
 };
 use crate::sql::{
@@ -192,32 +192,22 @@ impl Insert {
         let Some(key) = stamped_by(record) else {
             return Ok(vec![(format!("{}{ignore}", self.template(record).one), row.values)]);
         };
-        let upsert = self.stamping.upsert.as_ref();
+        let upsert = self.stamping.one.upsert.as_ref();
         let upsert = upsert.map(|sql| (sql.replace("$8", "$1"), vec![key.to_owned()]));
-        let (insert, values) = self.with_key(record, row, key);
+        let (insert, values) = with_key(&self.stamping.one, record, row, key);
         Ok(upsert.into_iter().chain([(format!("{insert}{ignore}"), values)]).collect())
     }
 
     /// Raises the stamp of `key` and inserts one record with it, in one round trip. Also returns how
     /// many rows that affects at least, if the record is new.
     pub(crate) fn stamped(&self, record: &OutboxRecord, row: Row, key: &str) -> (Statement, u64) {
-        let (insert, values) = self.with_key(record, row, key);
-        let (sql, rows) = match &self.stamping.upsert {
+        let stamped = self.stamping.one_at_once.as_ref().unwrap_or(&self.stamping.one);
+        let (insert, values) = with_key(stamped, record, row, key);
+        let (sql, rows) = match &stamped.upsert {
             Some(upsert) => (format!("{upsert}; {insert}").into(), 2),
             None => (Arc::clone(insert), 1),
         };
         (with_values(Statement::new(&sql), vec![values]), rows)
-    }
-
-    fn with_key(&self, record: &OutboxRecord, row: Row, key: &str) -> (&Arc<str>, Values) {
-        let mut values = row.values;
-        if record.due().is_none() {
-            values[TIME] = key.to_owned();
-            return (&self.stamping.immediate, values);
-        }
-        values.insert(SECOND_TIME, key.to_owned());
-        values.insert(TIME, key.to_owned());
-        (&self.stamping.delayed, values)
     }
 
     /// See [`Stamping::raise`] and [`Stamping::raise_to`].
@@ -338,6 +328,23 @@ impl Insert {
             _ => Ok(sent),
         }
     }
+}
+
+/// The insert for this record, and its values.
+fn with_key<'s>(
+    stamped: &'s StampedInsert,
+    record: &OutboxRecord,
+    row: Row,
+    key: &str,
+) -> (&'s Arc<str>, Values) {
+    let mut values = row.values;
+    if record.due().is_none() {
+        values[TIME] = key.to_owned();
+        return (&stamped.immediate, values);
+    }
+    values.insert(SECOND_TIME, key.to_owned());
+    values.insert(TIME, key.to_owned());
+    (&stamped.delayed, values)
 }
 
 fn values<P: Parameters>(record: &OutboxRecord) -> Values {

@@ -39,17 +39,26 @@ pub(crate) fn stamped_by(record: &OutboxRecord) -> Option<&str> {
     record.ordering_key().filter(|_| !keeps_time).map(row_id)
 }
 
+/// The statements that add one record with its key's stamp.
+#[derive(Debug)]
+pub(crate) struct StampedInsert {
+    /// `$8` key. Precedes the insert, if a statement cannot write to both tables.
+    pub(crate) upsert: Option<String>,
+    /// The key `$8` replaces the explicit time.
+    pub(crate) immediate: Arc<str>,
+    /// For a delayed record. The key precedes each of its two times.
+    pub(crate) delayed: Arc<str>,
+}
+
 /// The statements that raise stamps in the writer's transaction.
 #[derive(Debug)]
 pub(crate) struct Stamping {
-    /// `$8` key. Precedes the insert of one record, if a statement cannot write to both tables.
-    pub(crate) upsert: Option<String>,
-    /// Inserts one record with its key's stamp. The key `$8` replaces the explicit time.
-    pub(crate) immediate: Arc<str>,
-    /// The same for a delayed record. The key precedes each of its two times.
-    pub(crate) delayed: Arc<str>,
+    pub(crate) one: StampedInsert,
+    /// A faster form, which is correct only if nothing runs between its upsert and its insert.
+    pub(crate) one_at_once: Option<StampedInsert>,
     /// `$1` keys, `$2` microseconds. Raises each stamp by `$2`, and at least to that long after the
-    /// database's time. Locks the rows in the order of `$1`, and returns their stamps.
+    /// database's time. Locks the rows in the order of `$1`. Returns the latest stamp and a time that no
+    /// stamp is before, or no row if a trigger has skipped a key.
     pub(crate) raise: Arc<str>,
     /// Like `raise`, but at least to the time `$3`.
     pub(crate) raise_to: Arc<str>,

@@ -21,7 +21,7 @@ use crate::{
         outbox::{
             OutboxSql,
             insert::Insert,
-            rows::{StampColumns, WaitingColumns},
+            rows::{RaisedColumns, StampColumns, WaitingColumns},
             stamps::{row_id, stamped_by},
         },
         statement::{Parameters, Planned, Statement},
@@ -68,6 +68,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     }
 
     /// Raises the stamps by `step` microseconds, and at least to `floor` or else to the clock.
+    /// Returns the bounds of the results.
     async fn raise(
         &self,
         insert: &Insert,
@@ -75,14 +76,16 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         keys: &[&str],
         step: usize,
         floor: Option<SystemTime>,
-    ) -> Result<Vec<SystemTime>> {
+    ) -> Result<[SystemTime; 2]> {
         let context = || self.stamps.context("raise the stamps");
         let raise = insert.raise::<DB::Dialect>(keys, step, floor);
         let rows = connection.fetch(self.adding.plan(raise, Planned::Uncached)).await;
         let rows = rows.map_err(failed_in_transaction("SELECT, INSERT and UPDATE", context));
-        let stamps: Option<Vec<_>> =
-            self.stamps.mark_outage(rows)?.iter().map(|row| row.time(0)).collect();
-        stamps.filter(|stamps| stamps.len() == keys.len()).ok_or_else(|| {
+        let rows = self.stamps.mark_outage(rows)?;
+        let range = |row: RowRef<'_, DB>| {
+            Some([row.time(RaisedColumns::earliest)?, row.time(RaisedColumns::latest)?])
+        };
+        rows.first().and_then(range).ok_or_else(|| {
             let text = format!(
                 "{}: a stamp is missing or not a time; check the table's rows, row-level security \
                  and triggers",

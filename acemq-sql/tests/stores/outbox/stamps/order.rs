@@ -91,6 +91,26 @@ async fn add_all_keeps_slice_order_with_one_key_ahead_and_a_repeat() {
     assert_eq!(publish(&outbox, Strict).await, [expected, vec!["last"]].concat());
 }
 
+// promise: OB-37
+#[database::test]
+async fn add_all_follows_key_that_is_ahead_among_known_keys() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    add(&database.pool, &outbox, &[event("9", "a").await, event("8", "c").await]).await;
+    add_before_step(&database, &outbox, &event("7", "b").await).await;
+    let batch = [event("6", "c").await, event("5", "b").await, event("4", "a").await];
+    add(&database.pool, &outbox, &batch).await;
+    add(&database.pool, &outbox, &[event("3", "a").await]).await;
+    // The stamp that the same transaction has raised for another key must not carry over.
+    let mut transaction = database.pool.begin().await.unwrap();
+    outbox.add(&mut transaction, &event("2", "a").await).await.unwrap();
+    let others = [event("new", "d").await, event("newer", "e").await];
+    outbox.add_all(&mut transaction, &others).await.unwrap();
+    transaction.commit().await.unwrap();
+    let expected = ["9", "8", "new", "newer", "7", "6", "5", "4", "3", "2"];
+    assert_eq!(publish(&outbox, Strict).await, expected);
+}
+
 #[database::test]
 async fn similar_and_longest_keys_have_their_own_stamps() {
     let database = Database::create().await;
