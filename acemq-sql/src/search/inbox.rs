@@ -10,8 +10,14 @@ use crate::{
     connection::rows::RowRef,
     database::{Dialect, DialectOf, SqlDatabase},
     sql::{
-        columns::columns, idempotency::IdempotencySql, layout::Layout, shape::Shape,
-        statement::Statement, syntax::Syntax, table::Table, time::micros,
+        columns::columns,
+        idempotency::{IdempotencySql, rate_limit::IS_KEY},
+        layout::Layout,
+        shape::Shape,
+        statement::Statement,
+        syntax::Syntax,
+        table::Table,
+        time::micros,
     },
     store_table::StoreSql,
 };
@@ -62,7 +68,7 @@ columns!(KeyColumns { key, is_confirmed, is_expired, tag, recorded_at, expires_a
 
 struct Sql {
     prelude: String,
-    /// Ends with `WHERE`.
+    /// Lacks its last condition.
     keys: String,
     is_listed: String,
     /// `$1` minimum age, `$2` limit.
@@ -96,10 +102,11 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
         };
         Self {
             prelude: prelude(&syntax),
-            keys: format!("{columns} FROM {} WHERE", syntax.table()),
+            keys: format!("{columns} FROM {} WHERE {IS_KEY} AND", syntax.table()),
             is_listed: syntax.in_list("message_id"),
             purgeable: format!(
-                "count(*) FROM (SELECT 1 AS one FROM {} WHERE expires_at <= {} LIMIT $2) AS head",
+                "count(*) FROM (SELECT 1 AS one FROM {} \
+                 WHERE expires_at <= {} AND {IS_KEY} LIMIT $2) AS head",
                 syntax.table(),
                 syntax.before("$1")
             ),

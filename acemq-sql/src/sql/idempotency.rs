@@ -1,13 +1,18 @@
 //! The statements of the idempotency store.
 
+pub(crate) mod rate_limit;
 pub(crate) mod tags;
 pub(crate) mod variant;
 
 use std::sync::Arc;
 
-use self::tags::TAG;
+use self::{
+    rate_limit::{IS_KEY, RateLimitSql},
+    tags::TAG,
+};
 use super::{
     columns::columns,
+    layout::Layout,
     shape::{Access, Shape, text, time},
     statement::Batch,
     syntax::Syntax,
@@ -55,6 +60,8 @@ pub trait IdempotencySyntax: Syntax {
 
     /// See [`IdempotencySql::in_transaction`].
     fn claim_in_transaction(&self) -> ClaimSql;
+
+    fn rate_limit(&self) -> RateLimitSql;
 }
 
 /// Durations are in microseconds.
@@ -84,10 +91,15 @@ pub(crate) struct IdempotencySql {
     pub(crate) claim_batch: BatchClaimSql,
     /// Claims keys in a handler's transaction.
     pub(crate) in_transaction: ClaimSql,
+    pub(crate) rate_limit: RateLimitSql,
+    /// `$1` key. Returns the time until its row expires.
+    pub(crate) until_expiry: Arc<str>,
+    /// Whether the table can hold rate limits.
+    pub(crate) is_precise: bool,
 }
 
 impl IdempotencySql {
-    pub(crate) fn build<S: IdempotencySyntax>(syntax: &S) -> Self {
+    pub(crate) fn build<S: IdempotencySyntax>(syntax: &S, layout: &Layout) -> Self {
         let t = syntax.table();
         let now = syntax.written();
         let isolation = S::ISOLATION;
@@ -138,9 +150,16 @@ impl IdempotencySql {
             renew: format!("{isolation}UPDATE {t} SET expires_at = {lease} WHERE {fenced}").into(),
             purge: syntax.delete_batch("message_id", &expired, " ORDER BY expires_at"),
             is_listed: syntax.in_list("message_id"),
-            size: format!("SELECT count(*) FROM {t}").into(),
+            size: format!("SELECT count(*) FROM {t} WHERE {IS_KEY}").into(),
             claim_batch: syntax.claim_batch(),
             in_transaction: syntax.claim_in_transaction(),
+            rate_limit: syntax.rate_limit(),
+            until_expiry: format!(
+                "SELECT -{} FROM {t} WHERE message_id = $1",
+                syntax.age("expires_at")
+            )
+            .into(),
+            is_precise: rate_limit::is_precise(layout),
         }
     }
 }

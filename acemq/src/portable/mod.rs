@@ -39,8 +39,8 @@
 //! transaction, even if you ignore it. If `commit` fails with `InDoubt`, it may have succeeded, so look for
 //! your rows before you repeat the work.
 //!
-//! There are no portable stores for sagas, stream checkpoints or schemas, and no shared transactions. Delayed
-//! records, `idempotent` and purging work as usual.
+//! There are no portable stores for sagas, stream checkpoints or schemas, and no shared transactions or
+//! shared rate limits. Delayed records, `idempotent` and purging work as usual.
 //!
 //! # Writing a client
 //!

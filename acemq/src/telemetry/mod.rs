@@ -24,6 +24,7 @@ mod names;
 #[cfg_attr(not(feature = "opentelemetry"), path = "no_otel.rs")]
 mod otel;
 mod outcome;
+mod rate_limit;
 mod recorder;
 pub(crate) mod saga_endings;
 pub(crate) mod saga_trace;
@@ -45,6 +46,7 @@ pub(crate) use self::{
     meters::{Meters, OutboxMeter, PipelineMeter, PublishMeter, RequestMeter},
     otel::end_trace,
     outcome::{ConsumeOutcome, OutboxOutcome, Outcome, PublishOutcome, RequestOutcome, RunOutcome},
+    rate_limit::RateLimitMeter,
     recorder::is_recording,
     sampled::{SAMPLE_INTERVAL, SAMPLE_LIMIT, SampledGauges},
     schedule::{ScheduleMeter, ScheduleOutcome},

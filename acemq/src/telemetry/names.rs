@@ -20,6 +20,7 @@ pub(super) const CONSUME_STALLED: &str = "acemq.consume.stalled";
 pub(super) const RETRIED_TOTAL: &str = "acemq.messages.retried.total";
 pub(super) const DEAD_LETTERED_TOTAL: &str = "acemq.messages.dead.lettered.total";
 pub(super) const SET_ASIDE_FAILED: &str = "acemq.messages.set.aside.failed";
+pub(super) const RATE_LIMIT_WAIT: &str = "acemq.rate.limit.wait";
 pub(super) const REQUEST_DURATION: &str = "acemq.request.duration";
 pub(super) const REQUEST_TOTAL: &str = "acemq.request.total";
 pub(super) const DELAY_QUEUE_MISSING: &str = "acemq.retry.rung.missing";
@@ -88,6 +89,7 @@ pub fn describe_metrics() {
     let seconds = [
         (PUBLISH_DURATION, "time from send to the publisher confirm or failure"),
         (CONSUME_DURATION, "time from delivery to settlement"),
+        (RATE_LIMIT_WAIT, "time that a handler or call has waited for a rate limit"),
         (REQUEST_DURATION, "time from a request to its reply or failure"),
         (PIPELINE_RUN_DURATION, "time from the start to the end of a pipeline run"),
         (OUTBOX_LAG, "time from when an outbox record was due to its confirm"),

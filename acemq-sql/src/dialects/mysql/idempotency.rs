@@ -1,11 +1,14 @@
 //! Idempotency SQL for MySQL and MariaDB.
 
 use super::{
-    syntax::{MySqlSyntax, OPTIONS},
+    syntax::{MySqlSyntax, OPTIONS, READ_COMMITTED},
     transaction,
 };
 use crate::sql::{
-    idempotency::{BatchClaimSql, ClaimSql, IdempotencySyntax},
+    idempotency::{
+        BatchClaimSql, ClaimSql, IdempotencySyntax,
+        rate_limit::{self, RateLimitSql},
+    },
     syntax::Syntax,
 };
 
@@ -46,5 +49,35 @@ impl IdempotencySyntax for MySqlSyntax<'_> {
 
     fn claim_in_transaction(&self) -> ClaimSql {
         transaction::claim_sql(self.table, self.layout)
+    }
+
+    // A statement reads the clock before it waits for a lock, so a first one only locks the row. After an
+    // error, the session is closed, which rolls back.
+    fn rate_limit(&self) -> RateLimitSql {
+        let t = self.table_by_primary_key();
+        let now = self.now();
+        let lock = format!(
+            "{READ_COMMITTED}START TRANSACTION; {} {}",
+            rate_limit::insert(&self.table(), now, now),
+            self.or_ignore("message_id", "message_id")
+        );
+        let start = format!("GREATEST(expires_at, {now})");
+        RateLimitSql {
+            reserve: format!(
+                "{lock}; UPDATE {t} SET recorded_at = {start}, \
+                 expires_at = {start} + INTERVAL $2 MICROSECOND \
+                 WHERE message_id = $1 AND expires_at <= {}; \
+                 SELECT -{} FROM {t} WHERE message_id = $1 AND ROW_COUNT() = 1; COMMIT",
+                self.after("$3"),
+                self.age("recorded_at")
+            )
+            .into(),
+            delay: format!(
+                "{lock}; UPDATE {t} SET expires_at = GREATEST(expires_at, {}) WHERE message_id = $1; \
+                 COMMIT",
+                self.after("$2")
+            )
+            .into(),
+        }
     }
 }

@@ -6,7 +6,9 @@ use super::{
 };
 use crate::sql::{
     idempotency::{
-        BatchClaimSql, ClaimSql, ConfirmedColumns, IdempotencySyntax, KeyColumns, tags::TAG,
+        BatchClaimSql, ClaimSql, ConfirmedColumns, IdempotencySyntax, KeyColumns,
+        rate_limit::{self, RateLimitSql},
+        tags::TAG,
     },
     syntax::Syntax,
 };
@@ -83,6 +85,29 @@ impl IdempotencySyntax for PostgresSyntax<'_> {
             )
             .into(),
             batch: self.claim_batch(),
+        }
+    }
+
+    // The clock is read after the row's lock is granted, so a start is never in the past.
+    fn rate_limit(&self) -> RateLimitSql {
+        let t = self.table();
+        let now = self.written();
+        let insert = rate_limit::insert(&t, now, &self.after("$2"));
+        let upsert = format!("{}{insert} ON CONFLICT (message_id) DO UPDATE", self.prelude());
+        let start = format!("GREATEST({t}.expires_at, {now})");
+        RateLimitSql {
+            reserve: format!(
+                "{upsert} SET recorded_at = {start}, \
+                 expires_at = {start} + $2 * INTERVAL '1 microsecond' WHERE {t}.expires_at <= {} \
+                 RETURNING (extract(epoch FROM recorded_at - {now}) * 1000000)::bigint",
+                self.after("$3")
+            )
+            .into(),
+            delay: format!(
+                "{upsert} SET expires_at = GREATEST({t}.expires_at, {})",
+                self.after("$2")
+            )
+            .into(),
         }
     }
 }

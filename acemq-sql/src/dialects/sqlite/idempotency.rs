@@ -1,9 +1,11 @@
 //! Idempotency SQL for SQLite.
 
-use super::syntax::{NOW, SqliteSyntax, later};
+use super::syntax::{NOW, SqliteSyntax, later, later_than};
 use crate::sql::{
     idempotency::{
-        BatchClaimSql, ClaimSql, ConfirmedColumns, IdempotencySyntax, KeyColumns, tags::TAG,
+        BatchClaimSql, ClaimSql, ConfirmedColumns, IdempotencySyntax, KeyColumns,
+        rate_limit::{self, RateLimitSql},
+        tags::TAG,
     },
     syntax::Syntax,
 };
@@ -70,6 +72,23 @@ impl IdempotencySyntax for SqliteSyntax<'_> {
             )
             .into(),
             batch: self.claim_batch(),
+        }
+    }
+
+    fn rate_limit(&self) -> RateLimitSql {
+        let insert = rate_limit::insert(&self.table(), NOW, &later("$2"));
+        let upsert = format!("{insert} ON CONFLICT (message_id) DO UPDATE");
+        let start = format!("max(expires_at, {NOW})");
+        RateLimitSql {
+            reserve: format!(
+                "{upsert} SET recorded_at = {start}, expires_at = {} WHERE expires_at <= {} \
+                 RETURNING -{}",
+                later_than(&start, "$2"),
+                later("$3"),
+                self.age("recorded_at")
+            )
+            .into(),
+            delay: format!("{upsert} SET expires_at = max(expires_at, excluded.expires_at)").into(),
         }
     }
 }

@@ -100,6 +100,11 @@ impl Syntax for SqliteSyntax<'_> {
 /// The time that many microseconds from now. SQLite counts milliseconds; rounding away from zero
 /// keeps a short lease from being expired when it is written.
 pub(super) fn later(micros: &str) -> String {
+    later_than("'now'", micros)
+}
+
+/// Like [`later`], from another time.
+pub(super) fn later_than(time: &str, micros: &str) -> String {
     let millis = format!("(({micros} + 999 * sign({micros})) / 1000)");
-    format!("strftime('%Y-%m-%d %H:%M:%f000', 'now', printf('%+.3f seconds', {millis} / 1000.0))")
+    format!("strftime('%Y-%m-%d %H:%M:%f000', {time}, printf('%+.3f seconds', {millis} / 1000.0))")
 }

@@ -11,6 +11,7 @@ use crate::{
         columns::columns,
         idempotency::{
             IdempotencySql,
+            rate_limit::IS_KEY,
             variant::{Expiry, Variant},
         },
         layout::Layout,
@@ -114,8 +115,10 @@ impl<DB: SqlDatabase> StoreSql<DB> for CountsSql {
             is_expired: &syntax.flag(&expired),
             keys: "count(*)",
         };
+        // The tables of the other languages hold no rate limits, and may have no `state`.
+        let only_keys = if language.is_none() { format!(" WHERE {IS_KEY}") } else { String::new() };
         let counts = format!(
-            "SELECT {columns} FROM {} GROUP BY {}, {}",
+            "SELECT {columns} FROM {}{only_keys} GROUP BY {}, {}",
             syntax.table(),
             CountColumns::is_confirmed + 1,
             CountColumns::is_expired + 1
