@@ -43,7 +43,7 @@ fn run_loop_and_disciplines_do_not_import_each_others_insides() {
     for (file, imports) in graph.iter().filter(|(file, _)| file.starts_with(&consume)) {
         let Some(from) = file.get(2).map(String::as_str) else { continue };
         let allowed: &[&str] = match from {
-            "run" => &["failures_queue", "rate"],
+            "run" => &["failures_queue"],
             "settle" => &["failures_queue", "run"],
             _ if DISCIPLINES.contains(&from) => &["failures_queue", "run", "settle"],
             _ => continue,

@@ -13,8 +13,8 @@ use super::{
 use crate::management::Management;
 use crate::{
     connection::Client,
-    consume::RateLimit,
     error::{Error, ErrorKind, Result},
+    rate_limit::RateLimit,
     topology::{dead_letter_queue, holds_failures, parking_queue},
     util::{BoxFuture, sync::Mutex},
 };
@@ -231,7 +231,7 @@ impl ReplayBuilder {
     }
 
     /// Spaces the replayed messages evenly. No limit by default. Skipped messages, discards and dry
-    /// runs are not slowed.
+    /// runs are not slowed. If the store of a [shared](RateLimit::shared) limit fails, so does the replay.
     pub fn rate_limit(mut self, limit: RateLimit) -> Self {
         self.rate_limit = Some(limit);
         self

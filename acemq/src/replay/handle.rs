@@ -18,8 +18,8 @@ use tokio_util::sync::DropGuard;
 use super::{QueuedMessage, ReplayOutcome, ReplayProgress, ReplayReason, pass, safety::Safety};
 use crate::{
     connection::Client,
-    consume::RateLimit,
     error::{Error, ErrorKind, Result},
+    rate_limit::RateLimit,
     runtime::{Component, Lifecycle, Phase, Report},
     util::BoxFuture,
 };

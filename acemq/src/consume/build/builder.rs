@@ -6,10 +6,11 @@ use super::options::Options;
 use crate::{
     codec::AnyFormat,
     connection::Client,
-    consume::{failures_queue::key_of_copy, rate::RateLimit},
+    consume::failures_queue::key_of_copy,
     error::HandlerError,
     handler::{KeyScope, MakeOrderKey, Message, MessageKey, Next, OnFailure},
     idempotency::{IdempotencyStore, SharedIdempotencyStore},
+    rate_limit::RateLimit,
     retry::RetryPolicy,
 };
 #[cfg(doc)]
@@ -319,9 +320,15 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
         self
     }
 
-    /// Limits how often handlers start. Off by default. Messages wait before their idempotency claim
-    /// and handler timeout begin, and the prefetch is lowered to one minute's worth of them. Retries
-    /// in place follow their own delay.
+    /// Limits how often handlers start, in this process or [in all replicas](RateLimit::shared). Off by
+    /// default. Messages wait before their idempotency claim and handler timeout begin, and the prefetch
+    /// is lowered to one minute's worth of them. Retries in place follow their own delay.
+    ///
+    /// While a shared limit's store fails, the consumer is [waiting](crate::consume::ConsumerState::Waiting).
+    /// It starts nothing, and no message uses an attempt. An ordered consumer keeps its queue meanwhile.
+    ///
+    /// Every message uses a start, including a duplicate. To count only some, call
+    /// [`RateLimit::acquire_within`] in the handler instead.
     pub fn rate_limit(mut self, limit: RateLimit) -> Self {
         self.options.rate_limit = Some(limit);
         self

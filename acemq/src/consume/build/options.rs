@@ -4,9 +4,10 @@ use std::{any::TypeId, sync::Arc, time::Duration};
 
 use crate::{
     connection::Client,
-    consume::{failures_queue::FailuresQueue, ordered::OrderedBy, rate::RateLimit, run::Feed},
+    consume::{failures_queue::FailuresQueue, ordered::OrderedBy, run::Feed},
     error::Error,
     handler::{Handling, OnFailure},
+    rate_limit::RateLimit,
     retry::RetryPolicy,
     runtime::Phase,
     transport::Order,

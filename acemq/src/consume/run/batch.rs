@@ -81,8 +81,8 @@ impl Shared {
         let Some(limit) = &self.settings.rate_limit else { return size };
         let len = self.dispatcher.batch_len(size);
         // A single task runs alone, and counts against the rate limit then.
-        if len > 1 {
-            self.cx.sleep(limit.reserve(u32::try_from(len).unwrap_or(u32::MAX))).await;
+        if len > 1 && !self.wait_for_start(limit, u32::try_from(len).unwrap_or(u32::MAX)).await {
+            return 0;
         }
         len
     }

@@ -5,9 +5,10 @@ use std::{any::TypeId, sync::Arc, time::Duration};
 use super::reader::ReaderBuffer;
 use crate::{
     connection::Client,
-    consume::{failures_queue::FailuresQueue, rate::RateLimit},
+    consume::failures_queue::FailuresQueue,
     error::{Error, ErrorKind},
     handler::{BatchProcessor, Handling},
+    rate_limit::RateLimit,
 };
 
 #[derive(Clone)]

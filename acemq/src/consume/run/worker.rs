@@ -148,13 +148,13 @@ impl Shared {
             return None;
         }
         if let Some(limit) = &self.settings.rate_limit {
-            if self.dispatcher.retire_if_idle() {
-                return None;
-            }
-            let wait = limit.reserve(1);
-            // If this is interrupted, the dispatcher is empty or stopped, so nothing starts early.
-            if !wait.is_zero() {
-                self.cx.sleep(wait).await;
+            loop {
+                if self.dispatcher.retire_if_idle() {
+                    return None;
+                }
+                if self.wait_for_start(limit, 1).await {
+                    break;
+                }
             }
         }
         self.dispatcher.take()

@@ -12,10 +12,9 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt as _;
 use tokio::{
     sync::mpsc,
-    time::{Instant, sleep_until, timeout_at},
+    time::{Instant, timeout_at},
 };
 
 use super::{
@@ -30,6 +29,7 @@ use super::{
 use crate::{
     connection::{PendingConfirm, WaitBudget},
     error::{Error, ErrorKind, Result},
+    rate_limit::WaitOutcome,
     topology::names::delay_of,
     transport::{Delivery, Link},
 };
@@ -278,13 +278,14 @@ impl Pass<'_> {
 
     /// Waits until the rate limit allows the next copy.
     async fn pace(&mut self) -> Result<(), EarlyEnd> {
-        let wait = self.core.settings.rate_limit.as_ref().map(|limit| limit.reserve(1));
-        let Some(wait) = wait.filter(|wait| !wait.is_zero()) else { return Ok(()) };
-        let due = sleep_until(Instant::now() + wait);
-        if wait >= LONG_WAIT {
+        let (core, deadline) = (self.core, self.deadline);
+        let Some(limit) = &core.settings.rate_limit else { return Ok(()) };
+        let admit = |max_wait| until_stopped(core, deadline, limit.admit(1, max_wait, || true));
+        if admit(LONG_WAIT).await? != WaitOutcome::Started {
             self.settle().await?;
+            admit(Duration::MAX).await?;
         }
-        until_stopped(self.core, self.deadline, due.map(Ok)).await
+        Ok(())
     }
 
     fn count_moved(&self, position: u64, delivery: &Delivery) {

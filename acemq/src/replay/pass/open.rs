@@ -7,8 +7,8 @@ use tokio::time::Instant;
 use super::{Mode, Pass, Viewer, check_target};
 use crate::{
     connection::WaitBudget,
-    consume::RateLimit,
     error::Result,
+    rate_limit::RateLimit,
     replay::{
         coverage::{Coverage, other_reader},
         handle::Core,
