@@ -28,6 +28,7 @@ mod omissions;
 mod ordered;
 mod pipeline;
 mod publish;
+mod rate_limit;
 mod recurring;
 mod relay;
 mod replay;

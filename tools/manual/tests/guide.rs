@@ -81,6 +81,37 @@ example!(flow_control, "how_to_retries", 3, |mq| {
     ensure!(consumer.counters().retried == 1);
 });
 
+example!(shared_limit, "how_to_rate_limits", 1, |mq| {
+    let inbox = SqliteIdempotency::new(database().await?.0);
+    inbox.create_table_if_absent().await?;
+    let consumer = start(&mq, inbox).await?;
+    for order in ["o-1", "o-2"] {
+        mq.send_to_queue("orders", order).message_type("order.placed").await?;
+    }
+    acknowledges(&consumer, 2).await;
+});
+
+example!(limited_call, "how_to_rate_limits", 2, |mq| {
+    tokio::time::pause();
+    let bank = RateLimit::per_second(1);
+    let consumer = mq.consumer("orders").with_state(bank.clone()).start(charge).await?;
+    for order in ["o-1", "one too many"] {
+        mq.send_to_queue("orders", order).await?;
+    }
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    ensure!(consumer.counters().acknowledged == 1);
+    ensure!(bank.wait_time().await? > Duration::from_secs(20));
+});
+
+example!(tenant_limit, "how_to_rate_limits", 3, |mq| {
+    let inbox = SqliteIdempotency::new(database().await?.0);
+    inbox.create_table_if_absent().await?;
+    let throttled = RateLimit::per_second(5).shared(inbox.clone(), "tenant/acme");
+    throttled.pause(Duration::from_hours(1)).await?;
+    ensure!(admit(&inbox, "acme").await.is_err());
+    admit(&inbox, "zenith").await?;
+});
+
 example!(retries, "how_to_retries", 1, |mq| {
     tokio::time::pause();
     let consumer = start(&mq).await?;

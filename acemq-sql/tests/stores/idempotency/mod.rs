@@ -7,6 +7,8 @@ mod mariadb {
 
     #[path = "mysql_alone.rs"]
     mod alone;
+    #[path = "rate_limits.rs"]
+    mod rate_limits;
     #[path = "slow.rs"]
     mod slow;
     #[path = "suite/mod.rs"]
@@ -20,6 +22,8 @@ mod mysql {
 
     #[path = "mysql_alone.rs"]
     mod alone;
+    #[path = "rate_limits.rs"]
+    mod rate_limits;
 }
 
 #[cfg(feature = "_postgres")]
@@ -27,6 +31,8 @@ mod mysql {
 mod postgres {
     use crate::support::postgres as database;
 
+    #[path = "rate_limits.rs"]
+    mod rate_limits;
     #[path = "slow.rs"]
     mod slow;
     #[path = "suite/mod.rs"]
@@ -37,6 +43,8 @@ mod postgres {
 mod sqlite {
     use crate::support::sqlite as database;
 
+    #[path = "rate_limits.rs"]
+    mod rate_limits;
     #[path = "suite/mod.rs"]
     mod suite;
 }

@@ -69,6 +69,7 @@ fn components<E: Event + serde::Serialize>() {
         consume::ConsumerBuilder<u32> { deliveries() }
         consume::Deliveries<u32> { close() }
         consume::Next { run() }
+        consume::RateLimit { acquire_within(any()), wait_time(), pause(any()) }
         maintenance::Maintenance { close() }
         outbox::store::RelayLock { release() }
         OutboxRelay { drain_once(), drain(), close() }

@@ -28,6 +28,7 @@ macro_rules! tests_of {
             $client:
             conforms,
             anyhow_errors_are_classified,
+            rate_limit_is_shared,
             uuid_and_jsonb_columns_are_read,
             read_only_connection_is_replaced,
             stores_share_limit_of_one_pool,

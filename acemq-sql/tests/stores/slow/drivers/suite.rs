@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acemq::{
     BoxError, ErrorKind, OutboxRecord,
-    consume::{TransactionClaim, Transactional as _, TransactionalStore},
+    consume::{RateLimit, TransactionClaim, Transactional as _, TransactionalStore},
     idempotency::TypedKey,
     saga::store::TransactionalSagaStore,
     streams::{StreamCheckpointStore as _, TransactionalCheckpointStore as _},
@@ -38,6 +38,14 @@ async fn begin<C: Client>(inbox: &driver::Idempotency<C>, key: &str) -> Tx<C> {
         TransactionClaim::Owned(transaction) => transaction,
         other => panic!("{key} is {other:?}"),
     }
+}
+
+pub(super) async fn rate_limit_is_shared<C: Client>(url: &str) {
+    let pool = C::connect(url).await.unwrap();
+    let hourly = |inbox| RateLimit::new(1, Duration::from_hours(1)).shared(inbox, "api");
+    hourly(inbox(url, &pool).await).acquire_within(SOON).await.unwrap();
+    let refused = hourly(inbox(url, &pool).await).acquire_within(SOON).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Timeout);
 }
 
 pub(super) async fn conforms<C: Client>(url: &str) {

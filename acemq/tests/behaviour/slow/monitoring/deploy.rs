@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf, process::Command, time::Duration};
 
 use acemq::{
     HandlerError, Message, OutboxRelay, Queue, RetryPolicy, Saga,
-    consume::OnFailure,
+    consume::{OnFailure, RateLimit},
     idempotency::MemoryIdempotencyStore,
     outbox::MemoryOutboxStore,
     saga::{MemorySagaStore, StepContext},
@@ -127,6 +127,7 @@ async fn scrape_of_troubled_service() -> Vec<Series> {
         mq.send_to_queue(queue, &1).await.unwrap();
     }
 
+    RateLimit::per_second(1).acquire_within(SECOND).await.unwrap();
     let scheduler = mq.scheduler().await.unwrap();
     for queue in ["failing", "nobody"] {
         scheduler.after(2 * SECOND, "", queue, &1).await.unwrap();
