@@ -7,6 +7,7 @@
 )]
 
 mod booking;
+mod bulk_import;
 mod conformance;
 mod deploys;
 mod failed_orders;

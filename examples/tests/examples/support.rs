@@ -1,10 +1,71 @@
-//! Locates the example programs.
+//! Locates and runs the example programs.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
+    time::Duration,
 };
+
+use testkit::Signal;
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    net::TcpStream,
+    process::Child,
+    time::timeout,
+};
+
+const SOON: Duration = Duration::from_secs(90);
+
+/// A running example that serves HTTP. Dropping it sends SIGKILL.
+pub(crate) struct Service {
+    program: Child,
+    address: String,
+}
+
+impl Service {
+    /// Returns once it has printed its address.
+    pub(crate) async fn start(name: &str, flags: &[&str]) -> Self {
+        let mut program = tokio::process::Command::new(example(name))
+            .args(["--listen", "127.0.0.1:0"])
+            .args(flags)
+            .env_remove("RUST_LOG")
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("start the service");
+        let mut output = BufReader::new(program.stdout.take().expect("its output")).lines();
+        let line = timeout(SOON, output.next_line()).await.expect("a start in time");
+        let line = line.expect("its output").expect("a line");
+        let address = line.strip_prefix("listening on http://").expect("an address").to_owned();
+        Self { program, address }
+    }
+
+    /// Returns the response's status and body.
+    pub(crate) async fn request(&self, method: &str, path: &str, body: &str) -> (u16, String) {
+        let request = format!(
+            "{method} {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\
+             content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+            self.address,
+            body.len()
+        );
+        let mut stream = TcpStream::connect(&self.address).await.expect("connect");
+        stream.write_all(request.as_bytes()).await.expect("send the request");
+        let mut response = String::new();
+        let read = timeout(SOON, stream.read_to_string(&mut response)).await;
+        read.expect("a response in time").expect("a response");
+        let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
+        let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
+        (status.expect("a status"), body.to_owned())
+    }
+
+    /// Sends SIGTERM, and expects it to exit with 0.
+    pub(crate) async fn shut_down(mut self) {
+        testkit::signal(self.program.id().expect("it is running"), Signal::TERM);
+        let status = timeout(SOON, self.program.wait()).await.expect("an exit in time");
+        assert!(status.expect("its status").success());
+    }
+}
 
 /// Returns the path of an example, after building it if it is missing or outdated.
 pub(crate) fn example(name: &str) -> PathBuf {

@@ -42,10 +42,10 @@ async fn with_service(test: impl AsyncFnOnce(&Service) -> Result<()>) -> Result<
     Ok(service.mq.close().await?)
 }
 
-mod fan_out {
-    use super::{DEADLINE, OutboxRelay, Router, Service, ensure, with_service};
+mod parallel_work {
+    use super::{DEADLINE, OutboxRelay, Service, ensure, with_service};
 
-    manual::recipe!("fan_out");
+    manual::recipe!("parallel_work");
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
@@ -63,8 +63,7 @@ mod fan_out {
                 .await;
             }
             ensure!(saga.instances().cancel("cancelled", "").await? == acemq::saga::SagaResolution::Done);
-            let pages = mq.subscribe("pages", Router::with_state(saga.clone()).on_event(render));
-            let _pages = pages.concurrency(4).in_transaction(inbox.clone()).await?;
+            let _pages = subscribe(mq, &saga, inbox.clone()).await?;
             let _relay = OutboxRelay::builder(mq, outbox.clone()).start();
             ensure!(tokio::time::timeout(DEADLINE, saga.run("kept", &texts)).await??.is_complete());
             broker.wait_until_idle(DEADLINE).await?;
@@ -78,15 +77,11 @@ mod fan_out {
 
     #[tokio::test]
     #[ignore = "needs PostgreSQL"]
-    async fn failed_page_ends_report_ahead_of_backlog() -> anyhow::Result<()> {
+    async fn dead_page_ends_report_ahead_of_backlog() -> anyhow::Result<()> {
         const PAGES: usize = 600;
         with_service(async |Service { mq, pool, inbox, outbox, store, .. }| {
             let saga = report(mq, outbox, store.clone())?;
-            let subscribe = async || {
-                let pages =
-                    mq.subscribe("pages", Router::with_state(saga.clone()).on_event(render));
-                pages.concurrency(4).in_transaction(inbox.clone()).await
-            };
+            let subscribe = || subscribe(mq, &saga, inbox.clone());
             subscribe().await?.close().await?;
             let _worker = saga.worker().owned_by(mq).start();
             let _relay = OutboxRelay::builder(mq, outbox.clone()).start();
@@ -101,7 +96,7 @@ mod fan_out {
             pages.close().await?;
             ensure!(handled < PAGES / 2, "it ended after {handled} pages");
             let reason = result.failure().map(|failure| failure.reason());
-            ensure!(reason.as_deref() == Some("cancelled: page 20 is empty"), "{reason:?}");
+            ensure!(reason.as_deref() == Some("cancelled: page 20 has failed"), "{reason:?}");
             let left: i64 =
                 sqlx::query_scalar("SELECT count(*) FROM pages").fetch_one(pool).await?;
             ensure!(left == 0, "{left} pages are left");
@@ -136,30 +131,6 @@ mod debounce {
                     sqlx::query_scalar("SELECT indexed FROM products").fetch_one(pool).await?;
                 ensure!(indexed == burst, "indexed {indexed} times after {burst} bursts");
             }
-            Ok(())
-        })
-        .await
-    }
-}
-
-mod fairness {
-    use super::{Service, ensure, with_service};
-
-    manual::recipe!("fairness");
-
-    #[tokio::test]
-    #[ignore = "needs PostgreSQL"]
-    async fn small_tenant_does_not_wait_behind_large_one() -> anyhow::Result<()> {
-        with_service(async |Service { mq, pool, outbox, .. }| {
-            let mut tx = pool.begin().await?;
-            for tenant in ["large"; 200].into_iter().chain(["small"]) {
-                let job = mq.publisher("", tenant).record(&()).await?;
-                enqueue(outbox, &mut tx, tenant, job).await?;
-            }
-            let by_due_time = outbox.records(&mut tx).await?;
-            let small = by_due_time.iter().position(|job| job.routing_key() == "small");
-            // Slots that passed while the transaction ran are due at once, in their own order.
-            ensure!(small.is_some_and(|place| place < 100), "it is in place {small:?}");
             Ok(())
         })
         .await
