@@ -1,4 +1,4 @@
-//! The import rules of `acemq` and `acemq-sql`, checked on their source text.
+//! The import rules of `acemq`, `acemq-sql` and `acemq-cli`, checked on their source text.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -61,6 +61,14 @@ fn run_loop_and_disciplines_do_not_import_each_others_insides() {
 #[test]
 fn sql_imports_follow_layers_without_cycles() {
     check_acyclic(file_graph(&layered("acemq-sql", &["tests"]), "crate"));
+}
+
+#[test]
+fn cli_commands_import_without_cycles() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("acemq-cli").join("src");
+    let mut graph = Graph::new();
+    scan(&source, &split("crate"), &["tests"], &mut graph);
+    check_acyclic(file_graph(&graph, "crate::commands"));
 }
 
 /// Returns a crate's imports, after checking them against the layers that its `lib.rs` lists.

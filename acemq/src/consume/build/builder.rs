@@ -3,6 +3,8 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::options::Options;
+#[cfg(doc)]
+use crate::error::ErrorKind;
 use crate::{
     codec::AnyFormat,
     connection::Client,
@@ -13,8 +15,6 @@ use crate::{
     rate_limit::RateLimit,
     retry::RetryPolicy,
 };
-#[cfg(doc)]
-use crate::{consume::StartConsumer, error::ErrorKind};
 
 /// Configures a consumer without presets. Created by [`Client::consumer`] or
 /// [`Partitions::consumer`](crate::partition::Partitions::consumer). For events, prefer [`Client::subscribe`].
@@ -109,7 +109,7 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
     /// Sets how many handlers run concurrently, up to the prefetch. Default 1.
     ///
     /// A higher value than the prefetch logs a warning. If one channel is the bottleneck, start a
-    /// [`group`](StartConsumer::group).
+    /// [`group`](crate::consume::StartConsumer::group).
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.options.concurrency = handlers;
         self
