@@ -72,6 +72,8 @@ impl<'a> DeadLetter<'a> {
     }
 }
 
+type CountCrashes = dyn Fn(&Received) -> Option<u32> + Send + Sync;
+
 /// Publishes a consumer's copies, and declares the queues that they go to.
 pub(crate) struct Copier {
     /// It determines the delay queues.
@@ -80,7 +82,7 @@ pub(crate) struct Copier {
     /// It gets a copy of each dead letter first.
     failures: Option<Arc<FailuresQueue>>,
     /// The count of crashes with which that copy starts.
-    pub(crate) crashes_of_report: Box<dyn Fn(&Received) -> Option<u32> + Send + Sync>,
+    pub(crate) crashes_of_report: Box<CountCrashes>,
 }
 
 impl Copier {
