@@ -13,11 +13,17 @@ const MAX_DEPTH: usize = 64;
 /// Encodes a default as type `id`.
 pub(super) fn bytes(layout: &Layout, id: TypeId, default: &Json) -> Result<Vec<u8>, Fault> {
     let mut out = Vec::new();
-    put(layout, id, default, MAX_DEPTH, &mut out)?;
+    put::<false>(layout, id, default, MAX_DEPTH, &mut out)?;
     Ok(out)
 }
 
-fn put(
+/// Checks a schema's default. That of a `fixed` may be a placeholder such as `""`, because a reader's
+/// type can supply the value instead.
+pub(super) fn check(layout: &Layout, id: TypeId, default: &Json) -> Result<(), Fault> {
+    put::<true>(layout, id, default, MAX_DEPTH, &mut Vec::new())
+}
+
+fn put<const PLACEHOLDERS: bool>(
     layout: &Layout,
     id: TypeId,
     default: &Json,
@@ -42,6 +48,7 @@ fn put(
         (Shape::Bytes, Json::String(text)) => {
             put_bytes(out, &characters_as_bytes(text).ok_or_else(unfit)?);
         }
+        (Shape::Fixed { .. }, Json::String(_)) if PLACEHOLDERS => {}
         (Shape::Fixed { size, .. }, Json::String(text)) => {
             let bytes = characters_as_bytes(text).filter(|bytes| bytes.len() == *size);
             out.extend_from_slice(&bytes.ok_or_else(unfit)?);
@@ -52,21 +59,21 @@ fn put(
         }
         (Shape::Array(of), Json::Array(items)) => {
             put_count(out, items.len());
-            items.iter().try_for_each(|item| put(layout, *of, item, depth, out))?;
+            items.iter().try_for_each(|item| put::<PLACEHOLDERS>(layout, *of, item, depth, out))?;
             end_of_blocks(out, items.len());
         }
         (Shape::Map(of), Json::Object(entries)) => {
             put_count(out, entries.len());
             for (key, value) in entries {
                 put_bytes(out, key.as_bytes());
-                put(layout, *of, value, depth, out)?;
+                put::<PLACEHOLDERS>(layout, *of, value, depth, out)?;
             }
             end_of_blocks(out, entries.len());
         }
         (Shape::Record(Record { fields, .. }), Json::Object(entries)) => {
             for field in fields {
                 let value = entries.get(&field.name).or(field.default.as_ref());
-                put(layout, field.of_type, value.ok_or_else(unfit)?, depth, out)?;
+                put::<PLACEHOLDERS>(layout, field.of_type, value.ok_or_else(unfit)?, depth, out)?;
             }
         }
         // Older specifications require the first branch. Newer ones take the first that matches.
@@ -74,7 +81,7 @@ fn put(
             let start = out.len();
             for (number, branch) in branches.iter().enumerate() {
                 put_count(out, number);
-                if put(layout, *branch, default, depth, out).is_ok() {
+                if put::<PLACEHOLDERS>(layout, *branch, default, depth, out).is_ok() {
                     return Ok(());
                 }
                 out.truncate(start);

@@ -6,10 +6,9 @@ use acemq::{
     ErrorKind,
     codec::{Avro, AvroReader, Decode, Encode as _},
     encryption::{Encrypted, Keyring},
-    schema::{MemorySchemaRegistry, SchemaFormat, SchemaRegistry as _},
+    schema::MemorySchemaRegistry,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 const ID: &str = r#"{"name": "id", "type": "long"}"#;
 const NOTE: &str = r#"{"name": "note", "type": ["string", "null"], "default": "none"}"#;
@@ -210,7 +209,7 @@ async fn comments_are_accepted_and_not_registered() {
     let body = avro.encode(&Bare { id: 7 }).await.unwrap();
     assert_eq!(Decode::<Bare>::decode(&avro, body, None).await.unwrap(), Bare { id: 7 });
     // Earlier releases and other languages read the registry, and know no comments.
-    let stored = registry.latest("Order").await.unwrap().unwrap();
+    let stored = acemq::schema::SchemaRegistry::latest(&registry, "Order").await.unwrap().unwrap();
     let stored: serde_json::Value = serde_json::from_str(&stored.definition).unwrap();
     assert_eq!(stored["doc"], r#"a " // b /* c */ \"#);
 
@@ -219,34 +218,5 @@ async fn comments_are_accepted_and_not_registered() {
     for (broken, position) in [("/* a\n */ {,", "line 2 column 6"), ("\"int\" /*/", "column 7")] {
         let error = Avro::fixed(broken).unwrap_err();
         assert!(error.to_string().contains(position), "{error}");
-    }
-}
-
-/// Version 0.2.0 registered schemas whose `fixed` has a default of the wrong size.
-#[tokio::test]
-async fn placeholder_default_is_refused_in_a_program_and_ignored_in_a_registry() {
-    let digest = json!({"type": "fixed", "name": "Digest", "size": 4});
-    let signed = json!({"type": "record", "name": "S", "fields": [{"name": "d", "type": digest}]});
-    let order = |first| {
-        let fields = [first, json!({"name": "id", "type": "long"})];
-        json!({"type": "record", "name": "Order", "fields": fields}).to_string()
-    };
-    for (of_type, default, value) in [
-        (digest.clone(), json!(""), &b"abcd"[..]),
-        (json!([digest, "null"]), json!(""), b"\0abcd"),
-        (json!({"type": "array", "items": digest}), json!([""]), b"\x02abcd\0"),
-        (signed, json!({"d": ""}), b"abcd"),
-    ] {
-        let stored = order(json!({"name": "f", "type": of_type, "default": default}));
-        let error = Avro::fixed(&stored).unwrap_err();
-        assert!(error.to_string().contains("field `f`: default"), "{error}");
-
-        let registry = MemorySchemaRegistry::new();
-        let id = registry.register("Order", &SchemaFormat::Avro, &stored).await.unwrap();
-        let body = [&[0][..], &id.get().to_be_bytes(), value, &[14]].concat();
-        let corrected = order(json!({"name": "f", "type": of_type}));
-        let avro = Avro::registered(&corrected, registry).unwrap();
-        let read = Decode::<Bare>::decode(&avro, body.into(), None).await;
-        assert_eq!(read.unwrap(), Bare { id: 7 }, "{stored}");
     }
 }

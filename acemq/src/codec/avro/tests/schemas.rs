@@ -62,3 +62,16 @@ async fn decimal_without_bytes_is_zero() {
     let read = avro.unwrap().values().decode(vec![0].into(), FIXED).await.unwrap();
     assert_eq!(read, Value::Decimal(apache_avro::Decimal::new([0]).unwrap()));
 }
+
+#[test]
+fn default_of_a_fixed_may_be_a_placeholder_at_any_depth() {
+    let digest = json!({"type": "fixed", "name": "Digest", "size": 4});
+    let signed = json!({"type": "record", "name": "S", "fields": [{"name": "d", "type": digest}]});
+    let parse = |of_type: &Json, default: Json| {
+        Avro::fixed(&record(&json!({"name": "f", "type": of_type, "default": default}).to_string()))
+    };
+    parse(&json!([digest, "null"]), json!("")).unwrap();
+    parse(&json!({"type": "array", "items": digest}), json!([""])).unwrap();
+    parse(&signed, json!({"d": ""})).unwrap();
+    assert_eq!(parse(&signed, json!({"d": 1})).unwrap_err().kind(), ErrorKind::Config);
+}
