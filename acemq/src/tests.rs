@@ -15,8 +15,18 @@ const ACYCLIC: [&str; 7] =
     ["transport::amqp", "portable", "handler", "consume", "streams", "outbox", "saga"];
 
 /// The layers within `transport::amqp`, lowest first.
-const DRIVER_LAYERS: [&str; 9] =
-    ["frame", "address", "error", "limits", "connection", "channel", "link", "dial", "fuzzing"];
+const DRIVER_LAYERS: [&str; 10] = [
+    "frame",
+    "address",
+    "error",
+    "limits",
+    "connection",
+    "channel",
+    "lookup",
+    "link",
+    "dial",
+    "fuzzing",
+];
 
 /// The layers within `saga::durable`, lowest first.
 const SAGA_LAYERS: [&str; 9] =

@@ -92,6 +92,17 @@ pub(crate) struct QueueSpec {
     pub(crate) arguments: Headers,
 }
 
+/// The result of [`Link::look_up_queue`](super::Link::look_up_queue).
+#[derive(Debug, PartialEq)]
+pub(crate) enum Lookup {
+    /// Its `x-queue-type` is the real type, however it was declared.
+    Found(QueueSpec),
+    Missing,
+    /// The broker does not tell, as before RabbitMQ 4.
+    #[cfg_attr(not(feature = "_amqp"), expect(dead_code, reason = "memory always tells"))]
+    Unavailable,
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct BindingSpec {
     pub(crate) target: BindTarget,

@@ -108,6 +108,14 @@ impl Address {
         })
     }
 
+    /// The SASL mechanism, and its response with the password.
+    pub(super) fn sasl(&self) -> (&'static str, String) {
+        match self.user() {
+            Some(user) => ("PLAIN", format!("\0{user}\0{}", self.password)),
+            None => ("EXTERNAL", String::new()),
+        }
+    }
+
     /// `None` with certificate authentication.
     pub(super) fn user(&self) -> Option<&str> {
         (!self.is_external).then_some(&*self.username)

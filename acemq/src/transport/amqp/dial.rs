@@ -24,6 +24,7 @@ use super::{
     error,
     limits::{Quirks, limits},
     link::{AmqpLink, NodeCursor},
+    lookup::Lookups,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -243,7 +244,8 @@ async fn connect(
 
     let node = NodeCursor { node, count: target.nodes.len(), first: Arc::clone(&target.first) };
     let peer = address.to_string();
-    let mut link = AmqpLink { connection, driver, publisher: None, node, peer, version };
+    let lookups = Lookups::new(address.clone(), tls.cloned(), target.credentials.clone());
+    let mut link = AmqpLink { connection, driver, publisher: None, lookups, node, peer, version };
     if options.publishes {
         link.open_publisher().await?;
     }

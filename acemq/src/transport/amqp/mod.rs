@@ -1,7 +1,7 @@
 //! The AMQP 0-9-1 client for RabbitMQ.
 //!
 //! The layers, from the bottom: `frame`, `address`, `error`, `limits`, `connection`, `channel`,
-//! `link`, `dial`. Each imports only from earlier ones, which a test enforces.
+//! `lookup`, `link`, `dial`. Each imports only from earlier ones, which a test enforces.
 //!
 //! A channel encodes frames into its own buffer on the caller's task. The connection's driver
 //! writes those buffers and routes incoming frames back. A link never reconnects; the client
@@ -17,6 +17,7 @@ mod frame;
 pub(crate) mod fuzzing;
 mod limits;
 mod link;
+mod lookup;
 
 #[cfg(test)]
 mod tests;

@@ -14,8 +14,8 @@ use crate::{
     error::{Error, ErrorKind, Result},
     transport::{
         BindingSpec, ConfirmSender, ConsumeChannel, DialOptions, ExchangeSpec, Limits, Link,
-        LinkState, Publish, PublishFailure, QueueInfo, QueueSpec, QueueType, ReplyStream, Streams,
-        Subscription, limits,
+        LinkState, Lookup, Publish, PublishFailure, QueueInfo, QueueSpec, QueueType, ReplyStream,
+        Streams, Subscription, limits,
     },
     util::BoxFuture,
 };
@@ -313,6 +313,16 @@ impl Link for MemoryLink {
             )
             .await
         })
+    }
+
+    fn look_up_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Lookup>> {
+        Box::pin(self.request(
+            move || format!("look up queue {queue:?}"),
+            move |state, _| {
+                let found = state.queues.get(queue);
+                Ok(found.map_or(Lookup::Missing, |queue| Lookup::Found(queue.declaration())))
+            },
+        ))
     }
 
     fn queue_type<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Option<QueueType>>> {

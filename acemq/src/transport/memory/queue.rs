@@ -169,6 +169,18 @@ impl MemoryQueue {
         self.info()
     }
 
+    pub(super) fn declaration(&self) -> QueueSpec {
+        let mut arguments = self.arguments.clone();
+        arguments.entry("x-queue-type".to_owned()).or_insert_with(|| "classic".into());
+        QueueSpec {
+            name: self.name.as_ref().to_owned(),
+            durable: self.durable,
+            exclusive: self.owner.is_some(),
+            auto_delete: self.auto_delete,
+            arguments,
+        }
+    }
+
     pub(super) fn info(&self) -> QueueInfo {
         QueueInfo {
             name: (*self.name).to_owned(),

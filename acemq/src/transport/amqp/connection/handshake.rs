@@ -51,10 +51,7 @@ pub(crate) async fn run(
     };
     let version = properties.get("version").and_then(HeaderValue::as_str).map(str::to_owned);
 
-    let (mechanism, response) = match address.user() {
-        Some(user) => ("PLAIN", format!("\0{user}\0{}", address.password)),
-        None => ("EXTERNAL", String::new()),
-    };
+    let (mechanism, response) = address.sasl();
     if !mechanisms.split_whitespace().any(|offered| offered == mechanism) {
         return Err(HandshakeError::Mechanisms(mechanisms));
     }
