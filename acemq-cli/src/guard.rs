@@ -6,10 +6,10 @@
 use std::{cell::RefCell, collections::HashMap};
 
 use acemq::{
-    Client, ErrorKind, HeaderValue, QueueInfo,
+    Client, ErrorKind, QueueInfo,
     management::{Management, QueueDetails},
     replay::{Peek, PeekHazard, ReplayBuilder},
-    topology::names::home_of,
+    topology::{QueueFacts, names::home_of},
 };
 use tokio::sync::OnceCell;
 
@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// A killed command costs the messages in flight one delivery, so a lower limit needs `--force`.
-const LOWEST_SAFE_LIMIT: u32 = 10;
+const LOWEST_SAFE_LIMIT: i64 = 10;
 
 /// Prepares the reads of one command.
 pub(crate) struct Guard<'a> {
@@ -38,7 +38,7 @@ pub(crate) struct Guard<'a> {
     /// Connected on first use.
     management: OnceCell<Result<Management>>,
     totals: OnceCell<HashMap<String, QueueDetails>>,
-    /// Cached, because the broker logs each probe as an error.
+    /// Cached, because RabbitMQ 3 logs each probe as an error.
     probed: RefCell<HashMap<String, Option<PeekHazard>>>,
 }
 
@@ -73,13 +73,17 @@ impl<'a> Guard<'a> {
             return Ok(false);
         }
         // AMQP comes first, because the wait for an unreachable management API takes seconds.
-        if let Some(is_ordered) = self.mq.peek(queue).is_ordered().await? {
-            return Ok(is_ordered);
+        let mut facts = self.mq.peek(queue).facts().await?;
+        if facts.is_single_active().is_none() {
+            facts = self.plain_peek(queue).await.facts().await?;
         }
-        if let Some(is_ordered) = self.plain_peek(queue).await.is_ordered().await? {
-            return Ok(is_ordered);
+        match facts.is_single_active() {
+            Some(is_ordered) => Ok(is_ordered),
+            None => Ok(matches!(
+                self.probe(queue).await?,
+                Some(PeekHazard::Quorum | PeekHazard::UnknownType)
+            )),
         }
-        Ok(matches!(self.probe(queue).await?, Some(PeekHazard::Quorum | PeekHazard::UnknownType)))
     }
 
     /// The risk of reading a queue, as far as AMQP reveals it.
@@ -175,12 +179,8 @@ impl<'a> Guard<'a> {
         if home_of(queue).is_none() || self.probe(queue).await? != Some(PeekHazard::Quorum) {
             return Ok(false);
         }
-        let declared = self.mq.peek(queue).delivery_limit().await?;
-        let details = self.details(queue).await;
-        let policy =
-            details.and_then(|details| details.effective_policy.get("delivery-limit")?.as_i64());
-        let policy = policy.and_then(|limit| u32::try_from(limit).ok());
-        Ok(declared.into_iter().chain(policy).any(|limit| limit < LOWEST_SAFE_LIMIT))
+        let limit = self.plain_peek(queue).await.facts().await?.delivery_limit();
+        Ok(limit.is_some_and(|limit| limit < LOWEST_SAFE_LIMIT))
     }
 
     pub(crate) async fn management(&self) -> &Result<Management> {
@@ -188,12 +188,8 @@ impl<'a> Guard<'a> {
             .get_or_init(|| self.management_arguments.reach(self.broker, self.mq, self.context))
             .await
     }
-
-    async fn details(&self, queue: &str) -> Option<QueueDetails> {
-        self.management().await.as_ref().ok()?.queue(queue).await.ok()?
-    }
 }
 
 pub(crate) fn has_single_active_consumer(queue: &QueueDetails) -> bool {
-    queue.arguments.get("x-single-active-consumer") == Some(&HeaderValue::Bool(true))
+    QueueFacts::reported(queue, "").is_single_active() == Some(true)
 }

@@ -9,6 +9,7 @@
 //! | `wiring.rs` | queues, consumers, the relay, the recurring job, probes and shutdown |
 //! | `http.rs` | the HTTP routes |
 //! | `settings.rs`, `database.rs` | flags, the pool and the tables |
+//! | `definitions.json` | its queues, exchanges and bindings, for a broker on which it may configure nothing |
 //!
 //! ```text
 //! cargo run -p acemq-examples --example web_shop -- --pay-within 30s

@@ -3,7 +3,10 @@
 mod plan;
 mod shared;
 
-use std::collections::HashMap;
+use std::{
+    collections::HashMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use tokio::time::Instant;
 
@@ -27,6 +30,7 @@ pub(crate) struct RecordedTopology {
     /// The objects that the broker has ceased to support, for example after an upgrade. RabbitMQ
     /// refuses them by closing the connection, so asking again would keep every consumer down.
     unsupported: Mutex<Vec<(Object, Error)>>,
+    is_provisioned: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -101,6 +105,15 @@ impl Objects {
 }
 
 impl RecordedTopology {
+    /// Whether the broker has refused to let a component of this client declare its objects.
+    pub(crate) fn is_provisioned(&self) -> bool {
+        self.is_provisioned.load(Relaxed)
+    }
+
+    pub(crate) fn set_provisioned(&self) {
+        self.is_provisioned.store(true, Relaxed);
+    }
+
     /// Records an exchange. Only an auto-delete or transient one is restored.
     pub(crate) fn add_exchange(&self, exchange: &ExchangeSpec) {
         let mut recorded = self.objects.lock();

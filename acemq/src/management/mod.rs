@@ -272,6 +272,24 @@ impl Management {
         self.http.find(&operation, &["queues", &self.vhost, name], &[]).await
     }
 
+    /// Like [`queue`](Self::queue). Its statistics lag, and a new queue has none, so this also asks the
+    /// queue itself for its policy. A quorum queue of RabbitMQ 4.3 answers that.
+    pub(crate) async fn queue_with_current_policy(
+        &self,
+        name: &str,
+    ) -> Result<Option<QueueDetails>> {
+        let (operation, path) = (format!("read queue \"{name}\""), ["queues", &self.vhost, name]);
+        let current =
+            self.http.find::<QueueDetails>(&operation, &path, &[("disable_stats", "true")]);
+        let (mut queue, current) = tokio::try_join!(self.queue(name), current)?;
+        if let (Some(queue), Some(current)) = (&mut queue, current)
+            && !current.effective_policy.is_empty()
+        {
+            queue.effective_policy = current.effective_policy;
+        }
+        Ok(queue)
+    }
+
     /// Lists the exchanges of the virtual host, including the default and `amq.*` ones.
     ///
     /// # Errors

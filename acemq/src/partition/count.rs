@@ -4,7 +4,7 @@
 use super::Partitions;
 use crate::{
     error::{Conflict, Error, ErrorKind, Result},
-    topology::{DEAD_LETTER_EXCHANGE, Queue},
+    topology::{DEAD_LETTER_EXCHANGE, Missing, Queue, QueueFacts},
 };
 
 /// The queue argument that stores the count. Every queue type and broker version compares it on
@@ -18,7 +18,7 @@ impl Partitions {
 
     /// Declares the marker queue, or fails if the existing count differs. Call it before declaring
     /// any partition.
-    pub(super) async fn declare_count_marker(&self) -> Result<()> {
+    pub(super) async fn declare_count_marker(&self, missing: &mut Missing) -> Result<()> {
         let marker = self.marker();
         // Other libraries declare no marker, so check the partitions themselves. If a marker
         // appears meanwhile, a declaration is in progress and the marker decides.
@@ -32,7 +32,7 @@ impl Partitions {
         let queue = Queue::new(&*marker)
             .argument("x-dead-letter-exchange", DEAD_LETTER_EXCHANGE)
             .argument(COUNT_ARGUMENT, self.count.to_string());
-        let declared = self.client.declare(&queue.into()).await;
+        let declared = missing.provide(&self.client, &queue.into()).await;
         declared.map_err(|error| match error.conflict() {
             Some(conflict) if conflict.argument == COUNT_ARGUMENT => {
                 let existing = &conflict.existing;
@@ -68,7 +68,7 @@ impl Partitions {
     }
 
     async fn exists(&self, queue: &str) -> Result<bool> {
-        Ok(self.client.inspect_queue(queue).await?.is_some())
+        QueueFacts::exists(&*self.client.consuming_link().await?, queue).await
     }
 
     async fn fail_with_existing_count(&self) -> Result<bool> {

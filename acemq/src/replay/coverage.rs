@@ -4,10 +4,10 @@
 //! consumer, read as many messages as were ready, and no later message can have taken the place of
 //! one of them.
 
-use super::{hazard, safety::Source};
+use super::safety::Source;
 use crate::{
     error::{Error, ErrorKind, Result},
-    transport::{Delivery, Link, QueueType},
+    transport::Delivery,
 };
 
 /// The messages that a pass has read, not counting its own copies.
@@ -40,9 +40,8 @@ impl Coverage {
     }
 
     /// Fails unless the pass has read all `total` messages, of which it removed `removed`.
-    pub(super) async fn check(
+    pub(super) fn check(
         &self,
-        link: &dyn Link,
         (queue, source): (&str, Source),
         (total, removed): (u64, u64),
         after: Aftermath,
@@ -59,11 +58,7 @@ impl Coverage {
             let why = format!("{missing} of {total} expired or went to another reader; try again");
             return Err(incomplete(queue, &why));
         }
-        if self.has_priorities
-            && after.ready + removed > total
-            && (source.queue_type != Some(QueueType::Classic)
-                || hazard::has_max_priority(link, queue).await?)
-        {
+        if self.has_priorities && source.has_priorities && after.ready + removed > total {
             let why = "new messages arrived, and their priority may have put them ahead of older \
                        ones; try again while none arrive";
             return Err(incomplete(queue, why));

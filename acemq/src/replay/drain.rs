@@ -26,6 +26,7 @@ use crate::{
     envelope::Headers,
     error::{Error, ErrorKind, Result},
     handler::{Message, Received},
+    topology::QueueFacts,
     transport::{
         ConsumeChannel, ConsumeEvent, Delivery, Link, QueueType, QuorumNack, Subscription,
     },
@@ -221,7 +222,7 @@ impl<'a> Drain<'a> {
         let queue = inspect(self.link, self.queue, "consume from").await?;
         // A quorum queue whose leader answers late reports no messages, and omits this consumer too.
         let is_unknown = (queue.messages, queue.consumers) == (0, 0)
-            && self.link.queue_type(self.queue).await? == Some(QueueType::Quorum);
+            && QueueFacts::ask_kind(self.link, self.queue).await? == Some(QueueType::Quorum);
         Ok(if is_unknown { 1 } else { queue.messages })
     }
 
@@ -279,7 +280,8 @@ impl<'a> Drain<'a> {
         if untaken.is_empty() {
             return Ok(());
         }
-        let max = keep::max_requeues(self.link, self.queue).await?;
+        let facts = QueueFacts::ask(self.link, self.queue).await?.unwrap_or_default();
+        let max = keep::max_requeues(facts.declared_delivery_limit());
         for delivery in untaken.iter().filter(|it| keep::delivery_count(it) >= max.into()) {
             let copy = keep::republished(self.queue, delivery, client.frame_max());
             if client.publish(Arc::new(copy)).await.is_err() {

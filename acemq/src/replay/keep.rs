@@ -17,13 +17,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{coverage::incomplete, handle::Settings, hazard, safety::Source};
+use super::{coverage::incomplete, handle::Settings, safety::Source};
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
     handler::{Destination, copies::to_queue},
     topology::holds_failures,
-    transport::{Delivery, Link, Outgoing, Properties, QueueType, properties_frame_len},
+    transport::{Delivery, Outgoing, Properties, QueueType, properties_frame_len},
 };
 
 const DELIVERY_COUNT: &str = "x-delivery-count";
@@ -47,7 +47,6 @@ pub(super) enum Keep {
 impl Keep {
     pub(super) async fn choose(
         client: &Client,
-        link: &dyn Link,
         settings: &Settings,
         source: Source,
         total: u64,
@@ -67,7 +66,7 @@ impl Keep {
         }
         let keep = if !holds_failures(queue) {
             // Republishing reorders a work queue, so it is the last resort there.
-            let limit = hazard::delivery_limit(link, queue).await?.unwrap_or(u32::MAX);
+            let limit = source.declared_delivery_limit.unwrap_or(u32::MAX);
             Self::RequeueUpTo(limit.min(DEFAULT_DELIVERY_LIMIT).div_ceil(2))
         } else if takes_all || queue_type.is_none() {
             Self::RequeueUpTo(1)
@@ -127,8 +126,8 @@ impl Mark {
 }
 
 /// How often a message that cannot be republished may be requeued: half of the delivery limit.
-pub(super) async fn max_requeues(link: &dyn Link, queue: &str) -> Result<u32> {
-    Ok(hazard::delivery_limit(link, queue).await?.unwrap_or(DEFAULT_DELIVERY_LIMIT).div_ceil(2))
+pub(super) fn max_requeues(declared_limit: Option<u32>) -> u32 {
+    declared_limit.unwrap_or(DEFAULT_DELIVERY_LIMIT).div_ceil(2)
 }
 
 pub(super) fn delivery_count(delivery: &Delivery) -> i64 {

@@ -7,7 +7,6 @@ use tokio::sync::mpsc;
 use super::{
     PeekHazard, QueuedMessage,
     handle::{Settings, spawn_peek},
-    hazard,
     pull::inspect,
     safety::{Access, Safety},
 };
@@ -16,6 +15,7 @@ use crate::management::Management;
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},
+    topology::QueueFacts,
     topology::holds_failures,
 };
 
@@ -77,9 +77,9 @@ const READ_AHEAD: usize = 32;
 /// | delay queue with a `delayed-retry-type` | make its retries late | |
 /// | stream | | use a stream consumer |
 ///
-/// Seeing a queue's arguments takes the configure permission, or else the management API. Without
-/// them, a work queue is refused too. Only the management API shows a `delayed-retry-type`. The
-/// broker logs the checks as channel errors.
+/// Before RabbitMQ 4, seeing a queue's arguments takes the configure permission, or else the management
+/// API. Without them, a work queue is refused too. Only the management API shows a `delayed-retry-type`
+/// that a policy sets.
 ///
 /// # Completeness
 ///
@@ -253,8 +253,8 @@ impl Peek {
     /// Identifies a queue whose messages cannot simply be requeued, without touching one. `None` is
     /// a classic queue that outlives its consumers.
     ///
-    /// The broker rejects the probes and logs each as a channel error. Detecting an auto-delete
-    /// queue requires configure permission.
+    /// Before RabbitMQ 4, the broker logs the probes as channel errors, and detecting an auto-delete
+    /// queue requires the configure permission.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -272,32 +272,27 @@ impl Peek {
     /// # Errors
     /// See [`messages`](Self::messages).
     pub async fn hazard(&self) -> Result<Option<PeekHazard>> {
-        let link = self.client.consuming_link().await?;
-        inspect(&*link, &self.queue, "inspect").await?;
-        hazard::of(&*link, &self.queue).await
+        Ok(PeekHazard::of(&self.facts().await?))
     }
 
-    /// The queue's `x-delivery-limit` argument. `None` if it has none or this user lacks configure
-    /// permission. Policies and the broker's default are not visible over AMQP.
+    /// The queue's `x-delivery-limit` argument. `None` if it has none, or if the broker does not reveal
+    /// it. Policies and the broker's default do not count.
     ///
     /// # Errors
     /// As [`messages`](Self::messages).
     pub async fn delivery_limit(&self) -> Result<Option<u32>> {
-        let link = self.client.consuming_link().await?;
-        inspect(&*link, &self.queue, "inspect").await?;
-        hazard::delivery_limit(&*link, &self.queue).await
+        Ok(self.facts().await?.declared_delivery_limit())
     }
 
-    /// Whether the queue has a single active consumer. `None` if its arguments cannot be read. For
-    /// the CLI.
+    /// What is known about the queue. For the CLI.
     ///
     /// # Errors
     /// As [`messages`](Self::messages).
     #[doc(hidden)]
-    pub async fn is_ordered(&self) -> Result<Option<bool>> {
+    pub async fn facts(&self) -> Result<QueueFacts> {
         let link = self.client.consuming_link().await?;
         inspect(&*link, &self.queue, "inspect").await?;
-        self.safety.is_ordered(&*link, &self.queue).await
+        self.safety.facts(&*link, &self.queue).await
     }
 
     /// Fails as a read would if the queue is refused, and returns whether it is a delay queue. For

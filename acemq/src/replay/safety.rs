@@ -1,16 +1,12 @@
 //! The rule for every reader: a read changes no message's attempts, due time, order or end. A read
 //! that cannot promise this is refused, unless the caller has accepted its cost.
-//!
-//! AMQP reveals a queue's type, and its arguments to a user with the configure permission. Only the
-//! management API reveals policies. It never overrules AMQP, because it may belong to another broker.
 
-use super::{PeekHazard, hazard};
+use super::PeekHazard;
 #[cfg(feature = "_management")]
 use crate::management::Management;
 use crate::{
-    envelope::{HeaderValue, Headers},
     error::{Error, ErrorKind, Result},
-    topology::{holds_failures, names::delay_of},
+    topology::{QueueFacts, holds_failures, names::delay_of},
     transport::{Link, QueueInfo, QueueType},
 };
 
@@ -24,7 +20,7 @@ pub(super) struct Safety {
 }
 
 /// What a pass does to its queue.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
     Peek,
     DryRun,
@@ -42,224 +38,186 @@ pub(super) struct Source {
     pub(super) is_delay_queue: bool,
     /// Whether it is known to have a delivery limit, however high.
     pub(super) has_delivery_limit: bool,
+    /// The one in its arguments.
+    pub(super) declared_delivery_limit: Option<u32>,
+    /// Whether it may deliver by priority.
+    pub(super) has_priorities: bool,
     /// Whether requeues cannot lose a message, or the caller accepts that they may.
     pub(super) may_requeue: bool,
 }
 
-/// What the management API reports of a queue. The default knows nothing.
-#[derive(Default)]
-struct Reported {
-    queue_type: Option<QueueType>,
-    auto_delete: Option<bool>,
-    arguments: Option<Headers>,
-    policy: Option<Headers>,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Work,
+    /// A dead-letter or parking queue.
+    Failures,
+    Delay,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Refusal {
+    Stream,
+    DelaysRequeues,
+    /// A dry run would delete the queue, whatever the caller accepts.
+    DryRunOfAutoDelete,
+    AutoDelete,
+    MayBeAutoDelete,
+    Ordered,
+    MayBeOrdered,
+    HasConsumers,
+    CountsReads(PeekHazard),
+    LosesPlace,
 }
 
 impl Safety {
-    /// Fails if `access` could change the fate of a message that stays in `queue`.
+    /// Fails if `access` could change what becomes of a message that stays in `queue`.
     pub(super) async fn check(
         &self,
         link: &dyn Link,
         queue: &QueueInfo,
         access: Access,
     ) -> Result<Source> {
-        let name = &*queue.name;
-        let probed = link.queue_type(name).await?;
-        let reported = self.reported(name, probed).await?;
-        let queue_type = probed.or(reported.queue_type);
-        if queue_type == Some(QueueType::Stream) {
-            return Err(refusal(name, PeekHazard::Stream, "use a stream consumer"));
+        let facts = self.facts(link, &queue.name).await?;
+        if let Some(refusal) = self.refusal(queue, &facts, access) {
+            return Err(refusal.error(&queue.name));
         }
-        let is_classic = queue_type == Some(QueueType::Classic);
-        let is_delay_queue = is_delay_queue(link, name, is_classic, &reported).await?;
-        let is_work_queue = !is_delay_queue && !holds_failures(name);
-        if is_delay_queue && !is_classic && reported.delays_requeues() {
-            let why = "its `delayed-retry-type` holds back every message that was read";
-            return Err(refusal(name, why, "exclude delay queues from that policy"));
-        }
-        if is_classic && !is_delay_queue {
-            let is_auto_delete = hazard::is_auto_delete(link, name).await?.or(reported.auto_delete);
-            self.check_auto_delete(queue, is_auto_delete, is_work_queue, access)?;
-        }
-        if is_work_queue && !self.allow_reorder {
-            check_order(link, queue, is_classic, &reported, access).await?;
-        }
-        let is_unlimited = queue_type.is_some() && reported.is_unlimited(link);
-        let is_counted = !is_classic && (is_work_queue || queue_type.is_none() && !is_delay_queue);
-        if is_counted && access != Access::Unfiltered && !self.allow_requeue {
-            if !is_unlimited {
-                let hazard = queue_type.map_or(PeekHazard::UnknownType, |_| PeekHazard::Quorum);
-                return Err(refusal(name, hazard, ALLOW_REQUEUE));
-            }
-            if !self.allow_reorder {
-                let why = "a quorum queue does not return a message to its place";
-                return Err(refusal(name, why, ALLOW_REORDER));
-            }
-        }
+        let is_classic = facts.kind() == Some(QueueType::Classic);
         Ok(Source {
-            queue_type,
-            is_delay_queue,
-            has_delivery_limit: reported.has_delivery_limit(),
-            may_requeue: self.allow_requeue || is_unlimited,
+            queue_type: facts.kind(),
+            is_delay_queue: role(&queue.name, &facts) == Role::Delay,
+            has_delivery_limit: facts.has_delivery_limit(),
+            declared_delivery_limit: facts.declared_delivery_limit(),
+            has_priorities: !is_classic || facts.argument("x-max-priority").is_some(),
+            may_requeue: self.allow_requeue || facts.is_unlimited(),
         })
+    }
+
+    /// If the management API fails, the rule refuses more, except for a delay queue's policy.
+    pub(super) async fn facts(&self, link: &dyn Link, queue: &str) -> Result<QueueFacts> {
+        #[cfg_attr(not(feature = "_management"), expect(unused_mut, reason = "nothing is added"))]
+        let mut facts = QueueFacts::ask(link, queue).await?.unwrap_or_default();
+        #[cfg(feature = "_management")]
+        if let Some(management) = &self.management
+            && let Err(error) = facts.add_report(management, queue).await
+            && delay_of(queue).is_some()
+        {
+            return Err(error);
+        }
+        Ok(facts)
+    }
+
+    fn refusal(&self, queue: &QueueInfo, facts: &QueueFacts, access: Access) -> Option<Refusal> {
+        let deletion = |role| self.deletion(facts, role, access);
+        let order = || self.reordering(queue, facts, access);
+        let count = || self.counting(facts, access);
+        match (facts.kind(), role(&queue.name, facts)) {
+            (Some(QueueType::Stream), _) => Some(Refusal::Stream),
+            (_, Role::Delay) => facts.delays_requeues().then_some(Refusal::DelaysRequeues),
+            (Some(QueueType::Classic), Role::Failures) => deletion(Role::Failures),
+            (Some(QueueType::Classic), Role::Work) => deletion(Role::Work).or_else(order),
+            // It is read by republishing its messages.
+            (Some(QueueType::Quorum), Role::Failures) => None,
+            (None, Role::Failures) => count(),
+            (Some(QueueType::Quorum) | None, Role::Work) => order().or_else(count),
+        }
     }
 
     /// acemq uses no auto-delete queue for dead letters, so only a work queue has to prove that it
     /// is none.
-    fn check_auto_delete(
-        &self,
-        queue: &QueueInfo,
-        is_auto_delete: Option<bool>,
-        is_work_queue: bool,
-        access: Access,
-    ) -> Result<()> {
-        let (why, fix) = match is_auto_delete {
-            Some(true) if access == Access::DryRun => (
-                PeekHazard::AutoDelete.to_string(),
-                "replay it to a durable queue first, without a filter",
+    fn deletion(&self, facts: &QueueFacts, role: Role, access: Access) -> Option<Refusal> {
+        match facts.is_auto_delete() {
+            Some(true) if access == Access::DryRun => Some(Refusal::DryRunOfAutoDelete),
+            _ if self.allow_requeue => None,
+            Some(true) => Some(Refusal::AutoDelete),
+            None if role == Role::Work && access != Access::Unfiltered => {
+                Some(Refusal::MayBeAutoDelete)
+            }
+            _ => None,
+        }
+    }
+
+    fn reordering(&self, queue: &QueueInfo, facts: &QueueFacts, access: Access) -> Option<Refusal> {
+        let is_classic = facts.kind() == Some(QueueType::Classic);
+        let is_busy = queue.consumers > 0 && queue.messages > 0;
+        match facts.is_single_active() {
+            _ if self.allow_reorder => None,
+            Some(true) => Some(Refusal::Ordered),
+            None if !is_classic => Some(Refusal::MayBeOrdered),
+            // On a quorum queue, `allow_requeue` accepts this too.
+            _ if is_classic && is_busy && access != Access::Unfiltered => {
+                Some(Refusal::HasConsumers)
+            }
+            _ => None,
+        }
+    }
+
+    fn counting(&self, facts: &QueueFacts, access: Access) -> Option<Refusal> {
+        match PeekHazard::of(facts) {
+            _ if self.allow_requeue || access == Access::Unfiltered => None,
+            Some(hazard) if !facts.is_unlimited() => Some(Refusal::CountsReads(hazard)),
+            _ => (!self.allow_reorder).then_some(Refusal::LosesPlace),
+        }
+    }
+}
+
+/// A delay queue's name is no proof, because a user's own queue can have it. If the arguments are unknown,
+/// it is trusted where a mistake is harmless, and in the form that only acemq uses.
+fn role(queue: &str, facts: &QueueFacts) -> Role {
+    let is_delay_queue = delay_of(queue).is_some_and(|(home, _)| {
+        let is_trusted = facts.kind() == Some(QueueType::Classic)
+            || queue[home.len()..].starts_with(".retry.quorum.");
+        facts.expires_into(home).unwrap_or(is_trusted)
+    });
+    match is_delay_queue {
+        true => Role::Delay,
+        false if holds_failures(queue) => Role::Failures,
+        false => Role::Work,
+    }
+}
+
+impl Refusal {
+    fn error(self, queue: &str) -> Error {
+        const ALLOW_REQUEUE: &str = "`allow_requeue()` (CLI: --force) reads it anyway";
+        const ALLOW_REORDER: &str = "`allow_reorder()` (CLI: --allow-reorder) reads it anyway";
+        let (why, fix): (&dyn std::fmt::Display, _) = match &self {
+            Self::Stream => (&PeekHazard::Stream, "use a stream consumer"),
+            Self::DelaysRequeues => (
+                &"its `delayed-retry-type` holds back every message that was read",
+                "exclude delay queues from that policy",
             ),
-            _ if self.allow_requeue => return Ok(()),
-            Some(true) => (
-                PeekHazard::AutoDelete.to_string(),
+            Self::DryRunOfAutoDelete => {
+                (&PeekHazard::AutoDelete, "replay it to a durable queue first, without a filter")
+            }
+            Self::AutoDelete => (
+                &PeekHazard::AutoDelete,
                 "`allow_requeue()` (CLI: --force) reads it once, and loses the remaining messages",
             ),
-            None if is_work_queue && access != Access::Unfiltered => (
-                "it may be an auto-delete queue, which only the configure permission or the \
-                 management API reveals"
-                    .to_owned(),
+            Self::MayBeAutoDelete => (
+                &"it may be an auto-delete queue, which only the configure permission or the \
+                  management API reveals",
                 ALLOW_REQUEUE,
             ),
-            _ => return Ok(()),
+            Self::Ordered => (
+                &"it is ordered (it has a single active consumer), and returning messages to it can \
+                  change their order",
+                ALLOW_REORDER,
+            ),
+            Self::MayBeOrdered => (
+                &"it may be ordered (its arguments cannot be read), and returning messages to it can \
+                  change their order",
+                ALLOW_REORDER,
+            ),
+            Self::HasConsumers => (
+                &"its consumers would take later messages while the first ones are being read",
+                ALLOW_REORDER,
+            ),
+            Self::CountsReads(hazard) => (hazard, ALLOW_REQUEUE),
+            Self::LosesPlace => {
+                (&"a quorum queue does not return a message to its place", ALLOW_REORDER)
+            }
         };
-        Err(refusal(&queue.name, why, fix))
-    }
-
-    /// Whether the queue has a single active consumer, if that can be found out.
-    pub(super) async fn is_ordered(&self, link: &dyn Link, queue: &str) -> Result<Option<bool>> {
-        Ok(match hazard::single_active_consumer(link, queue).await? {
-            None => self.reported(queue, None).await?.single_active_consumer(),
-            known => known,
-        })
-    }
-
-    /// Knows nothing if the API describes a queue of another type than `probed`. If the API fails,
-    /// the checks refuse more, except that of a delay queue's policy.
-    #[cfg(feature = "_management")]
-    async fn reported(&self, queue: &str, probed: Option<QueueType>) -> Result<Reported> {
-        let Some(management) = &self.management else { return Ok(Reported::default()) };
-        let details = match management.queue(queue).await {
-            Ok(Some(details)) => details,
-            Err(error) if delay_of(queue).is_some() => return Err(error),
-            _ => return Ok(Reported::default()),
-        };
-        let queue_type = match &*details.kind {
-            "classic" => Some(QueueType::Classic),
-            "quorum" => Some(QueueType::Quorum),
-            "stream" => Some(QueueType::Stream),
-            _ => None,
-        };
-        if probed.is_some() && probed != queue_type {
-            return Ok(Reported::default());
-        }
-        // The policy is reported only with the first statistics.
-        let has_policy = details.messages_ready.is_some() || !details.effective_policy.is_empty();
-        Ok(Reported {
-            queue_type,
-            auto_delete: Some(details.auto_delete),
-            arguments: Some(details.arguments),
-            policy: has_policy.then_some(details.effective_policy),
-        })
-    }
-
-    #[cfg(not(feature = "_management"))]
-    fn reported(&self, _: &str, _: Option<QueueType>) -> impl Future<Output = Result<Reported>> {
-        std::future::ready(Ok(Reported::default()))
-    }
-}
-
-const ALLOW_REQUEUE: &str = "`allow_requeue()` (CLI: --force) reads it anyway";
-const ALLOW_REORDER: &str = "`allow_reorder()` (CLI: --allow-reorder) reads it anyway";
-
-/// A name is no proof, because a user's own queue can have it. If the arguments are unknown, it is
-/// trusted where a mistake is harmless, and in the form that only acemq uses.
-async fn is_delay_queue(
-    link: &dyn Link,
-    queue: &str,
-    is_classic: bool,
-    reported: &Reported,
-) -> Result<bool> {
-    let Some((home, delay)) = delay_of(queue) else { return Ok(false) };
-    let probed = hazard::expires_into(link, queue, (home, delay), is_classic).await?;
-    let is_named_quorum = queue[home.len()..].starts_with(".retry.quorum.");
-    Ok(probed.or_else(|| reported.expires_into(home)).unwrap_or(is_classic || is_named_quorum))
-}
-
-async fn check_order(
-    link: &dyn Link,
-    queue: &QueueInfo,
-    is_classic: bool,
-    reported: &Reported,
-    access: Access,
-) -> Result<()> {
-    let probed = hazard::single_active_consumer(link, &queue.name).await?;
-    let returns = access != Access::Unfiltered;
-    let why = match probed.or_else(|| reported.single_active_consumer()) {
-        Some(true) => {
-            "it is ordered (it has a single active consumer), and returning messages to it can \
-             change their order"
-        }
-        None if !is_classic => {
-            "it may be ordered (its arguments cannot be read), and returning messages to it can \
-             change their order"
-        }
-        // On a quorum queue, `allow_requeue` accepts this too.
-        _ if is_classic && returns && queue.consumers > 0 && queue.messages > 0 => {
-            "its consumers would take later messages while the first ones are being read"
-        }
-        _ => return Ok(()),
-    };
-    Err(refusal(&queue.name, why, ALLOW_REORDER))
-}
-
-impl Reported {
-    fn single_active_consumer(&self) -> Option<bool> {
-        let value = self.arguments.as_ref()?.get("x-single-active-consumer");
-        Some(value == Some(&HeaderValue::Bool(true)))
-    }
-
-    fn expires_into(&self, home: &str) -> Option<bool> {
-        let arguments = self.arguments.as_ref()?;
-        let target = arguments.get("x-dead-letter-routing-key").and_then(HeaderValue::as_str);
-        Some(arguments.contains_key("x-message-ttl") && target == Some(home))
-    }
-
-    /// The policy's value of a setting, and then the argument's.
-    fn values(&self, setting: &str) -> impl Iterator<Item = &HeaderValue> {
-        let argument = self.arguments.as_ref().and_then(|all| all.get(&*format!("x-{setting}")));
-        self.policy.as_ref().and_then(|all| all.get(setting)).into_iter().chain(argument)
-    }
-
-    fn delays_requeues(&self) -> bool {
-        let mode = self.values("delayed-retry-type").next();
-        mode.is_some_and(|mode| mode.as_str() != Some("disabled"))
-    }
-
-    /// The delivery limit that is set, if any. A negative one lifts the default, but no other.
-    fn delivery_limit(&self) -> Option<i64> {
-        let limits = self.values("delivery-limit").filter_map(HeaderValue::as_i64);
-        limits.min_by_key(|limit| (*limit < 0, *limit))
-    }
-
-    /// For RabbitMQ 4, which has a limit by default.
-    fn has_delivery_limit(&self) -> bool {
-        self.policy.is_some() && self.delivery_limit().is_none_or(|limit| limit >= 0)
-    }
-
-    /// Whether the queue is known to keep its messages however often they are requeued.
-    fn is_unlimited(&self, link: &dyn Link) -> bool {
-        let has_no_default = link.version().is_some_and(|version| version.starts_with("3."));
-        let is_lifted = |limit| limit >= i32::MAX.into() || limit < 0 && !has_no_default;
-        self.policy.is_some() && self.delivery_limit().map_or(has_no_default, is_lifted)
+        let text = format!("cannot read queue {queue:?} safely: {why}; {fix}");
+        Error::new(ErrorKind::Config, text).with_queue(queue)
     }
 }
 
@@ -273,7 +231,46 @@ pub(super) fn reorders(target: &str, why: &str) -> Error {
     Error::new(ErrorKind::Config, text).with_queue(target)
 }
 
-fn refusal(queue: &str, why: impl std::fmt::Display, fix: &str) -> Error {
-    let text = format!("cannot read queue {queue:?} safely: {why}; {fix}");
-    Error::new(ErrorKind::Config, text).with_queue(queue)
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{Refusal::*, *};
+    use crate::topology::Queue;
+
+    #[test]
+    fn refusal_follows_role_facts_and_accepted_costs() {
+        let known = |change: fn(Queue) -> Queue| QueueFacts::planned(&change(Queue::new("q")));
+        let (classic, quorum) = (Some(QueueType::Classic), Some(QueueType::Quorum));
+        let unlimited = known(|it| it).with_policy(&[("delivery-limit", (-1).into())]);
+        let delay = || QueueFacts::planned(&Queue::waiting("", Duration::ZERO, ("x", "q"), true));
+        let delaying = delay().with_policy(&[("delayed-retry-type", "all".into())]);
+        let [counts, may_count] = [PeekHazard::Quorum, PeekHazard::UnknownType].map(CountsReads);
+        // The refusals of a peek, of an unfiltered replay, and of a peek that allows requeues.
+        let table = [
+            ("q", known(Queue::classic), [None, None, None]),
+            ("q", known(Queue::auto_delete), [Some(AutoDelete), Some(AutoDelete), None]),
+            ("q", QueueFacts::only_kind(classic), [Some(MayBeAutoDelete), None, None]),
+            ("q", known(Queue::dead_letters), [Some(counts), None, None]),
+            ("q", unlimited, [Some(LosesPlace), None, None]),
+            ("q", known(Queue::ordered), [Some(Ordered); 3]),
+            ("q", QueueFacts::only_kind(quorum), [Some(MayBeOrdered); 3]),
+            ("q.dlq", QueueFacts::only_kind(classic), [None; 3]),
+            ("q.dlq", QueueFacts::only_kind(quorum), [None; 3]),
+            ("q.dlq", QueueFacts::only_kind(None), [Some(may_count), None, None]),
+            ("q.retry.1m", delay(), [None; 3]),
+            ("q.retry.1m", delaying, [Some(DelaysRequeues); 3]),
+            ("q.retry.1m", known(|it| it), [Some(counts), None, None]),
+            ("q.retry.quorum.1m", QueueFacts::only_kind(quorum), [None; 3]),
+        ];
+        let (plain, forced) =
+            (Safety::default(), Safety { allow_requeue: true, ..Safety::default() });
+        for (name, facts, expected) in table {
+            let queue = QueueInfo { name: name.to_owned(), messages: 1, consumers: 0 };
+            let reads =
+                [(&plain, Access::Peek), (&plain, Access::Unfiltered), (&forced, Access::Peek)];
+            let refusals = reads.map(|(safety, access)| safety.refusal(&queue, &facts, access));
+            assert_eq!(refusals, expected, "{name}: {facts:?}");
+        }
+    }
 }

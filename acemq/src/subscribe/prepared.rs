@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use crate::{
-    consume::{Consumer, ConsumerBuilder, FailuresQueue, Plan, Presets, StartConsumer},
+    consume::{Consumer, ConsumerBuilder, FailuresQueue, Obstacles, Plan, Presets, StartConsumer},
     error::{Conflict, Error, ErrorKind, Result},
-    topology::{DEAD_LETTER_EXCHANGE, Queue, Topology, dead_letter_queue, names::failures_queue},
+    topology::{
+        DEAD_LETTER_EXCHANGE, KEEP_DEAD_LETTER_EXCHANGE, Queue, QueueFacts, Topology,
+        dead_letter_queue, differing_argument, names::failures_queue, shown,
+    },
     util::BoxFuture,
 };
 
@@ -35,7 +38,9 @@ impl Queues for () {
     fn start(self, mut prepared: Prepared) -> BoxFuture<'static, Result<Consumer>> {
         Box::pin(async move {
             prepared.connect_failures(&[]);
-            let (plan, failures) = prepared.declare().await?;
+            let Declared { plan, failures, obstacles } = prepared.declare().await?;
+            Plan::check_all(&Vec::from_iter([&plan].into_iter().chain(&failures)), obstacles)
+                .await?;
             let failures = start_failures(failures).await?;
             let started = plan.start().await;
             if let (Err(_), Some(failures)) = (&started, &failures) {
@@ -61,76 +66,65 @@ impl Prepared {
         self.start.options.reports_failures.clone_from(&options.reads_failures);
     }
 
-    /// Declares the queue and its bindings. Returns its plan, and that of `{queue}.failures`.
-    pub(crate) async fn declare(self) -> Result<(Plan, Option<Plan>)> {
+    /// Declares the queue, `{queue}.failures` and their bindings, as far as this user may.
+    pub(crate) async fn declare(self) -> Result<Declared> {
         // First, because a queue's arguments cannot be changed once it is declared.
         let plan = self.start.plan()?;
         let failures = self.failures.map(|(_, start)| start.plan()).transpose()?;
+        let (client, mut obstacles) = (&plan.settings.client, Obstacles::default());
         if plan.settings.declares {
-            let declared = plan.settings.client.declare(&self.topology).await;
-            declared.map_err(|error| explain_conflict(&plan.settings.queue, error))?;
+            // The consumer checks the queue's delivery limit, and knows what its user has stated.
+            if let Err(error) = obstacles.missing.provide(client, &self.topology.lenient()).await {
+                return Err(explain_conflict(&plan, error).await);
+            }
+            if let Some(queue) =
+                failures.as_ref().and_then(|it| it.settings.reads_failures.as_ref())
+            {
+                obstacles.missing.provide(client, &queue.topology).await?;
+            }
         }
-        Ok((plan, failures))
+        Ok(Declared { plan, failures, obstacles })
     }
 }
 
-/// Starts the consumer of `{queue}.failures`. Call it before any consumer can copy a dead letter there.
+/// A subscription whose consumers have not started yet.
+pub(crate) struct Declared {
+    pub(crate) plan: Plan,
+    /// That of `{queue}.failures`. Start it before any consumer can copy a dead letter there.
+    pub(crate) failures: Option<Plan>,
+    pub(crate) obstacles: Obstacles,
+}
+
 pub(crate) async fn start_failures(plan: Option<Plan>) -> Result<Option<Consumer>> {
     let Some(plan) = plan else { return Ok(None) };
-    if let Some(queue) = plan.settings.reads_failures.as_ref().filter(|_| plan.settings.declares) {
-        plan.settings.client.declare(&queue.topology).await?;
-    }
     plan.start().await.map(Some)
 }
 
-/// The queue `{queue}.failures` and its consumer, for the subscription `source` of `queue`.
-pub(super) fn failures_of(
-    queue: &Queue,
-    source: &mut ConsumerBuilder<()>,
-) -> (Queue, ConsumerBuilder<()>) {
-    source.options.fault = conflict_with_failures(queue).or(source.options.fault);
+/// The queue `{queue}.failures` and its consumer, for the subscription `source`.
+pub(super) fn failures_of(source: &mut ConsumerBuilder<()>) -> (Queue, ConsumerBuilder<()>) {
     let mut failures =
         Presets::consumer(&source.options.client, &failures_queue(&source.options.queue));
     (Presets::default().apply(&mut failures.options), failures.for_failures_of(source))
 }
 
-/// Why this queue cannot have `on_dead_letter`.
-fn conflict_with_failures(queue: &Queue) -> Option<&'static str> {
-    let strategy = queue.spec.arguments.get("x-dead-letter-strategy");
-    // Without the arguments, a policy could send the broker's dead letters anywhere.
-    if !queue.dead_letters {
-        Some(
-            "`on_dead_letter` would miss the messages that the broker dead-letters; declare the \
-             queue with `dead_letters()`, and without another dead-letter exchange",
-        )
-    } else if strategy.and_then(|strategy| strategy.as_str()) == Some("at-least-once") {
-        Some(
-            "`on_dead_letter` cannot be combined with `dead_letters_at_least_once`, because the \
-             broker would count a dead letter as delivered without its dead-letter queue; remove one",
-        )
-    } else {
-        None
-    }
-}
-
 /// The usual advice is to change the declaration, which a caller of `subscribe` has not written.
-fn explain_conflict(queue: &str, error: Error) -> Error {
-    let Some(conflict @ Conflict { argument, declared, existing }) = error.conflict() else {
-        return error;
+async fn explain_conflict(plan: &Plan, error: Error) -> Error {
+    let queue = &*plan.settings.queue;
+    let difference = match (error.conflict(), differing_argument(&error)) {
+        (Some(Conflict { argument, declared, existing }), _) => {
+            format!("{argument} {existing} instead of {declared}")
+        }
+        (None, Some(argument)) => format!("another {argument}"),
+        (None, None) => return error,
     };
     let explained = |object: &str, advice: &str| {
-        let text = format!(
-            "cannot subscribe to {queue:?}: {object} exists with {argument} {existing} instead of \
-             {declared}; {advice}"
-        );
-        Error::new(ErrorKind::Conflict, text).with_conflict(conflict.clone())
+        let text =
+            format!("cannot subscribe to {queue:?}: {object} exists with {difference}; {advice}");
+        let explained = Error::new(ErrorKind::Conflict, text);
+        error.conflict().cloned().into_iter().fold(explained, Error::with_conflict)
     };
     if error.queue() == Some(queue) {
-        let advice = format!(
-            "RabbitMQ cannot change a queue's arguments, so either repeat its declaration with \
-             `.queue(|_| Queue::new({queue:?})…)`, or stop its publishers, let it drain and delete it"
-        );
-        explained("the queue", &advice).with_queue(queue)
+        explained("the queue", &ways_out(plan).await.join("; also, ")).with_queue(queue)
     } else if let Some(exchange) = error.exchange() {
         let advice = "add its handlers with `on` instead of `on_event`, and bind the queue with \
                       `Topology::bind`";
@@ -138,4 +132,25 @@ fn explain_conflict(queue: &str, error: Error) -> Error {
     } else {
         error
     }
+}
+
+/// Everything that a subscription needs to start on a queue with other arguments. The conflict is the
+/// error to report, so a failure to ask only shortens the advice.
+async fn ways_out(plan: &Plan) -> Vec<String> {
+    let (client, queue) = (&plan.settings.client, &*plan.settings.queue);
+    let facts = QueueFacts::of(client, queue).await.ok().flatten().unwrap_or_default();
+    let arguments = facts.declaration().map_or_default(|existing| {
+        let each =
+            existing.arguments.iter().map(|(name, value)| format!("{name}={}", shown(value)));
+        format!(" ({})", Vec::from_iter(each).join(", "))
+    });
+    let mut ways = vec![format!(
+        "RabbitMQ cannot change a queue's arguments{arguments}, so either repeat its declaration with \
+         `.queue(|_| Queue::new({queue:?})…)`, or stop its publishers, let it drain and delete it"
+    )];
+    ways.extend(plan.unmet_needs(&facts).into_iter().map(str::to_owned));
+    if plan.copies_dead_letters() && facts.dead_letter_exchange() != Some(DEAD_LETTER_EXCHANGE) {
+        ways.push(KEEP_DEAD_LETTER_EXCHANGE.to_owned());
+    }
+    ways
 }

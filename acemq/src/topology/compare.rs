@@ -3,15 +3,16 @@
 use std::collections::HashSet;
 
 use super::{
-    Topology,
-    existing::{declare_auxiliary, declare_primary, has_fallback},
+    QUEUE_TYPE, QueueFacts, Topology,
+    declare::warn_if_limit_remains,
+    existing::{conflict_error, declare_auxiliary, declare_primary, has_fallback},
     objects::Objects,
     plan::{PlannedObject, PlannedStatus, TopologyObject, TopologyPlan},
 };
 use crate::{
     connection::Client,
-    error::{Error, ErrorKind, Result},
-    transport::{BindTarget, BindingSpec, Link},
+    error::{Conflict, Error, ErrorKind, Result},
+    transport::{BindTarget, BindingSpec, Link, QueueSpec, QueueType},
 };
 
 /// The note on every plan that is made over AMQP alone.
@@ -71,7 +72,7 @@ impl Client {
             let exists = link.inspect_queue(&queue.name).await.map(|queue| queue.is_some());
             let same = async {
                 match listed.contains(&*queue.name) {
-                    true => declare_primary(&*link, queue).await.map(drop),
+                    true => compare_primary(&*link, queue).await,
                     false => declare_auxiliary(&*link, queue).await,
                 }
             };
@@ -168,6 +169,22 @@ impl Client {
             }
         }
         Ok(())
+    }
+}
+
+/// A broker with relaxed checks accepts a classic declaration of a quorum queue, so this asks for the type.
+async fn compare_primary(link: &dyn Link, queue: &QueueSpec) -> Result<()> {
+    let mut accepted = queue.clone();
+    declare_primary(link, &mut accepted).await?;
+    warn_if_limit_remains(queue, &accepted);
+    if accepted.arguments.get(QUEUE_TYPE) != Some(&"classic".into()) {
+        return Ok(());
+    }
+    match QueueFacts::ask_kind(link, &queue.name).await? {
+        Some(QueueType::Quorum) => {
+            Err(conflict_error(&queue.name, Conflict::new(QUEUE_TYPE, "classic", "quorum")))
+        }
+        _ => Ok(()),
     }
 }
 

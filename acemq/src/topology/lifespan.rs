@@ -1,7 +1,11 @@
 //! Finding out whether another client's exchange survives a broker restart.
 
-use super::{Exchange, existing::differing_argument};
+use super::{
+    Exchange,
+    refusals::{differing_argument, survives_refusal},
+};
 use crate::{
+    connection::Client,
     error::Result,
     transport::{Lifespan, Link},
 };
@@ -12,13 +16,15 @@ const ALTERNATE: &str = "alternate-exchange";
 /// RabbitMQ compares the type, `durable`, `auto_delete`, `internal` and the arguments, in that order.
 ///
 /// The broker does not tell without the configure permission, or for a plugin's type.
-pub(super) async fn lifespan_of(link: &dyn Link, exchange: &str) -> Result<Lifespan> {
+pub(super) async fn lifespan_of(
+    client: &Client,
+    link: &dyn Link,
+    exchange: &str,
+) -> Result<Lifespan> {
     if link.limits().keeps_exchanges {
         return Ok(Lifespan::Lasting);
     }
-    // RabbitMQ 4.2 closes the connection if it has to truncate a non-ASCII refusal, which also
-    // quotes the virtual host and the user.
-    if !exchange.is_ascii() || !link.address().is_ascii() {
+    if client.recorded_topology().is_provisioned() || !survives_refusal(link, exchange) {
         return Ok(Lifespan::MayVanish);
     }
     for of_type in [Exchange::topic, Exchange::direct, Exchange::fanout, Exchange::headers] {

@@ -8,8 +8,9 @@ use std::{
 use super::{
     DEAD_LETTER_EXCHANGE, DeadLetterType, Exchange, NO_DELIVERY_LIMIT, Queue, RETRY_EXCHANGE,
     Topology, dead_letter_queue,
-    existing::{accept_auxiliary, has_fallback},
+    existing::{accept_auxiliary, finds_auxiliary, has_fallback},
     parking_queue,
+    refusals::survives_refusal,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -124,11 +125,16 @@ impl Objects {
         let queues = self.queues.iter().map(Declaration::Queue);
         let bindings = self.bindings.iter().map(Declaration::Binding);
         let mut rest: Vec<_> = exchanges.chain(queues).chain(bindings).collect();
+        skip_existing(link, &mut rest, |queue| !survives_refusal(link, &queue.name)).await?;
         while let Err(DeclarationError { position, error }) = link.declare_all(&rest).await {
             let Declaration::Queue(queue) = rest[position] else { return Err(error) };
             rest.drain(..=position);
             match accept_auxiliary(link, queue, error).await {
-                Ok(()) => continue,
+                // The others are likely to differ too, and the broker would log each refusal.
+                Ok(()) => {
+                    skip_existing(link, &mut rest, |_| true).await?;
+                    continue;
+                }
                 // Permissions or a queue limit may allow only the classic queue that exists.
                 Err(error)
                     if matches!(error.kind(), ErrorKind::Refused | ErrorKind::LimitReached)
@@ -166,6 +172,22 @@ impl Objects {
         remove(&mut self.queues, queues);
         remove(&mut self.bindings, bindings);
     }
+}
+
+/// Removes the declarations of the `selected` queues that a lookup finds.
+async fn skip_existing(
+    link: &dyn Link,
+    declarations: &mut Vec<Declaration<'_>>,
+    selected: impl Fn(&QueueSpec) -> bool,
+) -> Result<()> {
+    for declaration in std::mem::take(declarations) {
+        match declaration {
+            Declaration::Queue(queue)
+                if selected(queue) && finds_auxiliary(link, queue).await? => {}
+            _ => declarations.push(declaration),
+        }
+    }
+    Ok(())
 }
 
 impl Topology {

@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use tokio::sync::Mutex;
 
 use super::objects::Objects;
-use crate::{connection::Client, retry::DelayQueue};
+use crate::{connection::Client, error::ErrorKind, retry::DelayQueue};
 
-/// Those of one consumer. Locked during a declaration, so that concurrent retries share it.
+/// Those of one consumer, with `None` for one that its user may not declare. Locked during a declaration,
+/// so that concurrent retries share it.
 #[derive(Default)]
-pub(crate) struct OnDemandDelayQueues(Mutex<HashMap<String, DelayQueue>>);
+pub(crate) struct OnDemandDelayQueues(Mutex<HashMap<String, Option<DelayQueue>>>);
 
 impl OnDemandDelayQueues {
     /// Declares a delay queue that leads back to `queue`, once. Returns whether it can be used.
@@ -20,25 +21,28 @@ impl OnDemandDelayQueues {
         delay_queue: &DelayQueue,
     ) -> bool {
         let mut declared = self.0.lock().await;
-        if declared.contains_key(&delay_queue.name) {
-            return true;
+        if let Some(known) = declared.get(&delay_queue.name) {
+            return known.is_some();
         }
         let declare = async {
             let objects = Objects::delay_queues(queue, std::slice::from_ref(delay_queue));
             objects.check_lengths()?;
-            objects.declare(&*client.consuming_link().await?).await
+            objects.provide(client).await
         };
         if let Err(error) = declare.await {
             tracing::warn!(queue, %error, "failed to declare a delay queue; waiting without it");
+            if error.kind() == ErrorKind::Refused {
+                declared.insert(delay_queue.name.clone(), None);
+            }
             return false;
         }
-        declared.insert(delay_queue.name.clone(), delay_queue.clone());
+        declared.insert(delay_queue.name.clone(), Some(delay_queue.clone()));
         true
     }
 
     /// Declares `name` again, if it is one of these.
     pub(crate) async fn redeclare(&self, client: &Client, queue: &str, name: &str) {
-        let delay_queue = self.0.lock().await.remove(name);
+        let delay_queue = self.0.lock().await.remove(name).flatten();
         if let Some(delay_queue) = delay_queue {
             self.declare(client, queue, &delay_queue).await;
         }

@@ -19,6 +19,7 @@ use crate::{
     commands::dlq::{DEAD_LETTERS, PARKED, home_of},
     exit::Exit,
     failure::{Failure, Result},
+    guard::has_single_active_consumer,
     output::counted,
 };
 
@@ -83,7 +84,7 @@ pub(super) async fn check(
         pipelines::explain(&mut of_consumers, management, listed, flags).await;
     }
     findings.extend(of_consumers);
-    findings.extend(dead_letters(&set_aside, flags));
+    findings.extend(dead_letters(mq, &set_aside, listed.as_deref(), flags).await);
     if let Some(listed) = &listed {
         let mut selected = retries::without_leftovers(listed);
         selected.retain(|queue| {
@@ -253,13 +254,21 @@ fn consumers(queues: &[&Queue], failures: &BTreeSet<String>) -> Vec<Finding> {
     findings
 }
 
-fn dead_letters(queues: &[&Queue], flags: &[&str]) -> Vec<Finding> {
+async fn dead_letters(
+    mq: &Client,
+    queues: &[&Queue],
+    listed: Option<&[QueueDetails]>,
+    flags: &[&str],
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut unknown = Vec::new();
     let mut none_ready = Vec::new();
     for queue in queues {
         match (queue.ready, queue.unacknowledged) {
-            (Some(1..), _) | (_, Some(1..)) => findings.push(holding(queue, flags)),
+            (Some(1..), _) | (_, Some(1..)) => {
+                let home = home_of(&queue.name).unwrap_or_default();
+                findings.push(holding(queue, is_ordered(mq, home, listed).await, flags));
+            }
             (None, _) => unknown.push(queue.name.as_str()),
             (_, None) => none_ready.push(queue.name.as_str()),
             _ => {}
@@ -281,7 +290,19 @@ fn dead_letters(queues: &[&Queue], flags: &[&str]) -> Vec<Finding> {
     findings
 }
 
-fn holding(Queue { name, ready, unacknowledged, .. }: &Queue, flags: &[&str]) -> Finding {
+/// If that is unknown, a refused replay names the flag itself.
+async fn is_ordered(mq: &Client, queue: &str, listed: Option<&[QueueDetails]>) -> bool {
+    match listed {
+        Some(listed) => listed.iter().any(|it| it.name == queue && has_single_active_consumer(it)),
+        None => mq.peek(queue).facts().await.is_ok_and(|it| it.is_single_active() == Some(true)),
+    }
+}
+
+fn holding(
+    Queue { name, ready, unacknowledged, .. }: &Queue,
+    is_ordered: bool,
+    flags: &[&str],
+) -> Finding {
     let messages = ready.unwrap_or(0).saturating_add(unacknowledged.unwrap_or(0));
     let held = match unacknowledged {
         Some(held @ 1..) => format!(" ({held} unacknowledged by another reader)"),
@@ -291,6 +312,13 @@ fn holding(Queue { name, ready, unacknowledged, .. }: &Queue, flags: &[&str]) ->
         true => "check why decoding failed, fix the consumer, then replay the messages",
         false => "check why the messages failed, fix the cause, then replay them",
     };
+    let (replay, cost) = match is_ordered {
+        true => (
+            "acemq dlq replay --allow-reorder",
+            "; the queue is ordered, so they will run after later messages with the same key",
+        ),
+        false => ("acemq dlq replay", ""),
+    };
     let mut arguments = flags.to_vec();
     arguments.extend(name.starts_with('-').then_some("--"));
     arguments.push(name);
@@ -298,7 +326,7 @@ fn holding(Queue { name, ready, unacknowledged, .. }: &Queue, flags: &[&str]) ->
         .of("dead letters", format!("{name} holds {}{held}", counted(messages, "message")))
         .about(name)
         .count(messages)
-        .advise(advice)
+        .advise(format!("{advice}{cost}"))
         .command("acemq dlq list --summary", &arguments)
-        .command("acemq dlq replay", &arguments)
+        .command(replay, &arguments)
 }

@@ -1,6 +1,10 @@
 //! A queue's role and effective settings, as far as the management API shows them.
 
-use acemq::{HeaderValue, management::QueueDetails, topology::names::dead_letter_queue};
+use acemq::{
+    HeaderValue,
+    management::QueueDetails,
+    topology::{QueueFacts, names::dead_letter_queue},
+};
 
 use crate::commands::dlq::home_of;
 
@@ -60,15 +64,12 @@ pub(super) fn rejects_overflow(queue: &QueueDetails) -> bool {
         .is_some_and(|overflow| overflow.starts_with("reject-publish"))
 }
 
-/// The delivery limit in effect on that broker version, if a message can reach it.
+/// The delivery limit in effect on that broker version, if a message can reach it and the user can avoid it.
+///
+/// Other languages declare the scheduler's queues too, so those cannot have an argument that lifts the
+/// default. acemq's consumers and readers stay below it.
 pub(super) fn delivery_limit(queue: &QueueDetails, version: &str) -> Option<i64> {
-    let set = [argument(queue, "delivery-limit"), queue.effective_policy.get("delivery-limit")];
-    let limits = set.into_iter().flatten().filter_map(HeaderValue::as_i64);
-    let limit = match set {
-        _ if version.starts_with("3.") => limits.min(),
-        // RabbitMQ 4 has a default, and a negative value disables it.
-        [None, None] => Some(20),
-        _ => limits.filter(|limit| *limit >= 0).min(),
-    };
-    limit.filter(|limit| queue.kind == "quorum" && *limit < i32::MAX.into())
+    let is_schedulers = home_of(&queue.name).unwrap_or(&queue.name) == SCHEDULE_DUE;
+    let is_unavoidable = is_schedulers && value(queue, "delivery-limit").is_none();
+    QueueFacts::reported(queue, version).delivery_limit().filter(|_| !is_unavoidable)
 }

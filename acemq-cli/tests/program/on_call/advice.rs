@@ -52,6 +52,31 @@ async fn doctor_reports_idle_queue_with_delivery_limit_and_no_dead_letter_exchan
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ"]
+async fn doctor_accepts_scheduler_where_quorum_is_the_default_type() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    host.node()
+        .ctl(&["update_vhost_metadata", host.name(), "--default-queue-type", "quorum"])
+        .await;
+    let site = Site::managed(&host, "billing").await;
+    let _scheduler = site.mq.scheduler().await.unwrap();
+    assert_eq!(settled(&site, "delivery limit").await, [Value::Null; 0]);
+    assert_eq!(column(&settled(&site, "policies").await, "status"), json!(["ok"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
+async fn doctor_prints_the_replay_that_an_ordered_queue_accepts() {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let site = Site::managed(&host, "billing").await;
+    site.mq.declare_queue(&Queue::new("billing").ordered()).await.unwrap();
+    site.mq.send_to_queue("billing.dlq", &1).await.unwrap();
+    let finding = settled(&site, "dead letters").await[0].to_string();
+    assert!(finding.contains("acemq dlq replay --allow-reorder"), "{finding}");
+    assert!(finding.contains("after later messages with the same key"), "{finding}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn doctor_reports_delayed_retry_policy_on_a_delay_queue() {
     let host = VirtualHost::create(BrokerVersion::V4).await;
     let site = Site::managed(&host, "billing").await;

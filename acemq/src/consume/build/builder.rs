@@ -152,7 +152,8 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
     /// [`assume_dead_letter_policy`](Self::assume_dead_letter_policy).
     ///
     /// On a subscription, this replaces the preset retries. The [queue](crate::Subscribe::queue) is
-    /// declared as usual, and the preset one dead-letters to `{queue}.dlq`.
+    /// declared as usual, and the preset one dead-letters to `{queue}.dlq`. An operator's queue needs no such
+    /// queue.
     ///
     /// ```
     /// # async fn example(mq: &acemq::Client) -> acemq::Result<()> {
@@ -169,9 +170,8 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
     /// Starting fails with [`ErrorKind::Config`] together with [`retry`](Self::retry),
     /// [`circuit_breaker`](Self::circuit_breaker), [`crash_limit`](Self::crash_limit), batches, shared
     /// transactions, partitions, a pipeline step or a responder. Only an ordered consumer can have a
-    /// policy that [stops](OnFailure::stop). The consumer cannot park a message without an id, so
-    /// with an inbox it needs an [`idempotency_key`](Self::idempotency_key) or
-    /// [`allow_missing_ids`](Self::allow_missing_ids).
+    /// policy that [stops](OnFailure::stop). With an inbox, a message without an id is rejected, so the
+    /// queue needs a dead-letter exchange.
     #[doc(alias = "nack", alias = "basic_reject")]
     pub fn reject_failures(mut self, on_failure: OnFailure) -> Self {
         self.options.rejects = true;
@@ -375,8 +375,9 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
         self
     }
 
-    /// Whether to declare the dead-letter, parking and delay queues at start. Default `true`. Pass
-    /// `false` if the service lacks configure permission.
+    /// Whether to declare the dead-letter, parking and delay queues at start. Default `true`. If the broker
+    /// refuses that, the consumer uses the existing ones, and fails with [`ErrorKind::Refused`] and a list
+    /// of those that are missing. So only a user who may not bind either needs `false`.
     ///
     /// With `false`, starting checks that the retry policy's delay queues exist. If a quorum delay
     /// queue is missing, its classic counterpart is used with a warning. If both are missing,

@@ -12,7 +12,8 @@ use std::{
 use tokio::sync::Semaphore;
 
 use super::{
-    checks::{self, QueueNeeds},
+    checks,
+    needs::QueueNeeds,
     options::Options,
     plan::{DisciplineSettings, Plan},
     routers,
@@ -27,7 +28,7 @@ use crate::{
     error::{ErrorKind, Result},
     handler::{Handling, OnFailure, Processor},
     retry::RetryPolicy,
-    topology::check_names_of,
+    topology::{QueueFacts, check_names_of},
     transport::check_queue_name,
     util::BoxFuture,
 };
@@ -68,6 +69,13 @@ impl StartConsumer {
         options.handling.age_limit =
             options.on_failure.map_or_else(|| retry.age_limit(), OnFailure::age_limit);
         let needs = QueueNeeds::of(&options);
+        let unmet = options.declaration.iter().flat_map(|it| needs.unmet(&QueueFacts::planned(it)));
+        options
+            .refuse(unmet.map(str::to_owned).reduce(|all, next| format!("{all}; also, {next}")))?;
+        let has_expiring_queue = options
+            .declaration
+            .as_ref()
+            .is_some_and(|queue| queue.spec.arguments.contains_key("x-expires"));
         let settings = Settings {
             prefetch: options.prefetch(),
             routes: options.routes,
@@ -85,7 +93,16 @@ impl StartConsumer {
         routers::check(&settings)?;
         checks::retention(&settings, &retry, &*processor)?;
         let (phase, (streak, route_checked)) = (options.phase, Default::default());
-        Ok(Plan { settings, discipline, processor, needs, phase, streak, route_checked })
+        Ok(Plan {
+            settings,
+            discipline,
+            processor,
+            needs,
+            has_expiring_queue,
+            phase,
+            streak,
+            route_checked,
+        })
     }
 }
 
@@ -113,7 +130,6 @@ impl Options {
             self.refuse(self.conflict_with_order())?;
         }
         if self.rejects {
-            self.refuse(self.conflict_with_parking())?;
             self.refuse_beside("reject_failures", self.conflict_with_rejecting())?;
         }
         Ok(match (self.is_ordered(), self.on_failure) {
@@ -167,9 +183,10 @@ impl Options {
                 "`assume_single_consumer()` has no effect without ordering; remove it",
             ),
             (
-                self.assumes_dead_letter_policy && !self.holds_failures(),
-                "`assume_dead_letter_policy()` has no effect without ordering or `retry_forever`; \
-                 remove it",
+                self.assumes_dead_letter_policy
+                    && !(self.is_ordered() || self.rejects || self.reports_failures.is_some()),
+                "`assume_dead_letter_policy()` has no effect without ordering, `reject_failures` or \
+                 `on_dead_letter`; remove it",
             ),
             (
                 self.rate_limit.as_ref().is_some_and(|limit| !limit.is_valid()),
@@ -293,14 +310,6 @@ impl Options {
                  messages; use `on_failure` with `retry_forever` or `retry_in_place` instead",
             ),
         ])
-    }
-
-    fn conflict_with_parking(&self) -> Option<&'static str> {
-        self.handling.identity.refuses_missing_ids().then_some(
-            "`reject_failures` cannot park a message without an id, which the inbox would not \
-             recognize again; add an `idempotency_key`, or `allow_missing_ids` if every \
-             publisher sets an id",
-        )
     }
 
     /// The first option that needs a copy of the message, with the fix.

@@ -9,6 +9,8 @@ mod builder;
 mod checks;
 mod convert;
 mod handlers;
+mod needs;
+mod obstacles;
 mod options;
 mod ordering;
 mod plan;
@@ -19,4 +21,4 @@ pub use self::{
     builder::{Batches, ConsumerBuilder, Each},
     convert::StartConsumer,
 };
-pub(crate) use self::{options::Options, plan::Plan, presets::Presets};
+pub(crate) use self::{obstacles::Obstacles, options::Options, plan::Plan, presets::Presets};

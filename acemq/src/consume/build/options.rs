@@ -10,6 +10,7 @@ use crate::{
     rate_limit::RateLimit,
     retry::RetryPolicy,
     runtime::Phase,
+    topology::Queue,
     transport::Order,
 };
 
@@ -47,8 +48,8 @@ pub(crate) struct Options {
     pub(super) assumes_dead_letter_policy: bool,
     /// Whether the consumer only moves messages to the partitions in which they are handled.
     pub(super) only_forwards: bool,
-    /// Whether a subscription declares the queue with an expiry.
-    pub(super) has_expiring_queue: bool,
+    /// The queue that a subscription or pipeline step declares.
+    pub(crate) declaration: Option<Queue>,
     /// Whether its transaction also waits for its output's store, for up to another handler timeout.
     pub(crate) stores_outputs: bool,
     /// The queue that gets copies of its dead letters.
@@ -87,7 +88,7 @@ impl Options {
             assumes_single_consumer: false,
             assumes_dead_letter_policy: false,
             only_forwards: false,
-            has_expiring_queue: false,
+            declaration: None,
             stores_outputs: false,
             reports_failures: None,
             reads_failures: None,
@@ -108,6 +109,7 @@ impl Options {
             assumes_single_consumer: self.assumes_single_consumer || self.exclusive,
             assumes_dead_letter_policy: self.assumes_dead_letter_policy,
             declares: self.declares,
+            declaration: self.declaration.clone(),
             reports_failures: self.reports_failures.clone(),
             ordered_by: self.ordered_by.clone(),
             on_failure: Some(OnFailure::retry_forever(MAX_FORWARDING_DELAY)),

@@ -93,16 +93,16 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
         self
     }
 
-    /// States that no two consumers of this queue ever run at once, not even during a deploy.
+    /// States that no two consumers of this queue ever get messages at once, not even during a deploy.
     ///
-    /// By default, an ordered consumer fails to start with [`ErrorKind::Config`] if its queue has no
-    /// [single active consumer](crate::Queue::single_active_consumer), because the broker would share a
-    /// key's messages among the replicas. An [`exclusive`](Self::exclusive) consumer of a classic queue
-    /// needs neither. Starting also fails if this is set on a consumer that is not ordered.
+    /// By default, an ordered consumer fails to start with [`ErrorKind::Config`] unless its queue is known
+    /// to have a [single active consumer](crate::Queue::single_active_consumer), because the broker would
+    /// share a key's messages among the replicas. An [`exclusive`](Self::exclusive) consumer of a classic
+    /// queue needs neither. Starting also fails if this is set on a consumer that is not ordered.
     ///
-    /// If another client has declared the queue, acemq reads its arguments from declarations that the
-    /// broker refuses and logs. That needs the configure permission and an ASCII name of ordinary
-    /// length. Otherwise the consumer starts unchecked, and only `acemq doctor` reports the queue.
+    /// RabbitMQ 4 tells any user a queue's arguments, on a further connection. Before that, or at a
+    /// connection limit, acemq reads them from declarations that the broker refuses and logs. That needs
+    /// the configure permission and an ASCII name. Without those, a correct queue needs this option too.
     pub fn assume_single_consumer(mut self) -> Self {
         self.options.assumes_single_consumer = true;
         self
@@ -115,9 +115,13 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
     /// [rejects failures](Self::reject_failures) with `retry_forever`. Each restart then counts towards a
     /// quorum queue's delivery limit, at which **a queue without a dead-letter exchange drops the
     /// prefetched messages**. By default, such a consumer therefore fails to start with
-    /// [`ErrorKind::Config`] on such a queue. Starting also fails if this is set on any other consumer.
+    /// [`ErrorKind::Config`] on such a queue, and if it
+    /// [cannot read](Self::assume_single_consumer) the queue's arguments.
     ///
-    /// acemq reads the queue's arguments as for [`assume_single_consumer`](Self::assume_single_consumer).
+    /// For an [ordered subscription](crate::Subscribe::ordered), this states that the limit is lifted. For
+    /// [`on_dead_letter`](crate::Subscribe::on_dead_letter), it states that the broker dead-letters to
+    /// `{queue}.dlq` through `acemq.dlx`. Starting fails if it is set on a consumer that has none of these,
+    /// and neither keeps an order nor rejects failures.
     pub fn assume_dead_letter_policy(mut self) -> Self {
         self.options.assumes_dead_letter_policy = true;
         self

@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::OnceCell;
 
-use super::{
-    checks::{self, QueueNeeds},
-    routers,
-};
+use super::{checks, needs::QueueNeeds, obstacles::Obstacles, routers};
 use crate::{
     consume::{
         copying::{Copying, CopyingSettings, check_crash_limit},
@@ -17,7 +14,9 @@ use crate::{
     },
     error::Result,
     handler::{Counters, OnFailure, Processor},
+    retry::RetryPolicy,
     runtime::Phase,
+    topology::QueueFacts,
 };
 
 /// It can start several consumers: the members of a group, or one for each partition.
@@ -27,6 +26,8 @@ pub(crate) struct Plan {
     pub(super) discipline: DisciplineSettings,
     pub(super) processor: Arc<dyn Processor>,
     pub(super) needs: QueueNeeds,
+    /// Whether a subscription declares the queue with an expiry.
+    pub(super) has_expiring_queue: bool,
     pub(super) phase: Phase,
     /// Shared by the members of a group.
     pub(super) streak: Arc<FailureStreak>,
@@ -54,7 +55,7 @@ impl Plan {
     }
 
     /// Whether dead letters go to queues of the consumer's own.
-    fn copies_dead_letters(&self) -> bool {
+    pub(crate) fn copies_dead_letters(&self) -> bool {
         match &self.discipline {
             DisciplineSettings::Copying(_) => true,
             DisciplineSettings::Ordered(ordered) => ordered.copier.is_some(),
@@ -67,20 +68,66 @@ impl Plan {
         self.start_member(Control::new(self.settings.prefetch, false), None).await
     }
 
+    /// Fails with one error that has the `obstacles` so far, and those of all `plans`. Only a client that
+    /// cannot declare everything has to ask before the first of them starts.
+    pub(crate) async fn check_all(plans: &[&Self], mut obstacles: Obstacles) -> Result<()> {
+        let Some(Self { settings, .. }) = plans.first() else { return Ok(()) };
+        if !settings.declares || settings.client.recorded_topology().is_provisioned() {
+            for plan in plans {
+                plan.inspect_queue(&mut obstacles).await?;
+                plan.inspect_own_queues(&mut obstacles).await?;
+            }
+        }
+        obstacles.check(settings)
+    }
+
+    /// The reasons why it must not start on such a queue.
+    pub(crate) fn unmet_needs(&self, queue: &QueueFacts) -> Vec<&'static str> {
+        self.needs.unmet(queue)
+    }
+
+    async fn inspect_queue(&self, obstacles: &mut Obstacles) -> Result<()> {
+        let Settings { client, queue, .. } = &self.settings;
+        // Subscribing reports a queue that does not exist.
+        if !self.needs.are_none()
+            && let Some(facts) = QueueFacts::of(client, queue).await?
+        {
+            obstacles.add_unmet(queue, self.needs.unmet(&facts));
+        }
+        Ok(())
+    }
+
+    async fn inspect_own_queues(&self, obstacles: &mut Obstacles) -> Result<()> {
+        let retry = match &self.discipline {
+            DisciplineSettings::Copying(copying) => &copying.retry,
+            _ if self.copies_dead_letters() => &RetryPolicy::none(),
+            _ => return Ok(()),
+        };
+        checks::own_queues(&self.settings, retry, obstacles).await
+    }
+
     /// The checks that need a server. Call it before the first consumer starts.
     pub(crate) async fn check(&self) -> Result<()> {
-        let Self { settings, processor, needs, .. } = self;
-        needs.check(settings).await?;
+        let Self { settings, processor, .. } = self;
+        let mut obstacles = Obstacles::default();
+        self.inspect_queue(&mut obstacles).await?;
+        // Otherwise the consumer declares those queues, and lists the ones that it may not.
+        if !settings.declares || !obstacles.is_empty() {
+            self.inspect_own_queues(&mut obstacles).await?;
+        }
+        let optional = obstacles.optional.clone();
+        obstacles.check(settings)?;
+        checks::warn_about_missing_queues(settings, &optional);
         checks::warn_about_concurrency(settings, &**processor);
         if self.copies_dead_letters() {
-            needs.warn_if_temporary(settings);
+            checks::warn_if_temporary(settings, self.has_expiring_queue);
         }
         let mut reorders = settings.concurrency > 1;
         if let DisciplineSettings::Copying(CopyingSettings { retry, crash_limit, .. }) =
             &self.discipline
         {
             check_crash_limit(settings, *crash_limit).await?;
-            checks::delay_queues(settings, retry).await?;
+            checks::warn_about_delay_queues(settings, retry);
             reorders |= retry.max_attempts() > 1;
         }
         if reorders && !self.is_ordered() {

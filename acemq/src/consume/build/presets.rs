@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{builder::ConsumerBuilder, checks::QueueNeeds, options::Options};
+use super::{builder::ConsumerBuilder, options::Options};
 use crate::{
     connection::Client, consume::ordered::OrderedBy, handler::OnFailure, retry::RetryPolicy,
     topology::Queue,
@@ -60,7 +60,7 @@ impl Presets {
         };
         let is_queue_changed = !self.queue_changes.is_empty();
         let queue = self.queue_changes.into_iter().fold(queue, |queue, change| change(queue));
-        options.has_expiring_queue = queue.spec.arguments.contains_key("x-expires");
+        options.declaration = Some(queue.clone());
         let conflict = if queue.spec.name != *options.queue {
             Some("`queue` returned a queue with another name; keep the name")
         } else if options.is_ordered() && !self.is_ordered {
@@ -68,7 +68,7 @@ impl Presets {
         } else if is_queue_changed && !options.declares {
             Some("`queue` has no effect with `declare(false)`; remove one")
         } else {
-            QueueNeeds::of(options).conflict(&queue.spec, queue.dead_letters)
+            None
         };
         options.fault = conflict.or(options.fault);
         queue

@@ -21,6 +21,7 @@ use crate::{
     envelope::{CRASHES, DEFERRED_AT, HeaderValue, Headers, deaths},
     error::{ErrorKind, Result},
     handler::Received,
+    topology::QueueFacts,
     topology::names::delay_of,
     transport::{Delivery, QueueType},
     util::clock::{Clock, from_epoch_millis},
@@ -49,7 +50,7 @@ pub(crate) async fn check_crash_limit(settings: &Settings, limit: Option<u32>) -
     }
     let link = settings.client.consuming_link().await?;
     if !link.counts_cancelled_deliveries()
-        || link.queue_type(&settings.queue).await? == Some(QueueType::Classic)
+        || QueueFacts::ask_kind(&*link, &settings.queue).await? == Some(QueueType::Classic)
     {
         return Ok(());
     }

@@ -19,7 +19,7 @@ use crate::{
     consume::run::{Shared, Unsettled},
     handler::{ConsumerState, DeliverySource, HAND_OVER_AFTER, Job, Received, Settle, Verdict},
     interceptor::Settlement,
-    topology::is_ordered_queue,
+    topology::QueueFacts,
 };
 
 /// Why the queue is left to other replicas.
@@ -37,10 +37,10 @@ impl Handover {
         is_allowed: &OnceCell<bool>,
         redeliveries: &Redeliveries,
     ) -> Option<Self> {
-        let Shared { cx, settings, .. } = &**consumer;
-        let ask = async || match settings.declares {
-            true => is_ordered_queue(&cx.client, &cx.queue).await,
-            false => Ok(false),
+        let cx = &consumer.cx;
+        let ask = async || {
+            let facts = QueueFacts::of(&cx.client, &cx.queue).await;
+            facts.map(|facts| facts.is_some_and(|facts| facts.is_ordered()))
         };
         if !matches!(is_allowed.get_or_try_init(ask).await, Ok(true)) {
             return None;

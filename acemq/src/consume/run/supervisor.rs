@@ -25,6 +25,7 @@ use crate::{
     connection::ResubscribeBackoff,
     error::{ErrorKind, Result},
     handler::{ConsumerState, count},
+    topology::QueueFacts,
     transport::{ConsumeEnd, Order, QueueType},
 };
 
@@ -173,7 +174,8 @@ impl Shared {
     /// quorum queue cancels one for a timeout.
     async fn may_have_timed_out(&self) -> bool {
         let Ok(link) = self.cx.client.consuming_link().await else { return false };
-        matches!(link.queue_type(&self.cx.queue).await, Ok(Some(QueueType::Quorum) | None))
+        let kind = QueueFacts::ask_kind(&*link, &self.cx.queue).await;
+        matches!(kind, Ok(Some(QueueType::Quorum) | None))
     }
 
     pub(crate) async fn subscribe(&self, prefetch: u16, is_recovery: bool) -> Result<Subscribed> {

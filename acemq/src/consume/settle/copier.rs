@@ -12,7 +12,7 @@ use crate::{
     connection::ConnectionState,
     consume::{
         failures_queue::{FailuresQueue, is_reported, reported_copy},
-        run::{Settings, Shared, Unsettled},
+        run::{Settings, Shared, Unsettled, consumer_error},
     },
     error::{ErrorKind, Result},
     handler::{Destination, Received, Target, Verdict, copies},
@@ -21,8 +21,8 @@ use crate::{
     runtime::GRACE,
     telemetry::SpanEvent,
     topology::{
-        OnDemandDelayQueues, classic_fallback, dead_letter_queue, declare_for_consumer,
-        parking_queue,
+        Missing, OnDemandDelayQueues, classic_fallback, dead_letter_queue, parking_queue,
+        provide_for_consumer,
     },
     transport::{Link, Outgoing, properties_frame_len},
 };
@@ -105,7 +105,7 @@ impl Copier {
         if !declares || is_recovery && matches!(link.inspect_queue(queue).await, Ok(None)) {
             return Ok(());
         }
-        match self.declare_all(consumer, link).await {
+        match self.declare_all(consumer).await {
             // RabbitMQ does not respond for a classic queue on an unresponsive node. That must not stop
             // the healthy messages. If the queue is gone, it is declared again when a copy is returned.
             Err(error)
@@ -117,13 +117,24 @@ impl Copier {
                 );
                 Ok(())
             }
+            // Nor must a queue that only an operator can restore.
+            Err(error) if is_recovery && error.kind() == ErrorKind::Refused => {
+                tracing::warn!(%queue, %error, "failed messages cannot leave; consuming anyway");
+                Ok(())
+            }
             declared => declared,
         }
     }
 
-    async fn declare_all(&self, consumer: &Shared, link: &dyn Link) -> Result<()> {
-        consumer.processor.declare().await?;
-        declare_for_consumer(&consumer.cx.client, link, &consumer.cx.queue, &self.policy).await
+    async fn declare_all(&self, Shared { processor, cx, .. }: &Shared) -> Result<()> {
+        processor.declare().await?;
+        let mut missing = Missing::default();
+        provide_for_consumer(&cx.client, &cx.queue, &self.policy, &mut missing).await?;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let why = missing.explain(&cx.queue);
+        Err(missing.annotate(consumer_error(&cx.queue, ErrorKind::Refused, "start", &why)))
     }
 
     /// Declares the queues again after one was deleted. Returns whether that succeeded.
@@ -138,10 +149,10 @@ impl Copier {
             return false;
         }
         let declared = async {
-            let link = client.consuming_link().await?;
             if *declares {
-                return self.declare_all(consumer, &*link).await;
+                return self.declare_all(consumer).await;
             }
+            let link = client.consuming_link().await?;
             for name in &exclusive {
                 recorded.restore(&*link, name).await?;
             }

@@ -36,9 +36,7 @@ impl Pass<'_> {
             );
         }
         if must_be_complete {
-            self.coverage
-                .check(&*self.link, (&settings.from, self.source), (total, removed), after)
-                .await?;
+            self.coverage.check((&settings.from, self.source), (total, removed), after)?;
         }
         Ok(())
     }

@@ -116,8 +116,6 @@ struct Pass<'a> {
     pull: Pull,
     keep: Keep,
     mark: Mark,
-    /// Looked up on first use, because the broker logs the probe as an error.
-    max_requeues: Option<u32>,
     coverage: Coverage,
     budget: WaitBudget,
     /// The target queues that are known to exist, and whether their order is unknown.
@@ -307,7 +305,7 @@ async fn check_target(link: &dyn Link, settings: &Settings, target: &str) -> Res
     if settings.safety.allow_reorder || is_own_retry {
         return Ok(false);
     }
-    match settings.safety.is_ordered(link, target).await? {
+    match settings.safety.facts(link, target).await?.is_single_active() {
         Some(true) => Err(reorders(target, "it is ordered")),
         is_ordered => Ok(is_ordered.is_none()),
     }

@@ -40,7 +40,7 @@ impl<'a> Pass<'a> {
             return Err(other_reader(&settings.from));
         }
         core.progress.send_modify(|progress| progress.total = queue.messages);
-        // The broker logs the checks below as errors, and these queues are polled.
+        // The checks below cost a connection, or errors in the broker's log, and these queues are polled.
         if queue.messages == 0 && holds_failures(&settings.from) {
             return Ok(None);
         }
@@ -69,7 +69,7 @@ impl<'a> Pass<'a> {
         if bound == 0 {
             return Ok(None);
         }
-        let keep = Keep::choose(client, &*link, settings, source, total).await?;
+        let keep = Keep::choose(client, settings, source, total).await?;
         if mode.is_viewer_closed() {
             return Ok(None);
         }
@@ -93,7 +93,6 @@ impl<'a> Pass<'a> {
             pull,
             keep,
             mark: Mark::new(),
-            max_requeues: None,
             coverage: Coverage::default(),
             budget: WaitBudget::default(),
             targets,

@@ -23,7 +23,7 @@ impl Pass<'_> {
         self.mark.put(&mut copy.properties, client.frame_max());
         match client.start_publish(Arc::new(copy), &mut self.budget).await {
             Ok(in_flight) => self.unconfirmed.push((delivery, Target::SameQueue, in_flight)),
-            Err(error) => self.requeue_instead(&delivery, error).await?,
+            Err(error) => self.requeue_instead(&delivery, error)?,
         }
         Ok(())
     }
@@ -31,7 +31,7 @@ impl Pass<'_> {
     /// Holds a copy that has overtaken unread messages, because another copy would overtake them
     /// again. Returns `false` if the delivery limit forbids that.
     pub(super) async fn keep_own_copy(&mut self, delivery: Delivery) -> Result<bool> {
-        let may_requeue = self.may_requeue(&delivery).await?;
+        let may_requeue = self.may_requeue(&delivery);
         if may_requeue {
             self.pull.hold(delivery.tag);
         } else {
@@ -42,12 +42,12 @@ impl Pass<'_> {
 
     /// Holds a message that could not be republished. If the broker only refused the copy, the pass
     /// continues as long as the message is far from its delivery limit.
-    async fn requeue_instead(&mut self, delivery: &Delivery, cause: Error) -> Result<()> {
+    fn requeue_instead(&mut self, delivery: &Delivery, cause: Error) -> Result<()> {
         self.pull.hold(delivery.tag);
         if !matches!(cause.kind(), ErrorKind::Rejected | ErrorKind::TooLarge) {
             return Err(cause);
         }
-        if self.may_requeue(delivery).await? {
+        if self.may_requeue(delivery) {
             return Ok(());
         }
         let queue = &*self.core.settings.from;
@@ -59,17 +59,9 @@ impl Pass<'_> {
         Err(Error::new(cause.kind(), text).with_queue(queue).with_source(cause))
     }
 
-    async fn may_requeue(&mut self, delivery: &Delivery) -> Result<bool> {
-        let settings = &self.core.settings;
-        if self.source.may_requeue {
-            return Ok(true);
-        }
-        let max = match self.max_requeues {
-            Some(max) => max,
-            None => keep::max_requeues(&*self.link, &settings.from).await?,
-        };
-        self.max_requeues = Some(max);
-        Ok(keep::delivery_count(delivery) < max.into())
+    fn may_requeue(&self, delivery: &Delivery) -> bool {
+        let max = keep::max_requeues(self.source.declared_delivery_limit);
+        self.source.may_requeue || keep::delivery_count(delivery) < max.into()
     }
 
     /// Removes or keeps each message of the window so far, and returns the first error.
@@ -121,7 +113,7 @@ impl Pass<'_> {
                         _ = self.keep(delivery).await;
                         Err(error)
                     }
-                    (Err(error), Target::SameQueue) => self.requeue_instead(&delivery, error).await,
+                    (Err(error), Target::SameQueue) => self.requeue_instead(&delivery, error),
                 };
                 result = result.and(settled);
             }

@@ -70,7 +70,11 @@ async fn fleet(
     broker.client().await.declare_queue(&declared(&queue)).await.unwrap();
     for store in stores {
         let mq = broker.client().await;
-        let consumer = replica(&mq, &queue, store, handled).ordered().concurrency(4).await.unwrap();
+        let mut subscribe = replica(&mq, &queue, store, handled).ordered().concurrency(4);
+        if declared(&queue) != ordered(&queue) {
+            subscribe = subscribe.consumer(|consumer| consumer.assume_dead_letter_policy());
+        }
+        let consumer = subscribe.await.unwrap();
         replicas.push((mq, consumer));
     }
     for event in deployed_events() {

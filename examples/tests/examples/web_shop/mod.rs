@@ -1,6 +1,7 @@
 //! Runs `web_shop`, here without servers.
 
 mod replica;
+mod slow;
 mod soak;
 
 use std::time::Duration;

@@ -94,6 +94,14 @@ impl VirtualHost {
         format!("{}/{}", self.node.management_url(), self.name)
     }
 
+    /// Imports the objects of a definitions file into it.
+    pub async fn import(&self, definitions: &str) {
+        let (bytes, name) = (definitions.as_bytes(), &self.name);
+        let import =
+            format!(r#"rabbit_definitions:import_raw(list_to_binary({bytes:?}), <<"{name}">>)."#);
+        self.node.ctl(&["eval", &import]).await;
+    }
+
     /// Runs [`Node::ctl`] with `-p` and this virtual host.
     pub async fn ctl(&self, arguments: &[&str]) -> String {
         self.node.ctl(&[&["-p", &self.name], arguments].concat()).await

@@ -185,7 +185,7 @@ async fn ordered(app: &App, targets: Vec<(String, bool)>) -> Vec<String> {
             Ok(management) => app.mq.peek(&*queue).with_management(management),
             Err(_) => app.mq.peek(&*queue),
         };
-        if peek.is_ordered().await.is_ok_and(|is_ordered| is_ordered.unwrap_or(has_key)) {
+        if peek.facts().await.is_ok_and(|facts| facts.is_single_active().unwrap_or(has_key)) {
             ordered.push(queue);
         }
     }

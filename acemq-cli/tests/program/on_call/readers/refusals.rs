@@ -80,14 +80,11 @@ async fn delay_queue_with_delayed_retry_policy_is_not_read() {
     }
     let policy = json!({ "delayed-retry-type": "all", "delayed-retry-min": 600_000 }).to_string();
     host.ctl(&["set_policy", "later", "^jobs", &policy]).await;
-    let management = acemq::management::Management::at(&*site.management).build().unwrap();
-    eventually("the policy is reported", PATIENCE, async || {
-        let queue = management.queue(DELAY_QUEUE).await.unwrap().unwrap();
-        queue.effective_policy.contains_key("delayed-retry-type")
-    })
-    .await;
 
-    for command in ["list jobs", "now jobs --dry-run", "now jobs --id x", "discard jobs"] {
+    // At once, before the statistics have the policy.
+    for command in
+        ["discard jobs", "now jobs", "list jobs", "now jobs --dry-run", "now jobs --id x"]
+    {
         site.fails(1, &format!("retries {command}"), "delayed-retry-type");
     }
     site.fails(2, &format!("consume {DELAY_QUEUE} --peek"), "delayed-retry-type");

@@ -1,16 +1,16 @@
-//! A service whose broker user has only the permissions of the production checklist.
+//! A service whose broker user has only the permissions of the manual.
 
 use acemq::{Consumer, retry_after};
 use testkit::{BrokerVersion, VirtualHost};
 
 use super::*;
 
-const CHECKLIST: &str = include_str!("../../../../../docs/operations/checklist.md");
+const PAGE: &str = include_str!("../../../../../docs/how-to/provisioned.md");
 
 /// The configure, write and read patterns.
 fn documented() -> [&'static str; 3] {
     ["| Configure | `", "| Write | `", "| Read | `"].map(|row| {
-        let (_, rest) = CHECKLIST.split_once(row).unwrap();
+        let (_, rest) = PAGE.split_once(row).unwrap();
         rest.split_once('`').unwrap().0
     })
 }
