@@ -8,8 +8,8 @@ use futures_util::future::try_join_all;
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 
 use crate::{
-    DEADLINE, V0_1_0A, V0_1_0B, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_10, V0_2_0, refunds,
-    released,
+    DEADLINE, V0_1_0A, V0_1_0B, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_10, V0_2_0, V0_3_0,
+    deadlines, refunds, released,
     service::{self, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, receive},
     snapshot::Snapshot,
     waits,
@@ -34,18 +34,33 @@ async fn upgrade(version: BrokerVersion) -> Result<()> {
     let releases = [V0_1_0A, V0_1_0B, V0_1_3, V0_2_0];
     let messages = try_join_all(releases.map(|release| upgrade_from(release, &broker)));
     let copies = try_join_all([V0_1_10, V0_2_0].map(|release| finish_copies(release, &broker)));
-    tokio::try_join!(messages, copies, finish_waits(&broker)).map(drop)
+    tokio::try_join!(messages, copies, finish_waits(&broker), finish_deadlines(&broker)).map(drop)
 }
 
 /// Each fixture has a virtual host, so that their delays pass at the same time.
-async fn restore(snapshot: &Snapshot, broker: &OwnBroker) -> Result<Client> {
+async fn declare(snapshot: &Snapshot, broker: &OwnBroker) -> Result<String> {
     let mut url = url::Url::parse(&broker.url())?;
     let host = testkit::unique("fixture");
     url.set_path(&host);
     broker.ctl(&["add_vhost", &host]).await;
     broker.ctl(&["set_permissions", "-p", &host, url.username(), ".*", ".*", ".*"]).await;
-    snapshot.restore(url.as_str()).await?;
-    Ok(acemq::connect(url.as_str()).await?)
+    snapshot.declare(url.as_str()).await?;
+    Ok(url.into())
+}
+
+async fn restore(snapshot: &Snapshot, broker: &OwnBroker) -> Result<Client> {
+    let url = declare(snapshot, broker).await?;
+    snapshot.publish(&url).await?;
+    Ok(acemq::connect(url).await?)
+}
+
+async fn finish_deadlines(broker: &OwnBroker) -> Result<()> {
+    let mut snapshot = Snapshot::read(&released(V0_3_0, "deadlines.json"))?;
+    deadlines::renew(&mut snapshot)?;
+    let url = declare(&snapshot, broker).await?;
+    let mq = acemq::connect(&*url).await?;
+    deadlines::finish(&mq, &snapshot, &url).await?;
+    expect_empty(mq, &snapshot).await
 }
 
 async fn finish_copies(release: &str, broker: &OwnBroker) -> Result<()> {

@@ -8,7 +8,7 @@ mod soak {
     use testkit::{BrokerOptions, BrokerVersion, OwnBroker, Signal, eventually};
     use tokio::{sync::mpsc, time::timeout};
 
-    use crate::{DEADLINE, shop::Sequence, site::Site};
+    use crate::{DEADLINE, site::Site};
 
     const KILLS: i32 = 10;
 
@@ -43,7 +43,7 @@ mod soak {
         let (mut site, program) = (Site::new().await?, env::current_exe()?);
         site.replicas.start([(); 3].map(|()| site.command(&program))).await;
         for offset in OFFSETS {
-            site.request_changes(1_000, Sequence::AddFirst).await?;
+            site.request_changes(1_000).await?;
             site.until_requests_left(700).await;
             site.database.set_clock(offset);
             site.until_requests_left(400).await;

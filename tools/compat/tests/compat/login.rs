@@ -12,7 +12,7 @@ use acemq::{
     topology::Stream,
 };
 use acemq_sql::{PostgresIdempotency, PostgresStreamCheckpoints, PostgresTx};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use sqlx::{PgConnection, PgPool, query_scalar};
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -78,12 +78,6 @@ pub(crate) fn claim_check(directory: impl Into<PathBuf>) -> ClaimCheck<Json, Fil
     ClaimCheck::new(Json, FileClaimCheckStore::new(directory)).threshold(0)
 }
 
-async fn inbox(pool: &PgPool, table: &str) -> Result<PostgresIdempotency> {
-    let inbox = PostgresIdempotency::new(pool.clone()).table(table)?;
-    inbox.create_table_if_absent().await?;
-    Ok(inbox)
-}
-
 mod on_demand {
     use super::*;
 
@@ -100,16 +94,15 @@ mod on_demand {
             mq.declare_queue(&Queue::new(queue).dead_letters()).await?;
         }
 
-        // In one table, the previous release skips every run after its first step.
+        let keys = PostgresIdempotency::new(pool.clone());
+        keys.create_table_if_absent().await?;
         let bare =
             |inbox| move |it: ConsumerBuilder<()>| it.idempotent(inbox).key_shared_with_family();
         let steps = Pipeline::builder(&mq, "login").with_state(replica.clone());
-        let steps =
-            steps.filter("render", Replica::pass).consumer(bare(inbox(&pool, "render").await?));
-        let steps = steps.last("mail", Replica::handle).consumer(bare(inbox(&pool, "mail").await?));
-        let _login = steps.start().await?;
+        let steps = steps.filter("render", Replica::pass).consumer(bare(keys.clone()));
+        let _login =
+            steps.last("mail", Replica::handle).consumer(bare(keys.clone())).start().await?;
 
-        let keys = inbox(&pool, "keys").await?;
         let by_body = |it: &Message<i32>| it.payload().to_string();
         let mut consumers = Vec::new();
         for consumer in [
@@ -139,14 +132,6 @@ mod on_demand {
 
         File::create(process::id().to_string())?;
         terminate.recv().await;
-        Ok(mq.close().await?)
-    }
-
-    #[tokio::test]
-    #[ignore = "the rollback test runs it in the previous release"]
-    async fn replays_late_codes() -> Result<()> {
-        let mq = acemq::connect(env::var("ACEMQ_LOGIN_BROKER")?).await?;
-        ensure!(mq.replay("late").await?.into_result()?.moved == 1);
         Ok(mq.close().await?)
     }
 }

@@ -19,9 +19,9 @@ use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::eventually;
 
 use crate::{
-    DEADLINE, couriers, own_commit, parcels, portable, properties, quotas, refunds,
+    DEADLINE, couriers, limits, own_commit, parcels, portable, properties, quotas, refunds,
     service::{self, DECADES, KEYS, Order, PARTITIONS, SUBSCRIPTIONS, TYPES, order},
-    visits, waits,
+    stamps, visits, waits,
 };
 
 /// Starts every component, finishes the work of the round before, and leaves some for the next.
@@ -125,6 +125,8 @@ where
         couriers::finish(pool, &format!("{before}-")).await?;
         own_commit::finish(pool, mq, &format!("{before}-")).await?;
         properties::finish(pool, &format!("{before}-")).await?;
+        stamps::finish(pool, &format!("{before}-")).await?;
+        limits::finish(pool, &format!("{before}-")).await?;
         parcels::finish(pool, &format!("{before}-")).await?;
     }
     visits::leave(pool, mq, &format!("{round}-")).await?;
@@ -132,6 +134,8 @@ where
     couriers::leave(pool, &format!("{round}-")).await?;
     own_commit::leave(pool, &format!("{round}-")).await?;
     properties::leave(pool, &format!("{round}-")).await?;
+    stamps::leave(pool, &format!("{round}-")).await?;
+    limits::leave(pool, &format!("{round}-")).await?;
     parcels::leave(pool, &format!("{round}-")).await
 }
 

@@ -31,16 +31,9 @@ impl Event for AddressChanged {
     }
 }
 
-/// The order of a writer's statements.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) enum Sequence {
-    AddFirst,
-    UpdateFirst,
-}
-
 /// A customer's request, which any replica carries out.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ChangeAddress(pub(crate) AddressChanged, pub(crate) Sequence);
+pub(crate) struct ChangeAddress(pub(crate) AddressChanged);
 
 impl Event for ChangeAddress {
     const EXCHANGE: &str = "orders";
@@ -61,18 +54,10 @@ async fn change_address(
     request: Message<ChangeAddress>,
     tx: &mut PostgresTx,
 ) -> Result<()> {
-    let ChangeAddress(changed, sequence) = request.payload();
-    let record = mq.record(changed).await?;
-    match sequence {
-        Sequence::AddFirst => {
-            outbox.add(tx, &record).await?;
-            update(tx, changed).await
-        }
-        Sequence::UpdateFirst => {
-            update(tx, changed).await?;
-            Ok(outbox.add(tx, &record).await?)
-        }
-    }
+    let ChangeAddress(changed) = request.payload();
+    // Before the update, so that only the key's lock orders the racing writers.
+    outbox.add(tx, &mq.record(changed).await?).await?;
+    update(tx, changed).await
 }
 
 async fn take_changes(mq: &Client, pool: &PgPool) -> Result<Consumer> {

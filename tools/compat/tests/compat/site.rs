@@ -15,7 +15,7 @@ use testkit::{BrokerVersion, Fleet, OwnPostgres, VirtualHost, eventually};
 
 use crate::{
     DEADLINE,
-    shop::{self, AddressChanged, ChangeAddress, Sequence},
+    shop::{self, AddressChanged, ChangeAddress},
 };
 
 /// The orders whose addresses change. Two batches of a relay share some of them.
@@ -76,10 +76,10 @@ impl Site {
 
     /// Has the replicas commit this many keyed events, each in its own transaction. A fifth are of
     /// one busy order. Consecutive requests mostly name the same order, so their writers race.
-    pub(crate) async fn request_changes(&mut self, count: i32, sequence: Sequence) -> Result<()> {
+    pub(crate) async fn request_changes(&mut self, count: i32) -> Result<()> {
         let request = async |number: i32| {
             let order = if number % 5 == 0 { 0 } else { number / 5 % ORDERS };
-            self.mq.send(&ChangeAddress(AddressChanged { order, number }, sequence)).await
+            self.mq.send(&ChangeAddress(AddressChanged { order, number })).await
         };
         try_join_all((self.changes..self.changes + count).map(request)).await?;
         self.changes += count;

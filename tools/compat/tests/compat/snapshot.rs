@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::StreamExt as _;
 use lapin::{
-    BasicProperties, Connection, ConnectionProperties, ExchangeKind,
+    BasicProperties, Connection, ConnectionProperties, Consumer, ExchangeKind,
     options::{ExchangeDeclareOptions, QueueDeclareOptions},
     types::{AMQPValue, FieldTable},
 };
@@ -56,6 +56,38 @@ struct Binding {
     routing_key: String,
 }
 
+/// Reads a queue from now on, and holds its messages unacknowledged.
+pub(crate) struct Tap {
+    queue: &'static str,
+    deliveries: Consumer,
+    messages: Vec<(BasicProperties, String)>,
+    _connection: Connection,
+}
+
+impl Tap {
+    pub(crate) async fn open(broker: &OwnBroker, queue: &'static str) -> Result<Self> {
+        let connection =
+            Connection::connect(&broker.url(), ConnectionProperties::default()).await?;
+        let channel = connection.create_channel().await?;
+        let deliveries = channel
+            .basic_consume(queue.into(), "".into(), Default::default(), FieldTable::default())
+            .await?;
+        Ok(Self { queue, deliveries, messages: Vec::new(), _connection: connection })
+    }
+
+    pub(crate) async fn receive(&mut self, count: usize) -> Result<()> {
+        for _ in 0..count {
+            self.messages.push(next_message(&mut self.deliveries).await?);
+        }
+        Ok(())
+    }
+}
+
+async fn next_message(deliveries: &mut Consumer) -> Result<(BasicProperties, String)> {
+    let got = timeout(DEADLINE, deliveries.next()).await?.context("cancelled")??;
+    Ok((got.properties, BASE64_STANDARD.encode(got.data)))
+}
+
 impl Snapshot {
     pub(crate) fn read(file: &Path) -> Result<Self> {
         Ok(serde_json::from_slice(&fs::read(file)?)?)
@@ -65,6 +97,28 @@ impl Snapshot {
     pub(crate) fn move_messages(&mut self, from: &str, to: &str) -> Result<()> {
         let messages = mem::take(&mut self.queue(from)?.messages);
         self.queue(to)?.messages.extend(messages);
+        Ok(())
+    }
+
+    pub(crate) fn add(&mut self, tap: &mut Tap) -> Result<()> {
+        self.queue(tap.queue)?.messages.append(&mut tap.messages);
+        Ok(())
+    }
+
+    /// Changes a header of the messages that have it, and whose body begins with `start`.
+    pub(crate) fn replace_header(
+        &mut self,
+        start: &[u8],
+        name: &str,
+        value: &AMQPValue,
+    ) -> Result<()> {
+        for (properties, body) in self.queues.iter_mut().flat_map(|queue| &mut queue.messages) {
+            let mut headers = properties.headers().clone().unwrap_or_default();
+            if BASE64_STANDARD.decode(body)?.starts_with(start) && headers.contains_key(name) {
+                headers.insert(name.into(), value.clone());
+                *properties = mem::take(properties).with_headers(headers);
+            }
+        }
         Ok(())
     }
 
@@ -91,17 +145,15 @@ impl Snapshot {
                 .basic_consume(name(), "".into(), Default::default(), FieldTable::default())
                 .await?;
             for _ in 0..queue.message_count() {
-                let got = timeout(DEADLINE, deliveries.next()).await?.context("cancelled")??;
-                messages.push((got.properties, BASE64_STANDARD.encode(got.data)));
+                messages.push(next_message(&mut deliveries).await?);
             }
         }
         Ok(snapshot)
     }
 
-    pub(crate) async fn restore(&self, url: &str) -> Result<()> {
+    pub(crate) async fn declare(&self, url: &str) -> Result<()> {
         let connection = Connection::connect(url, ConnectionProperties::default()).await?;
         let channel = connection.create_channel().await?;
-        channel.confirm_select(Default::default()).await?;
         for Exchange { name, r#type, durable } in &self.exchanges {
             let kind = ExchangeKind::Custom(r#type.clone());
             let options = ExchangeDeclareOptions { durable: *durable, ..Default::default() };
@@ -129,6 +181,13 @@ impl Snapshot {
                 .queue_bind(queue, exchange, key, Default::default(), FieldTable::default())
                 .await?;
         }
+        Ok(())
+    }
+
+    pub(crate) async fn publish(&self, url: &str) -> Result<()> {
+        let connection = Connection::connect(url, ConnectionProperties::default()).await?;
+        let channel = connection.create_channel().await?;
+        channel.confirm_select(Default::default()).await?;
         for Queue { name, messages, .. } in &self.queues {
             for (properties, body) in messages {
                 let (key, body) = (name.as_str().into(), BASE64_STANDARD.decode(body)?);

@@ -20,15 +20,17 @@ use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
 
 use crate::{
     DEADLINE, V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_9, V0_1_10,
-    V0_2_0, couriers, migration, own_commit, parcels, portable, properties, quotas, refunds,
-    released, schema_ids,
+    V0_2_0, V0_3_0, couriers, limits, migration, own_commit, parcels, portable, properties, quotas,
+    refunds, released, schema_ids,
     service::{self, DECADES, KEYS, OFFSET, SCHEMAS, TRIPS, TYPES, receive},
-    visits,
+    stamps, visits,
 };
 
 /// The releases that have database dumps, oldest first.
-const RELEASES: [&str; 11] =
-    [V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_9, V0_1_10, V0_2_0];
+const RELEASES: [&str; 12] = [
+    V0_1_0A, V0_1_0C, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_9, V0_1_10, V0_2_0,
+    V0_3_0,
+];
 
 #[tokio::test]
 async fn stored_work_finishes_on_sqlite() -> Result<()> {
@@ -137,6 +139,9 @@ where
     if is_at_least(V0_2_0) {
         run_script::<DB>(url, fs::read_to_string(released(V0_1_10, dump))?).await?;
     }
+    if is_at_least(V0_3_0) {
+        run_script::<DB>(url, fs::read_to_string(released(V0_2_0, dump))?).await?;
+    }
     run_script::<DB>(url, fs::read_to_string(released(release, dump))?).await?;
 
     let pool = Pool::<DB>::connect(url).await?;
@@ -177,6 +182,10 @@ where
     }
     if is_at_least(V0_2_0) {
         schema_ids::finish(&pool, &mq).await?;
+    }
+    if is_at_least(V0_3_0) {
+        stamps::finish(&pool, "").await?;
+        limits::finish(&pool, "").await?;
     }
     sagas(&pool, &mq).await?;
     idempotency(&pool, &mq).await?;

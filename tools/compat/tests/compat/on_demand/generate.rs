@@ -22,12 +22,13 @@ use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::{MariaDbDatabase, OwnBroker, PostgresDatabase, eventually};
 
 use crate::{
-    DEADLINE, couriers, own_commit, parcels, portable, properties, quotas, refunds, schema_ids,
+    DEADLINE, couriers, deadlines, limits, own_commit, parcels, portable, properties, quotas,
+    refunds, schema_ids,
     service::{
         self, DECADES, KEYS, OFFSET, PARTITIONS, SCHEMAS, SUBSCRIPTIONS, TRIPS, TYPES, emit,
     },
     snapshot::Snapshot,
-    visits, waits,
+    stamps, visits, waits,
 };
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -90,7 +91,7 @@ async fn messages() -> Result<()> {
     let reminders = scheduler.to("", "reminders");
     emit!(reminders.after(Duration::from_secs(45)), "scheduled");
     mq.close().await?;
-    save_snapshot("broker.json", &broker).await
+    save_snapshot("broker.json", &Snapshot::capture(&broker).await?)
 }
 
 #[tokio::test]
@@ -101,7 +102,7 @@ async fn copies() -> Result<()> {
     refunds::leave_forwards(&mq).await?;
     refunds::leave_failures(&broker.url()).await?;
     mq.close().await?;
-    save_snapshot("copies.json", &broker).await
+    save_snapshot("copies.json", &Snapshot::capture(&broker).await?)
 }
 
 #[tokio::test]
@@ -112,12 +113,17 @@ async fn waiting_retries() -> Result<()> {
     waits::leave_distant(&mq).await?;
     waits::leave(&mq).await?;
     mq.close().await?;
-    save_snapshot("retries.json", &broker).await
+    save_snapshot("retries.json", &Snapshot::capture(&broker).await?)
 }
 
-async fn save_snapshot(name: &str, broker: &OwnBroker) -> Result<()> {
-    let snapshot = serde_json::to_string_pretty(&Snapshot::capture(broker).await?)?;
-    Ok(fs::write(fixture(name)?, snapshot + "\n")?)
+#[tokio::test]
+#[ignore = "writes fixtures"]
+async fn expiring_copies() -> Result<()> {
+    save_snapshot("deadlines.json", &deadlines::leave(&OwnBroker::start().await).await?)
+}
+
+fn save_snapshot(name: &str, snapshot: &Snapshot) -> Result<()> {
+    Ok(fs::write(fixture(name)?, serde_json::to_string_pretty(snapshot)? + "\n")?)
 }
 
 /// Leaves two messages in the partitions of a subscription, and one that is not forwarded yet.
@@ -219,6 +225,8 @@ where
     quotas::leave(&pool, "").await?;
     properties::leave(&pool, "").await?;
     schema_ids::leave(&pool, &mq).await?;
+    stamps::leave(&pool, "").await?;
+    limits::leave(&pool, "").await?;
     ensure!(refunds::handle_copies(&pool).await? == 2);
     // Dumped while the worker holds a lease, which is the state that a crash leaves.
     let _worker = fill_sagas(&pool, &mq).await?;

@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
-use acemq::{Client, Message, claim_check::FileClaimCheckStore};
+use acemq::{Client, claim_check::FileClaimCheckStore};
 use anyhow::{Context as _, Result, ensure};
 use lapin::{BasicProperties, Channel, Connection, ConnectionProperties};
 use sqlx::{PgPool, query_scalar};
-use testkit::{BrokerVersion, Fleet, PostgresDatabase, Replica, Signal, VirtualHost, eventually};
+use testkit::{BrokerVersion, Fleet, PostgresDatabase, Signal, VirtualHost, eventually};
 use tokio::time::Instant;
 
 use crate::{
@@ -54,14 +54,14 @@ impl Service {
         Ok((Self { replicas, mq, plain, pool, host, database, sent: 0 }, connection))
     }
 
-    fn command(&self, release: &str, test: &str) -> Result<Command> {
+    fn command(&self, release: &str) -> Result<Command> {
         let program = match release {
             OLD => env::var_os("ACEMQ_PREVIOUS").context("run scripts/check-rollback")?,
             _ => env::current_exe()?.into(),
         };
         let mut command = Command::new(program);
         command
-            .args(["--ignored", "--exact", &format!("login::on_demand::{test}"), "--nocapture"])
+            .args(["--ignored", "--exact", "login::on_demand::runs_until_sigterm", "--nocapture"])
             .env("ACEMQ_LOGIN_BROKER", self.host.url())
             .env("ACEMQ_LOGIN_DATABASE", self.database.url())
             .env("ACEMQ_LOGIN_RELEASE", release)
@@ -71,7 +71,7 @@ impl Service {
     }
 
     async fn start(&mut self, release: &str) -> Result<()> {
-        let command = self.command(release, "runs_until_sigterm")?;
+        let command = self.command(release)?;
         self.replicas.start([command]).await;
         Ok(())
     }
@@ -107,18 +107,18 @@ impl Service {
         queue.map_or(-1, |queue| queue.messages.cast_signed())
     }
 
-    /// Waits until each message has had its runs, or is parked as the changelog says: an import
-    /// without a key, and a reminder that has snoozed in this release.
+    /// Waits until each message has had its runs. An import without a key is parked, and so is a
+    /// reminder that has snoozed in 0.3.0.
     async fn settle(&self) {
         let sent = i64::from(self.sent);
         for queue in ["login.render", "login.mail", "keyed", "filed", "audit"] {
             eventually(queue, DEADLINE, async || self.runs(queue).await == sent).await;
         }
-        for (queue, runs) in [("unkeyed", 1), ("reminders", 2)] {
-            let parked = async || self.ready(&format!("{queue}.parked")).await;
-            let has_ended = async || self.runs(queue).await + parked().await == runs * sent;
-            eventually(queue, DEADLINE, has_ended).await;
-        }
+        eventually("unkeyed", DEADLINE, async || self.ready("unkeyed.parked").await == sent).await;
+        eventually("reminders", DEADLINE, async || {
+            self.runs("reminders").await + self.ready("reminders.parked").await == 2 * sent
+        })
+        .await;
     }
 
     /// Whether each hop has led from each release to the other.
@@ -183,30 +183,4 @@ async fn copies_of_either_release_are_handled_through_upgrade_and_rollback() -> 
         ensure!(may_park == (parked > 0), "{queue} has {parked} parked messages");
     }
     Ok(())
-}
-
-/// That replay keeps the header with the deadline.
-#[tokio::test]
-#[ignore = "needs the previous release; run scripts/check-rollback"]
-async fn expired_copy_that_previous_release_replays_is_handled() -> Result<()> {
-    let (service, _connection) = Service::new().await?;
-    let mq = &service.mq;
-    for queue in ["codes", "late"] {
-        mq.declare_queue(&acemq::Queue::new(queue).dead_letters()).await?;
-    }
-    let pass_on =
-        async |mq: Client, code: Message<i32>| mq.forward("", "late", &code).await.map(drop);
-    let _codes = mq.consumer("codes").with_state(mq.clone()).start(pass_on).await?;
-    mq.send_to_queue("codes", &1).expiration(Duration::from_secs(2)).await?;
-    eventually("it expires", DEADLINE, async || service.ready("late.dlq").await == 1).await;
-
-    let late = mq.consumer("late").start(async |_: Message<i32>| Ok(())).await?;
-    ensure!(
-        Replica::start(&mut service.command(OLD, "replays_late_codes")?, DEADLINE)
-            .wait()
-            .await
-            .success()
-    );
-    eventually("it is handled", DEADLINE, async || late.counters().acknowledged == 1).await;
-    Ok(mq.close().await?)
 }

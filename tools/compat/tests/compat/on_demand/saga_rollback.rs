@@ -1,21 +1,17 @@
 //! The previous release runs beside this release's waits, cancellations, hooks and pivots.
 
-use std::{env, future::ready, time::Duration};
+use std::{env, time::Duration};
 
 use acemq::{
-    Client, Envelope, ErrorKind, HandlerError, Message, Queue, Saga,
+    Envelope, ErrorKind, HandlerError, Saga,
     saga::{CancelOutcome, SagaFailure, SagaResolution, SagaStatus, StepContext},
 };
 use acemq_sql::{PostgresOutbox, PostgresSagaStore, PostgresTx};
 use anyhow::{Context as _, Result, ensure};
 use futures_util::{FutureExt as _, future::try_join_all};
 use sqlx::PgPool;
-use testkit::{BrokerVersion, PostgresDatabase, VirtualHost, eventually};
-use tokio::{
-    process::{Child, Command},
-    sync::mpsc,
-    time::timeout,
-};
+use testkit::{PostgresDatabase, eventually};
+use tokio::process::{Child, Command};
 
 use crate::{
     DEADLINE,
@@ -116,39 +112,6 @@ async fn previous_worker_continues_dropped_run_and_undoes_late_refusal() -> Resu
     ensure!(ending(&delivery, "d-1").await == SagaStatus::Compensated);
     ensure!(find().await?.steps[0].compensation.begun == 1);
     Ok(())
-}
-
-#[tokio::test]
-#[ignore = "needs the previous release; run scripts/check-rollback"]
-async fn previous_relay_publishes_command_with_correlation_id_and_expiration() -> Result<()> {
-    let previous = env::var_os("ACEMQ_PREVIOUS").context("run scripts/check-rollback")?;
-    let host = VirtualHost::create(BrokerVersion::V4).await;
-    let (database, pool, store) = create_tables().await?;
-    let mq = acemq::connect(host.url()).await?;
-    mq.declare_queue(&Queue::new("vans").dead_letters()).await?;
-    let ship = async |(): (), step: StepContext<Client>| {
-        let vans = step.state().publisher::<u32>("", "vans").expiration(DEADLINE);
-        anyhow::Ok([vans.record(&1).await?])
-    };
-    let steps = Saga::durable("delivery", store.outbox(PostgresOutbox::new(pool)));
-    let delivery =
-        steps.with_state(mq.clone()).message_action::<()>("ship", ship).pivot().build()?;
-    let _worker = delivery.worker().poll(POLL).start();
-    let _ = delivery.start("d-1", &()).await?;
-
-    let _previous = Command::new(previous)
-        .args(["--ignored", "--exact", "relay::on_demand::relays_until_it_is_killed"])
-        .env("ACEMQ_RELAY_BROKER", host.url())
-        .env("ACEMQ_RELAY_DATABASE", database.url())
-        .kill_on_drop(true)
-        .spawn()?;
-    let (sender, mut commands) = mpsc::unbounded_channel();
-    let note = move |command: Message<u32>| ready(sender.send(command).map_err(HandlerError::from));
-    let _vans = mq.consumer("vans").start(note).await?;
-    let command = timeout(DEADLINE, commands.recv()).await?.context("the consumer ended")?;
-    let set = command.properties();
-    ensure!((set.correlation_id(), set.expiration()) == (Some("delivery/d-1"), Some(DEADLINE)));
-    Ok(mq.close().await?)
 }
 
 fn start_previous_worker(database: &PostgresDatabase) -> Result<Child> {

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use crate::{
     DEADLINE,
     billing::{OrderPlaced, Payment},
-    shop::Sequence,
     site::Site,
 };
 
@@ -28,17 +27,15 @@ fn replica(site: &Site, release: &str) -> Result<Command> {
     })
 }
 
-/// The previous release stamps no key, so it keeps commit order only if its writers update the
-/// order before they add its event.
 #[tokio::test]
 #[ignore = "needs the previous release; run scripts/check-rollback"]
 async fn writers_and_relays_of_both_releases_keep_order() -> Result<()> {
     let mut site = Site::new().await?;
     site.replicas.start([replica(&site, OLD)?, replica(&site, OLD)?]).await;
     for release in DEPLOYS {
-        site.request_changes(300, Sequence::UpdateFirst).await?;
+        site.request_changes(300).await?;
         site.replicas.start([replica(&site, release)?]).await;
-        site.request_changes(300, Sequence::UpdateFirst).await?;
+        site.request_changes(300).await?;
         site.until_labels(site.labels().await? + 300).await;
         site.replicas.stop_oldest(Signal::TERM).await;
     }
