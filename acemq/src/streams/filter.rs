@@ -22,8 +22,8 @@ impl Filter {
         ])
     }
 
-    /// Whether a message matches. The broker skips only chunks without a match, so it may deliver
-    /// other messages too.
+    /// Whether a message matches. A broker that filters skips only chunks without a match, and
+    /// one before 3.13 ignores the arguments.
     pub(super) fn matches(&self, headers: &Headers) -> bool {
         match headers.get(STREAM_FILTER_VALUE) {
             None => self.unfiltered,

@@ -13,6 +13,7 @@ pub(super) struct Progress {
     last_id: Option<String>,
     /// Deliveries from `next` on. The first is unfinished.
     open: BTreeMap<u64, OffsetEntry>,
+    last_filtered: Option<u64>,
     /// How often the stream was recreated.
     generation: u64,
 }
@@ -114,6 +115,16 @@ impl Progress {
     pub(super) fn begin(&mut self, offset: u64) {
         if let Some(entry) = self.open.get_mut(&offset) {
             entry.stage = Stage::Running;
+        }
+    }
+
+    /// Keeps only the last of consecutive filtered messages, which would otherwise pile up behind a
+    /// slow handler. If the others are delivered again, they are filtered again.
+    pub(super) fn mark_filtered(&mut self, offset: u64) {
+        if let Some(previous) = self.last_filtered.replace(offset)
+            && self.open.range(..offset).next_back().is_some_and(|(last, _)| *last == previous)
+        {
+            self.open.remove(&previous);
         }
     }
 
@@ -273,6 +284,21 @@ mod tests {
         progress.lose();
         assert_eq!(progress.resume(), Some(2));
         assert_eq!(deliver(&mut progress, 1, 301), Delivered::Finished);
+    }
+
+    #[test]
+    fn filtered_offsets_behind_running_handler_take_one_entry() {
+        let mut progress = Progress::default();
+        deliver(&mut progress, 0, 0);
+        progress.begin(0);
+        for offset in 1..100 {
+            deliver(&mut progress, offset, offset);
+            progress.mark_filtered(offset);
+            assert_eq!(finish(&mut progress, offset), Some(offset));
+        }
+        assert_eq!((progress.open.len(), progress.handled()), (2, None));
+        finish(&mut progress, 0);
+        assert_eq!(progress.handled(), Some(99));
     }
 
     #[test]

@@ -67,6 +67,12 @@ impl Reader {
         })
     }
 
+    /// The filter, if the broker may apply it. The offsets that the broker skips look like those that
+    /// retention has removed, so a reader that halts at a gap must receive every message.
+    pub(super) fn broker_filter(&self) -> Option<&Filter> {
+        self.filter.as_ref().filter(|_| !self.on_failure.stops())
+    }
+
     pub(super) fn fence(&self) -> Option<&Fence> {
         self.checkpoints.as_ref()?.fence.as_deref()
     }

@@ -92,7 +92,7 @@ impl Recreation {
             return false;
         };
         let is_comparable =
-            reader.filter.is_some() && reader.progress.lock().id_at(anchor).is_some();
+            reader.broker_filter().is_some() && reader.progress.lock().id_at(anchor).is_some();
         is_comparable && matches!(find(reader, anchor).await, Finding::Different)
     }
 

@@ -3,6 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use super::{
+    filter::Filter,
     offset::StreamOffset,
     probe::{End, Probe},
     reader::Reader,
@@ -104,8 +105,7 @@ impl Subscribed {
         expected: Option<u64>,
         anchor: Option<u64>,
     ) -> Result<Self> {
-        let mut arguments =
-            reader.filter.as_ref().map_or_else(Headers::new, |filter| filter.arguments());
+        let mut arguments = reader.broker_filter().map_or_else(Headers::new, Filter::arguments);
         arguments.insert(STREAM_OFFSET.to_owned(), reader.argument(from)?);
         let queue = reader.cx.queue.as_ref().to_owned();
         let prefetch = reader.prefetch;
@@ -176,9 +176,9 @@ async fn fix_start(reader: &Reader) -> Result<bool> {
     Ok(next == origin)
 }
 
-/// A filter skips messages, and the broker may use one offset itself when it starts a segment.
+/// The broker skips messages if it filters, and may use one offset itself when it starts a segment.
 fn is_routine(reader: &Reader, expected: u64, offset: u64) -> bool {
-    reader.filter.is_some() || offset <= expected.saturating_add(1)
+    reader.broker_filter().is_some() || offset <= expected.saturating_add(1)
 }
 
 /// Reports the missing offsets from `expected` up to `offset`. Returns those that retention removed.

@@ -216,7 +216,11 @@ impl Supervisor {
             }
             Delivered::New => {
                 count(&reader.counters.filtered);
-                let generation = reader.progress.lock().generation();
+                let generation = {
+                    let mut progress = reader.progress.lock();
+                    progress.mark_filtered(offset);
+                    progress.generation()
+                };
                 reader.finish(offset, generation, false);
             }
             Delivered::Finished => _ = subscribed.settler.ack(delivery.tag),

@@ -10,19 +10,15 @@ use crate::{
 pub(crate) fn require_streams(
     client: &Client,
     link: &dyn Link,
-    needed: Streams,
     doing: &str,
     stream: &str,
 ) -> Result<()> {
-    if link.limits().streams >= needed {
+    if link.limits().streams >= Streams::Known {
         return Ok(());
     }
-    let why = match (client.transport_name(), needed) {
-        ("memory", _) => "the memory transport has no streams; use RabbitMQ 3.9 or later",
-        (_, Streams::Filtered) => {
-            "stream filters require RabbitMQ 3.13 or later; upgrade, or filter in the handler"
-        }
-        (_, Streams::Known | Streams::Unknown) => "streams require RabbitMQ 3.9 or later",
+    let why = match client.transport_name() {
+        "memory" => "the memory transport has no streams; use RabbitMQ 3.9 or later",
+        _ => "streams require RabbitMQ 3.9 or later",
     };
     Err(Error::new(ErrorKind::Unsupported, format!("cannot {doing} stream {stream:?}: {why}"))
         .with_queue(stream))

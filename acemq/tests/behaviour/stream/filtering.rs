@@ -1,24 +1,24 @@
-//! Stream filtering, on brokers that support it.
+//! Stream filtering.
 
 use acemq::{
-    ErrorKind, Message,
+    consume::OnFailure,
     streams::{STREAM_FILTER_VALUE, StreamOffset},
 };
 use testkit::eventually;
 
-use super::{Far, Log, done, handled_up_to, take};
+use super::{Far, Log, handled_up_to, take};
 use crate::{
     consumer::fixture::{SOON, recorder},
+    on_every_rabbitmq,
     support::Broker,
 };
 
 const REGIONS: [Option<&str>; 4] = [Some("eu"), Some("us"), None, Some("uk")];
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs RabbitMQ"]
-async fn stream_filter_delivers_only_matching_messages() {
-    let broker = Broker::rabbitmq(testkit::amqp4_url());
-    broker.run(filters).await;
+on_every_rabbitmq! {
+    async fn stream_filter_delivers_only_matching_messages(broker: Broker) {
+        filters(broker).await;
+    }
 }
 
 async fn filters(broker: Broker) {
@@ -37,6 +37,7 @@ async fn filters(broker: Broker) {
     let first = || log.reader().from(StreamOffset::First);
     for (reader, expected) in [
         (first().filter("eu"), every_fourth(&[0])),
+        (first().filter("eu").on_failure(OnFailure::skip()), every_fourth(&[0])),
         (first().filter("eu").filter("uk"), every_fourth(&[0, 3])),
         (first().filter("us").match_unfiltered(), every_fourth(&[1, 2])),
     ] {
@@ -67,8 +68,11 @@ async fn filters(broker: Broker) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs RabbitMQ"]
 async fn filtered_reader_detects_recreated_stream() {
-    let broker = Broker::rabbitmq(testkit::amqp4_url());
-    broker.run(made_anew).await;
+    // Only the second lets the broker filter.
+    for policy in [OnFailure::stop(), OnFailure::skip()] {
+        let broker = Broker::rabbitmq(testkit::amqp4_url());
+        broker.run(move |broker| made_anew(broker, policy)).await;
+    }
 }
 
 async fn write(log: &Log, regions: &[&str]) {
@@ -78,11 +82,11 @@ async fn write(log: &Log, regions: &[&str]) {
     }
 }
 
-async fn made_anew(broker: Broker) {
+async fn made_anew(broker: Broker, policy: OnFailure) {
     let mut far = Far::new(&broker).await;
     write(&far.log, &["eu", "us", "eu"]).await;
     let (record, mut seen) = recorder();
-    let reader = far.reader().from(StreamOffset::First).filter("eu");
+    let reader = far.reader().from(StreamOffset::First).filter("eu").on_failure(policy);
     let consumer = reader.start(record).await.unwrap();
     assert_eq!(take(&mut seen, 2).await, [(0, 0), (2, 2)]);
     handled_up_to(&consumer, 2).await;
@@ -95,24 +99,4 @@ async fn made_anew(broker: Broker) {
     assert_eq!(take(&mut seen, 2).await, [(0, 0), (4, 4)]);
     far.mq.close().await.unwrap();
     far.log.mq.close().await.unwrap();
-}
-
-async fn refuses_filters(broker: Broker) {
-    let log = Log::new(&broker).await;
-    let error = log.reader().filter("eu").start(|_: Message<u64>| done()).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
-    assert!(error.to_string().contains("3.13"), "{error}");
-    log.mq.close().await.unwrap();
-}
-
-#[cfg(feature = "_all-tests")]
-mod slow {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "needs RabbitMQ"]
-    async fn filter_is_rejected_on_broker_without_support() {
-        let broker = Broker::rabbitmq(testkit::amqp_url());
-        broker.run(refuses_filters).await;
-    }
 }

@@ -7,8 +7,8 @@ use acemq::{
     consume::{ConsumerState, OnFailure},
     health::HealthStatus,
     streams::{
-        MemoryStreamCheckpoints, StreamCheckpointStore as _, StreamConsumer, StreamConsumerBuilder,
-        StreamGap, StreamOffset,
+        MemoryStreamCheckpoints, STREAM_FILTER_VALUE, StreamCheckpointStore as _, StreamConsumer,
+        StreamConsumerBuilder, StreamGap, StreamOffset,
     },
     topology::Stream,
 };
@@ -39,21 +39,27 @@ impl ShortLog {
         self.mq.stream_consumer(&*self.stream)
     }
 
-    async fn write(&self, count: usize) {
+    async fn write(&self, region: &str, count: usize) {
+        let body = "x".repeat(1_000);
         for _ in 0..count {
-            self.mq.send_to_queue(&self.stream, &"x".repeat(1_000)).await.unwrap();
+            let send = self.mq.send_to_queue(&self.stream, &body);
+            send.header(STREAM_FILTER_VALUE, region).await.unwrap();
         }
+    }
+
+    async fn oldest(&self) -> u64 {
+        let (record, mut seen) = recorder();
+        let new = self.reader().from(StreamOffset::First).start(record).await.unwrap();
+        let oldest = next(&mut seen).await.stream_offset().unwrap();
+        new.close().await.unwrap();
+        oldest
     }
 
     /// Writes until retention has removed `offset`, which the broker does asynchronously.
     async fn write_until_gone(&self, offset: u64) {
         eventually("the offset is gone", SOON, async || {
-            self.write(20).await;
-            let (record, mut seen) = recorder();
-            let new = self.reader().from(StreamOffset::First).start(record).await.unwrap();
-            let oldest = next(&mut seen).await.stream_offset().unwrap();
-            new.close().await.unwrap();
-            oldest > offset
+            self.write("eu", 20).await;
+            self.oldest().await > offset
         })
         .await;
     }
@@ -77,14 +83,12 @@ on_every_rabbitmq! {
         let late = || log.reader().reader("late").checkpoint(checkpoints.clone());
         let (record, mut seen) = recorder::<String>();
         let retrying = OnFailure::retry_in_place(3, Duration::from_secs(1));
-        let mut starts = vec![
+        let starts = [
             late().start(record.clone()),
             late().on_failure(retrying).start(record.clone()),
             log.reader().from(StreamOffset::Offset(3)).start(record.clone()),
+            late().filter("eu").start(record.clone()),
         ];
-        if broker.url == testkit::amqp4_url() {
-            starts.push(late().filter("eu").match_unfiltered().start(record.clone()));
-        }
         for start in starts {
             let consumer = start.await.unwrap();
             assert_eq!(halted_at_gap(&consumer).await.expected, 3);
@@ -101,27 +105,64 @@ on_every_rabbitmq! {
     }
 
     async fn reader_overtaken_by_retention_handles_what_precedes_gap(broker: Broker) {
-        let log = ShortLog::new(&broker).await;
-        log.write(1).await;
-        let gate = Arc::new(Semaphore::new(0));
-        let (record, mut seen) = recorder::<String>();
-        let waits = Arc::clone(&gate);
-        let handler = move |message| {
-            let (recorded, gate) = (record(message), Arc::clone(&waits));
-            async move {
-                drop(gate.acquire().await?);
-                recorded.await
-            }
-        };
-        let slow = log.reader().from(StreamOffset::First).prefetch(5);
-        let consumer = slow.start(handler).await.unwrap();
-        next(&mut seen).await;
-        log.write_until_gone(60).await;
-        gate.add_permits(1);
+        overtake(&broker, |reader| reader).await;
+    }
 
-        let gap = halted_at_gap(&consumer).await;
-        assert_eq!(consumer.counters().handled, gap.expected);
-        assert_eq!(consumer.last_handled_offset(), Some(gap.expected - 1));
+    async fn filtered_reader_overtaken_by_retention_halts(broker: Broker) {
+        overtake(&broker, |reader| reader.filter("eu")).await;
+    }
+
+    async fn filtered_reader_continues_after_retention_has_removed_its_last_match(broker: Broker) {
+        let log = ShortLog::new(&broker).await;
+        let (checkpoints, (record, mut seen)) = (MemoryStreamCheckpoints::new(), recorder::<String>());
+        let start = async || {
+            let reader = log.reader().from(StreamOffset::First).filter("us");
+            reader.reader("us").checkpoint(checkpoints.clone()).start(record.clone()).await.unwrap()
+        };
+        let consumer = start().await;
+        log.write("us", 1).await;
+        next(&mut seen).await;
+        // In steps, so that retention cannot overtake the reader.
+        for round in 1..=12 {
+            log.write("eu", 5).await;
+            let has_passed = async || consumer.counters().filtered == 5 * round;
+            eventually("the reader has passed them", SOON, has_passed).await;
+        }
+        eventually("its match is gone", SOON, async || log.oldest().await > 1).await;
+        consumer.close().await.unwrap();
+
+        let consumer = start().await;
+        log.write("us", 1).await;
+        next(&mut seen).await;
+        assert_eq!(consumer.gap(), None);
         log.mq.close().await.unwrap();
     }
+}
+
+async fn overtake(
+    broker: &Broker,
+    change: fn(StreamConsumerBuilder<String>) -> StreamConsumerBuilder<String>,
+) {
+    let log = ShortLog::new(broker).await;
+    log.write("eu", 1).await;
+    let gate = Arc::new(Semaphore::new(0));
+    let (record, mut seen) = recorder::<String>();
+    let waits = Arc::clone(&gate);
+    let handler = move |message| {
+        let (recorded, gate) = (record(message), Arc::clone(&waits));
+        async move {
+            drop(gate.acquire().await?);
+            recorded.await
+        }
+    };
+    let slow = change(log.reader().from(StreamOffset::First).prefetch(5));
+    let consumer = slow.start(handler).await.unwrap();
+    next(&mut seen).await;
+    log.write_until_gone(60).await;
+    gate.add_permits(1);
+
+    let gap = halted_at_gap(&consumer).await;
+    assert_eq!(consumer.counters().handled, gap.expected);
+    assert_eq!(consumer.last_handled_offset(), Some(gap.expected - 1));
+    log.mq.close().await.unwrap();
 }
