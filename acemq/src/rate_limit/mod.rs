@@ -11,6 +11,7 @@ use self::{pacer::Pacer, schedule::Schedule};
 use crate::{
     error::{Error, ErrorKind, Result, chain, snooze},
     idempotency::RateLimitStore,
+    runtime::store_call::bounded_by,
     util::{clock::CENTURY, sync::Mutex},
 };
 
@@ -19,6 +20,10 @@ const PREFETCH_SPAN: Duration = Duration::from_secs(60);
 
 /// How long a handler snoozes after the limit's store has failed.
 const OUTAGE_SNOOZE: Duration = Duration::from_secs(5);
+
+/// How long the store may take beyond a caller's own wait. A pool waits 30 seconds for a database that is
+/// down, so the handler would time out instead of snoozing.
+const STORE_ALLOWANCE: Duration = Duration::from_secs(2);
 
 /// Limits how often handlers or calls start. Pass it to
 /// [`ConsumerBuilder::rate_limit`](crate::ConsumerBuilder::rate_limit), or call
@@ -113,14 +118,16 @@ impl RateLimit {
     ///
     /// # Errors
     /// * [`ErrorKind::Timeout`] if the wait is too long. It snoozes until the next start.
-    /// * The store's error, which snoozes for 5 seconds. A call to the store can take 30 seconds, whatever
-    ///   `max_wait` is.
+    /// * The store's error, which snoozes for 5 seconds. A store that does not answer fails the call 2 seconds
+    ///   after `max_wait`.
     /// * [`ErrorKind::Config`] if the count or period is zero.
     ///
     /// # Cancellation
     /// Dropping the future uses no start, unless one was due within 100 ms.
     pub async fn acquire_within(&self, max_wait: Duration) -> Result<()> {
-        let outcome = self.admit(1, max_wait, || true).await;
+        let bound = max_wait.min(CENTURY) + STORE_ALLOWANCE;
+        let admit = || self.admit(1, max_wait, || true);
+        let outcome = bounded_by(bound, "acquire a rate limit", admit).await;
         let WaitOutcome::Late(wait) = outcome.map_err(snooze_for_outage)? else { return Ok(()) };
         let limit = match self.pacer.schedule.name() {
             Some(name) => format!("rate limit {name:?}"),
@@ -135,9 +142,10 @@ impl RateLimit {
     /// Callers that are waiting already may take that start first.
     ///
     /// # Errors
-    /// The store's error, which snoozes for 5 seconds.
+    /// The store's error, which snoozes for 5 seconds. A store that does not answer fails after 2 seconds.
     pub async fn wait_time(&self) -> Result<Duration> {
-        self.pacer.schedule.next_start_in().await.map_err(snooze_for_outage)
+        let read = || self.pacer.schedule.next_start_in();
+        bounded_by(STORE_ALLOWANCE, "read a rate limit", read).await.map_err(snooze_for_outage)
     }
 
     /// Allows no start for `duration`, in any replica, as after an HTTP 429. It also holds for callers that

@@ -81,7 +81,7 @@ pub struct ReplayBuilder {
     /// How many messages to take, by fingerprint.
     only: Option<HashMap<String, u64>>,
     on_moved: Option<Observer>,
-    rate_limit: Option<RateLimit>,
+    rate_limits: Vec<RateLimit>,
     body: Option<(Bytes, Option<String>)>,
     keep_attempts: bool,
     dry_run: bool,
@@ -105,7 +105,7 @@ impl Client {
             filter: None,
             only: None,
             on_moved: None,
-            rate_limit: None,
+            rate_limits: Vec::new(),
             body: None,
             keep_attempts: false,
             dry_run: false,
@@ -232,8 +232,9 @@ impl ReplayBuilder {
 
     /// Spaces the replayed messages evenly. No limit by default. Skipped messages, discards and dry
     /// runs are not slowed. If the store of a [shared](RateLimit::shared) limit fails, so does the replay.
+    /// A replay that is given two limits does not start.
     pub fn rate_limit(mut self, limit: RateLimit) -> Self {
-        self.rate_limit = Some(limit);
+        self.rate_limits.push(limit);
         self
     }
 
@@ -323,7 +324,10 @@ impl ReplayBuilder {
         if limit == 0 {
             return refuse(ErrorKind::Config, "`only` needs at least one fingerprint");
         }
-        if self.rate_limit.as_ref().is_some_and(|rate| !rate.is_valid()) {
+        if self.rate_limits.len() > 1 {
+            return refuse(ErrorKind::Config, "`rate_limit` is set twice; keep the stricter limit");
+        }
+        if self.rate_limits.iter().any(|rate| !rate.is_valid()) {
             return refuse(ErrorKind::Config, "the rate limit must be greater than 0");
         }
         if self.body.is_some() && (limit > 1 || into.is_none()) {
@@ -341,7 +345,11 @@ impl ReplayBuilder {
             from: Arc::from(from),
             redirects: self.redirects,
             save_to: self.save_to.map(Arc::new),
-            rate_limit: self.rate_limit.filter(|_| into.is_some() && !self.dry_run),
+            rate_limit: self
+                .rate_limits
+                .into_iter()
+                .next()
+                .filter(|_| into.is_some() && !self.dry_run),
             into,
             limit,
             deadline: self.deadline,

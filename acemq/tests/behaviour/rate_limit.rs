@@ -6,7 +6,7 @@ use std::{
 };
 
 use acemq::{
-    Client, Consumer, ErrorKind, Message, RetryPolicy, Saga,
+    Client, Consumer, ConsumerBuilder, ErrorKind, Message, RetryPolicy, Saga,
     consume::{ConsumerState, RateLimit, Router},
     idempotency::{IdempotencyStore as _, MemoryIdempotencyStore},
     saga::{MemorySagaStore, StepContext},
@@ -270,6 +270,49 @@ async fn long_pause_or_outage_snoozes_handler() {
         assert!(replica.counters().snoozed >= 3, "{:?}", replica.counters());
         store.set_down(false);
         assert!(jobs.finish(3).await.shortest_gap() >= SECOND);
+    }
+}
+
+// promise: RL-4
+#[tokio::test(start_paused = true)]
+async fn silent_store_snoozes_handler_before_its_timeout() {
+    let call = async |limit: RateLimit, job: Message<String>| match job.payload().as_str() {
+        "acquire" => limit.acquire_within(5 * SECOND).await,
+        _ => limit.wait_time().await.map(drop),
+    };
+    for job in ["acquire", "ask"] {
+        let (jobs, store) = (Jobs::new().await, Remote::default());
+        store.0.always(Call::Any, Fault::Hang);
+        let replica = jobs.mq.subscribe("jobs", Router::with_state(store.limit(1)).on("job", call));
+        let replica = replica.concurrency(3).retry(RetryPolicy::none());
+        let replica = replica.consumer(|it| it.handler_timeout(10 * SECOND)).await.unwrap();
+        jobs.send(job, 3).await;
+        sleep(60 * SECOND).await;
+        store.set_down(false);
+        sleep(60 * SECOND).await;
+        assert_eq!(replica.counters().acknowledged, 3, "{job}: {:?}", replica.counters());
+        jobs.finish(0).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_store_admits_caller_that_does_not_wait() {
+    let store = Remote::default();
+    store.0.always(Call::Any, Fault::Delay(SECOND));
+    store.limit(1).acquire_within(AT_ONCE).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_limit_of_subscription_is_refused() {
+    let jobs = Jobs::new().await;
+    let limit = |it: ConsumerBuilder<()>| it.rate_limit(RateLimit::per_second(10));
+    let subscribe = || {
+        let router = Router::new().on("job", async |_: Message<String>| anyhow::Ok(()));
+        jobs.mq.subscribe("jobs", router).consumer(limit).consumer(limit)
+    };
+    for error in [subscribe().await.unwrap_err(), subscribe().partitions(2).await.unwrap_err()] {
+        assert_eq!(error.kind(), ErrorKind::Config);
+        assert!(error.to_string().contains("`acquire_within`"), "{error}");
     }
 }
 

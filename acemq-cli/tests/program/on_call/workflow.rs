@@ -186,6 +186,7 @@ async fn fingerprint_selects_its_message_once() {
             replay(&seen).replace_body("1", None),
             replay(&seen[..1]).replace_body("1", None).discard(),
             replay(&seen).rate_limit(RateLimit::per_second(0)),
+            replay(&seen).rate_limit(RateLimit::per_second(1)).rate_limit(RateLimit::per_second(9)),
         ] {
             assert_eq!(invalid.await.unwrap_err().kind(), ErrorKind::Config);
         }

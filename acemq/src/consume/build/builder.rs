@@ -328,9 +328,15 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
     /// It starts nothing, and no message uses an attempt. An ordered consumer keeps its queue meanwhile.
     ///
     /// Every message uses a start, including a duplicate. To count only some, call
-    /// [`RateLimit::acquire_within`] in the handler instead.
+    /// [`RateLimit::acquire_within`] in the handler instead. Do the same for a second limit: a consumer that
+    /// is given two does not start.
     pub fn rate_limit(mut self, limit: RateLimit) -> Self {
-        self.options.rate_limit = Some(limit);
+        if self.options.rate_limit.replace(limit).is_some() {
+            self.options.fault = Some(
+                "`rate_limit` is set twice; keep one, and call `acquire_within` on the other limit \
+                 in the handler",
+            );
+        }
         self
     }
 

@@ -391,6 +391,12 @@ async fn invalid_settings_fail_at_start_and_name_the_option() {
         (builder().circuit_breaker(5, SECOND).ordered_by_key(), "`retry_in_place`"),
         (builder().rate_limit(RateLimit::per_second(0)), "`rate_limit`"),
         (builder().rate_limit(RateLimit::new(1, Duration::ZERO)), "`rate_limit`"),
+        (
+            builder()
+                .rate_limit(RateLimit::new(30, 60 * SECOND))
+                .rate_limit(RateLimit::per_second(10)),
+            "`acquire_within`",
+        ),
         (builder().crash_limit(2), "`crash_limit`"),
         (builder().crash_limit(5).ordered_by_key(), "`crash_limit`"),
     ] {
