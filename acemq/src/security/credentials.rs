@@ -53,12 +53,17 @@ impl Credentials {
     }
 
     /// Parses a credentials file: `password` or `user:password`. Trailing whitespace is ignored.
-    fn parse(text: &str) -> Self {
+    ///
+    /// A password may contain a colon, and a user name is logged. So if the URL names a user, nothing
+    /// else is taken for one.
+    fn parse(text: &str, url_user: Option<&str>) -> Self {
         let text = text.trim_end();
-        match text.split_once(':') {
-            Some((user, password)) => Self::new(user, password),
-            None => Self::password_only(text),
-        }
+        let login = match url_user {
+            Some(user) => text.strip_prefix(&format!("{user}:")).map(|password| (user, password)),
+            None => text.split_once(':'),
+        };
+        login
+            .map_or_else(|| Self::password_only(text), |(user, password)| Self::new(user, password))
     }
 }
 
@@ -123,6 +128,7 @@ enum CredentialsSource {
 #[derive(Clone)]
 struct CredentialsFile {
     path: PathBuf,
+    url_user: Option<String>,
     /// One permit, shared by all clones.
     reading: Arc<Semaphore>,
 }
@@ -166,8 +172,9 @@ impl CredentialsProvider {
         Self(CredentialsSource::Environment { user: None, password: password_variable.into() })
     }
 
-    /// Reads a file containing `user:password`, or just `password` for the URL's user. A password
-    /// containing a colon needs the first form. The file is UTF-8, or UTF-16 with a byte order mark.
+    /// Reads a file containing the password of the URL's user, which may follow that name and a colon.
+    /// If the URL names no user, the file contains `user:password`, or the password of `guest`.
+    /// The file is UTF-8, or UTF-16 with a byte order mark.
     /// Blank lines and trailing whitespace are ignored, and a second line is an error.
     ///
     /// A read that hangs fails the attempt after
@@ -175,6 +182,7 @@ impl CredentialsProvider {
     pub fn file(path: impl Into<PathBuf>) -> Self {
         Self(CredentialsSource::File(CredentialsFile {
             path: path.into(),
+            url_user: None,
             reading: Arc::new(Semaphore::new(1)),
         }))
     }
@@ -190,6 +198,14 @@ impl CredentialsProvider {
         Fut: Future<Output = Result<Credentials, BoxError>> + Send + 'static,
     {
         Self(CredentialsSource::Function(Arc::new(move || function().boxed())))
+    }
+
+    /// Tells a file's provider which user the URL names, if any.
+    pub(crate) fn with_url_user(mut self, user: Option<&str>) -> Self {
+        if let CredentialsSource::File(file) = &mut self.0 {
+            file.url_user = user.map(str::to_owned);
+        }
+        self
     }
 
     /// Loads the credentials for one connection attempt.
@@ -217,7 +233,7 @@ impl CredentialsProvider {
                     );
                     return Err(Error::new(ErrorKind::Authentication, why));
                 }
-                Credentials::parse(&text)
+                Credentials::parse(&text, file.url_user.as_deref())
             }
             CredentialsSource::Fixed(credentials) => credentials.clone(),
             CredentialsSource::Function(function) => call_function(&**function).await?,
@@ -291,7 +307,7 @@ mod tests {
             (" leading", None, " leading"),
             ("", None, ""),
         ] {
-            let read = Credentials::parse(text);
+            let read = Credentials::parse(text, None);
             assert_eq!((read.user(), read.password()), (user, password), "{text:?}");
         }
     }

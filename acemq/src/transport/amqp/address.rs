@@ -28,6 +28,8 @@ pub(super) struct Address {
     pub(super) port: u16,
     pub(super) vhost: String,
     pub(super) username: String,
+    /// Whether the URL has the user, which is otherwise the default.
+    pub(super) names_user: bool,
     pub(super) password: String,
     /// Whether the client certificate authenticates the connection.
     pub(super) is_external: bool,
@@ -99,6 +101,7 @@ impl Address {
             port,
             vhost,
             username,
+            names_user: login,
             password,
             is_external,
             tuning,

@@ -80,6 +80,9 @@ impl Target {
         if nodes.is_empty() {
             return Err(invalid_config("no broker URL was given"));
         }
+        let named = nodes.iter().map(|node| &node.address).find(|address| address.names_user);
+        let user = named.and_then(Address::user);
+        let credentials = credentials.map(|provider| provider.with_url_user(user));
         Ok(Self { nodes, credentials, first: Arc::default(), channel_limits: Default::default() })
     }
 

@@ -107,6 +107,32 @@ mod slow {
         }
     }
 
+    /// The broker's URL with this text in place of its `user:password@`.
+    fn url_with(login: &str, broker: &VirtualHost) -> String {
+        format!("amqp://{login}{}", broker.url().split_once('@').unwrap().1)
+    }
+
+    #[tokio::test]
+    #[ignore = "needs RabbitMQ"]
+    async fn file_is_split_only_after_user_of_url() {
+        let broker = VirtualHost::create(BrokerVersion::V3).await;
+        let user = unique("ada");
+        broker.node().ctl(&["add_user", &user, "hush:hush"]).await;
+        broker.ctl(&["set_permissions", &user, ".*", ".*", ".*"]).await;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let connect = async |text: &str| {
+            std::fs::write(&file, text).unwrap();
+            let provider = CredentialsProvider::file(file.path());
+            acemq::connect(url_with(&format!("{user}@"), &broker)).credentials(provider).await
+        };
+        for text in [&format!("{user}:hush:hush"), "hush:hush"] {
+            connect(text).await.unwrap().close().await.unwrap();
+        }
+        let error = connect("hush:wrong").await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Authentication);
+        assert!(!error.to_string().contains("hush"), "{error}");
+    }
+
     #[tokio::test]
     #[ignore = "needs RabbitMQ"]
     async fn rotated_credentials_apply_on_reconnect() {
@@ -118,7 +144,7 @@ mod slow {
         let file = folder.path().join("login");
         std::fs::write(&file, format!("{user}:one:hush\n")).unwrap();
         let (log, _guard) = testkit::logs::of_this_thread();
-        let mq = acemq::connect(broker.url())
+        let mq = acemq::connect(url_with("", &broker))
             .credentials(CredentialsProvider::file(&file))
             .await
             .unwrap();
