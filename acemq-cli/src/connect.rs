@@ -33,7 +33,7 @@ pub(crate) struct BrokerArguments {
     #[arg(long, value_name = "FILE", conflicts_with = "url")]
     url_file: Option<PathBuf>,
     /// Override the URL's user; the password comes from --password-file or ACEMQ_PASSWORD, which
-    /// without --user is the password of the URL's user
+    /// without --user serves a URL that has no password
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// Read the password from this file
@@ -119,7 +119,7 @@ impl BrokerArguments {
 
     /// Reads the password file or the URL file again for each connection attempt.
     fn provider(&self, url: Rotating, context: &Context) -> Result<Option<CredentialsProvider>> {
-        if let Some((user, password)) = self.login(context)? {
+        if let Some((user, password)) = self.login(&url.latest())? {
             // Not an error, because an authentication backend may accept it.
             if password.latest().expose().is_empty() {
                 context.output.warn("--password-file is empty; write the password into that file");
@@ -144,15 +144,17 @@ impl BrokerArguments {
 
     /// The credentials that override those in the URL.
     pub(crate) fn credentials(&self, context: &Context) -> Result<Option<Credentials>> {
-        let login = self.login(context)?;
+        let login = self.login(&self.address(context)?)?;
         Ok(login.map(|(user, password)| Credentials::new(user, password.latest().expose())))
     }
 
-    fn login(&self, context: &Context) -> Result<Option<(String, Rotating)>> {
+    fn login(&self, url: &Secret) -> Result<Option<(String, Rotating)>> {
         let user = match &self.user {
             Some(user) => user.clone(),
             None if Secret::environment(PASSWORD).is_none() => return Ok(None),
-            None => self.user_in_url(context)?,
+            // The variable may be meant for another broker.
+            None if url.login_password().is_some_and(|own| !own.is_empty()) => return Ok(None),
+            None => user_in(url)?,
         };
         let password = match &self.password_file {
             Some(file) => Rotating::password_file(file)?,
@@ -162,14 +164,6 @@ impl BrokerArguments {
             })?,
         };
         Ok(Some((user, password)))
-    }
-
-    fn user_in_url(&self, context: &Context) -> Result<String> {
-        let credentials = credentials_in(&self.address(context)?);
-        credentials.as_ref().and_then(Credentials::user).map(str::to_owned).ok_or_else(|| {
-            Failure::usage(format!("connect: {PASSWORD} is set, but the URL names no single user"))
-                .help(format!("pass --user, write amqp://user@host, or unset {PASSWORD}"))
-        })
     }
 
     pub(crate) fn address(&self, context: &Context) -> Result<Secret> {
@@ -224,6 +218,13 @@ impl BrokerArguments {
         }
         Ok(Some(tls))
     }
+}
+
+fn user_in(url: &Secret) -> Result<String> {
+    credentials_in(url).as_ref().and_then(Credentials::user).map(str::to_owned).ok_or_else(|| {
+        Failure::usage(format!("connect: {PASSWORD} is set, but the URL names no single user"))
+            .help(format!("pass --user, write amqp://user@host, or unset {PASSWORD}"))
+    })
 }
 
 fn size(text: &str) -> std::result::Result<usize, &'static str> {

@@ -44,14 +44,16 @@ fn broker_url_password_and_log_filter_are_read() {
 
 #[test]
 #[ignore = "needs RabbitMQ"]
-fn password_without_user_flag_belongs_to_the_user_in_the_url() {
+fn password_variable_without_user_flag_serves_only_url_without_password() {
     let mut url = url::Url::parse(&testkit::amqp4_url()).unwrap();
     let password = url.password().unwrap().to_owned();
     let doctor = |url: &url::Url, password: &str| {
         let mut doctor = acemq(["doctor", "--no-management"]);
         doctor.env("ACEMQ_URL", url.as_str()).env("ACEMQ_PASSWORD", password).ended()
     };
-    assert_eq!(doctor(&url, "wrong").code, Some(4));
+    doctor(&url, "of another broker").done();
+    url.set_password(Some("wrong")).unwrap();
+    assert_eq!(doctor(&url, &password).code, Some(4), "the variable was sent");
     url.set_password(None).unwrap();
     doctor(&url, &password).done();
     url.set_username("").unwrap();

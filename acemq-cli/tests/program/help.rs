@@ -38,6 +38,8 @@ fn every_command_has_help_with_example() {
     let mut first_use = HashMap::new();
     for (name, help) in helps(&[]) {
         assert!(help.contains("Example"), "{name} --help has no example");
+        // The first command would acknowledge messages that the second has not published.
+        assert!(!help.contains("| acemq publish"), "{name} --help moves messages through a pipe");
         snapshot += &format!("\n$ {name} --help\n");
         for section in sections(&help) {
             let first = first_use.entry(section.clone()).or_insert_with(|| name.clone());

@@ -47,6 +47,8 @@ const READ_AHEAD: usize = 8;
 /// The body comes from the argument or standard input. --file sends one message per file; --lines
 /// one per line, and --envelopes one per JSON object. Exits with 0 once every message is in a queue,
 /// and stops at the first failure.
+///
+/// To move messages between queues, use `acemq dlq replay QUEUE --exact --to OTHER`.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Publish {
@@ -81,7 +83,7 @@ Examples:
   acemq publish --exchange events --routing-key order.placed -H tenant=acme --file order.json
   acemq publish --queue orders --lines < orders.jsonl
   acemq publish --queue photos --content-type image/png --file cat.png
-  acemq consume orders --json | acemq publish --queue archive --envelopes";
+  acemq publish --queue orders --envelopes --file saved.jsonl";
 
 /// The number published, and the first failure.
 #[derive(Default)]
