@@ -25,7 +25,7 @@ pub(crate) enum Exit {
     NotFound = 5,
     /// A timeout expired.
     TimedOut = 6,
-    /// Ctrl-C or SIGTERM interrupted the command.
+    /// Ctrl-C, SIGTERM or SIGHUP interrupted the command.
     Interrupted = 130,
 }
 

@@ -1,9 +1,10 @@
-//! Ctrl-C and SIGTERM.
+//! Ctrl-C, SIGTERM and SIGHUP.
 //!
-//! The first signal drops the command, unless the command shuts down gracefully. The second always
-//! ends the process.
+//! The first signal drops the command, unless the command shuts down gracefully. The second ends the
+//! process. SIGHUP counts only as the first, because a terminal that closes can send it twice.
 
 use std::{
+    future::pending,
     io, process,
     sync::{
         Arc,
@@ -24,6 +25,8 @@ const GRACE: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interrupt {
     first: CancellationToken,
+    /// The first signal, if it is SIGHUP.
+    hangup: CancellationToken,
     /// The signal that drops the command: the second, if the command handles the first.
     last: CancellationToken,
     handled: Arc<AtomicBool>,
@@ -33,10 +36,16 @@ impl Interrupt {
     /// Listens for signals for as long as it is polled.
     pub(crate) async fn listen(&self) -> io::Result<()> {
         let mut signals = Signals::new()?;
+        let hangup = hangup()?;
         let this = self.clone();
         // A separate task, because a command that writes to a full pipe blocks its thread.
         let listening = tokio::spawn(async move {
-            signals.next().await;
+            tokio::select! {
+                // systemd sends SIGHUP right after SIGTERM, which must not count as the second.
+                biased;
+                () = signals.next() => {}
+                () = hangup => this.hangup.cancel(),
+            }
             this.first.cancel();
             if this.handled.load(Ordering::Relaxed) {
                 signals.next().await;
@@ -54,6 +63,11 @@ impl Interrupt {
         self.first.cancelled().await;
     }
 
+    /// Completes if the first signal is SIGHUP, for a command that handles only the others itself.
+    pub(crate) async fn hung_up(&self) {
+        self.hangup.cancelled().await;
+    }
+
     /// Keeps the first signal from dropping a command that handles signals itself.
     pub(crate) fn keep(&self) {
         self.handled.store(true, Ordering::Relaxed);
@@ -68,6 +82,35 @@ impl Interrupt {
     pub(crate) async fn dropped(&self) {
         self.last.cancelled().await;
     }
+}
+
+/// Completes on SIGHUP, unless that is ignored, as under `nohup`: a handler would undo that.
+#[cfg(unix)]
+fn hangup() -> io::Result<impl Future<Output = ()>> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let hangups = (!may_ignore_hangup()).then(|| signal(SignalKind::hangup())).transpose()?;
+    Ok(async move {
+        let Some(mut hangups) = hangups else { return pending().await };
+        hangups.recv().await;
+    })
+}
+
+/// Only Linux shows the ignored signals to safe code. Elsewhere, a terminal rules out `nohup`.
+#[cfg(unix)]
+fn may_ignore_hangup() -> bool {
+    use std::io::IsTerminal as _;
+    const SIGHUP_BIT: u128 = 1;
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    match ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok()) {
+        Some(mask) => mask & SIGHUP_BIT != 0,
+        None => !io::stderr().is_terminal(),
+    }
+}
+
+#[cfg(not(unix))]
+fn hangup() -> io::Result<impl Future<Output = ()>> {
+    Ok(pending())
 }
 
 #[cfg(unix)]
@@ -105,7 +148,7 @@ impl Signals {
 
     async fn next(&mut self) {
         if tokio::signal::ctrl_c().await.is_err() {
-            std::future::pending::<()>().await;
+            pending::<()>().await;
         }
     }
 }

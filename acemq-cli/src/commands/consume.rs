@@ -178,7 +178,12 @@ impl Consume {
                     messages.push(message);
                     true
                 };
-                guard.peek(&self.queue).await?.limit(limit).scan(keep).await?
+                let peek = guard.peek(&self.queue).await?.limit(limit);
+                tokio::select! {
+                    ready = peek.scan(keep) => ready?,
+                    // Closing the client then settles the copies that are in flight.
+                    () = context.interrupt.requested() => return Err(Failure::interrupted()),
+                }
             }
         };
         for message in &messages {

@@ -84,14 +84,16 @@ async fn relay_publishes_sql_rows_and_stops_on_sigterm() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ, PostgreSQL, MariaDB and MySQL"]
-async fn sigterm_mid_relay_neither_loses_nor_duplicates() {
+async fn signal_mid_relay_neither_loses_nor_duplicates() {
     on_every_broker("relay", async |broker: Arc<Broker>| {
-        for database in Database::all().await {
+        for (database, signal) in
+            Database::all().await.into_iter().zip(["TERM", "HUP"].iter().cycle())
+        {
             database.with_table().await;
             database.add(&broker.queue, 1000).await;
             let mut running = relay(&broker, &database, ["--batch", "1"]).spawn().unwrap();
             testkit::eventually("some are out", PATIENCE, async || broker.ready().await > 50).await;
-            running.signal("TERM");
+            running.signal(signal);
             until(&mut running, "stopped");
             running.finish().done();
             let out = broker.ready().await;

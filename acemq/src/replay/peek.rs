@@ -58,7 +58,8 @@ const READ_AHEAD: usize = 32;
 /// * **Quorum `.dlq` or `.parked`:** the whole queue is republished in order, so no delivery limit is
 ///   used up. Dead letters that arrive meanwhile, or have a higher priority, can end up ahead of older
 ///   ones. It needs write permission on the default exchange, restarts message TTLs, and drops
-///   `user-id` and `CC`. A crash during the peek can duplicate up to 256 messages.
+///   `user-id` and `CC`. A crash or a lost connection during the peek can duplicate a few hundred
+///   messages, and the error of the latter says how many.
 /// * **Quorum delay queue:** all its messages are requeued in place, whatever the limit. The peek fails
 ///   if there are more than 65,535, or another reader. On RabbitMQ 4.0 to 4.2, the 21st read returns
 ///   them to their queue, whose consumer delays them again until their due time.

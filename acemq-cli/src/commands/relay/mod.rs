@@ -217,7 +217,10 @@ async fn run_until_signal(
         }
         relays.push(relay);
     }
-    let ended = running.await;
+    let ended = tokio::select! {
+        ended = running => ended,
+        () = context.interrupt.hung_up() => client.close().await,
+    };
     beside.shutdown().await;
     // Last, so that the liveness probe succeeds while the relays drain.
     if let Some(actuator) = actuator {

@@ -18,8 +18,11 @@ impl Pass<'_> {
         let removed = if self.mode.removes() { moved } else { 0 };
         let must_be_complete = settings.requires_complete && self.wants_more();
         let in_doubt = self.in_doubt;
-        let report = |error| with_doubt(error, &settings.from, in_doubt);
-        let after = match (self.pull.close().await, read) {
+        let closed = self.pull.close().await;
+        let doubled = self.republished.most_doubled(closed.is_ok());
+        let queue = &*settings.from;
+        let report = |error| with_doubled(with_doubt(error, queue, in_doubt), queue, doubled);
+        let after = match (closed, read) {
             (Err(cause), _) if removed > 0 => {
                 Err(report(unacknowledged(&settings.from, removed, cause)))?
             }
@@ -71,6 +74,14 @@ fn with_doubt(error: Error, queue: &str, in_doubt: u64) -> Error {
         counted(in_doubt, "message")
     );
     error.with_advice(&doubt).maybe_published(true)
+}
+
+fn with_doubled(error: Error, queue: &str, doubled: u64) -> Error {
+    if doubled == 0 {
+        return error;
+    }
+    let messages = counted(doubled, "message");
+    error.with_advice(&format!("up to {messages} that stayed may now be in {queue:?} twice"))
 }
 
 fn unacknowledged(queue: &str, moved: u64, cause: Error) -> Error {

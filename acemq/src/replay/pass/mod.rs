@@ -7,6 +7,7 @@ mod settle;
 use std::{
     collections::HashMap,
     fs::File,
+    mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     time::Duration,
@@ -129,6 +130,28 @@ struct Pass<'a> {
     selected: u64,
     /// Replayed copies that were written, and that the broker has neither confirmed nor refused.
     in_doubt: u64,
+    republished: Republished,
+}
+
+/// The copies in the queue that is read whose originals may remain there too.
+#[derive(Clone, Copy, Default)]
+struct Republished {
+    /// Confirmed copies. Only the round trip that ends the next window shows that the broker has the
+    /// acks of their originals.
+    in_window: u64,
+    in_previous_window: u64,
+    /// Written, but neither confirmed nor refused. Their originals are requeued.
+    in_doubt: u64,
+}
+
+impl Republished {
+    fn next_window(&mut self) {
+        self.in_previous_window = mem::take(&mut self.in_window);
+    }
+
+    fn most_doubled(self, has_every_ack: bool) -> u64 {
+        self.in_doubt + if has_every_ack { 0 } else { self.in_window + self.in_previous_window }
+    }
 }
 
 /// The destination of a copy.
@@ -155,7 +178,11 @@ impl Pass<'_> {
             let next = until_stopped(self.core, self.deadline, self.pull.next()).await?;
             let Some(mut delivery) = next else {
                 self.end_window().await?;
-                if self.pull.next_window().await? { continue } else { break }
+                if !self.pull.next_window().await? {
+                    break;
+                }
+                self.republished.next_window();
+                continue;
             };
             if self.mark.take(&mut delivery) {
                 self.pull.discount();

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use tokio::time::Instant;
 
-use super::{Mode, Pass, Viewer, check_target};
+use super::{Mode, Pass, Republished, Viewer, check_target};
 use crate::{
     connection::WaitBudget,
     error::Result,
@@ -101,6 +101,7 @@ impl<'a> Pass<'a> {
             unsaved: Vec::new(),
             selected: 0,
             in_doubt: 0,
+            republished: Republished::default(),
         }))
     }
 }

@@ -113,19 +113,29 @@ impl Pass<'_> {
                         self.count_moved(position, &delivery);
                         Ok(())
                     }
-                    (Ok(()), Target::SameQueue) => Ok(()),
+                    (Ok(()), Target::SameQueue) => {
+                        self.republished.in_window += 1;
+                        Ok(())
+                    }
                     (Err(error), Target::Replay { .. }) => {
-                        let is_refused = error.kind() == ErrorKind::Rejected;
-                        self.in_doubt += u64::from(error.may_have_been_published() && !is_refused);
+                        self.in_doubt += u64::from(is_in_doubt(&error));
                         // The replay's error is the one to report.
                         _ = self.keep(delivery).await;
                         Err(error)
                     }
-                    (Err(error), Target::SameQueue) => self.requeue_instead(&delivery, error).await,
+                    (Err(error), Target::SameQueue) => {
+                        self.republished.in_doubt += u64::from(is_in_doubt(&error));
+                        self.requeue_instead(&delivery, error).await
+                    }
                 };
                 result = result.and(settled);
             }
         }
         result
     }
+}
+
+/// A copy has one queue, so a nack is final.
+fn is_in_doubt(error: &Error) -> bool {
+    error.may_have_been_published() && error.kind() != ErrorKind::Rejected
 }

@@ -2,6 +2,7 @@
 
 mod delay_queues;
 mod pipes;
+mod stops;
 mod table;
 
 use super::*;
