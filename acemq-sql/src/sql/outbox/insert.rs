@@ -28,8 +28,8 @@ const MAX_ROWS: usize = 1_000;
 const MAX_BYTES: u64 = 1 << 20;
 /// An upper bound on the size of a statement without its rows, or of one row's with its key and stamp.
 const STATEMENT_OVERHEAD: u64 = 4_096;
-/// An upper bound on what a key adds to a statement that lists it twice, in hexadecimal.
-const KEY_BYTES: u64 = 1_100;
+/// An upper bound on what a key adds to a statement that lists it three times, in hexadecimal.
+const KEY_BYTES: u64 = 1_600;
 
 /// The statements that run in the writer's transaction.
 #[derive(Debug)]
@@ -201,7 +201,7 @@ impl Insert {
     /// Raises the stamp of `key` and inserts one record with it, in one round trip. Also returns how
     /// many rows that affects at least, if the record is new.
     pub(crate) fn stamped(&self, record: &OutboxRecord, row: Row, key: &str) -> (Statement, u64) {
-        let stamped = self.stamping.one_at_once.as_ref().unwrap_or(&self.stamping.one);
+        let stamped = &self.stamping.one;
         let (insert, values) = with_key(stamped, record, row, key);
         let (sql, rows) = match &stamped.upsert {
             Some(upsert) => (format!("{upsert}; {insert}").into(), 2),

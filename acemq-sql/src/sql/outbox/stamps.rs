@@ -54,11 +54,9 @@ pub(crate) struct StampedInsert {
 #[derive(Debug)]
 pub(crate) struct Stamping {
     pub(crate) one: StampedInsert,
-    /// A faster form, which is correct only if nothing runs between its upsert and its insert.
-    pub(crate) one_at_once: Option<StampedInsert>,
     /// `$1` keys, `$2` microseconds. Raises each stamp by `$2`, and at least to that long after the
-    /// database's time. Locks the rows in the order of `$1`. Returns the latest stamp and a time that no
-    /// stamp is before, or no row if a trigger has skipped a key.
+    /// database's time. Locks the rows in the order of `$1`. Returns each key's stamp. The latest
+    /// `now` is read after the last lock is granted.
     pub(crate) raise: Arc<str>,
     /// Like `raise`, but at least to the time `$3`.
     pub(crate) raise_to: Arc<str>,

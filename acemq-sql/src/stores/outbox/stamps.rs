@@ -1,7 +1,7 @@
 //! Raises the stamps of a batch of records, and purges the stamps that order nothing any more.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     time::{Duration, SystemTime},
 };
 
@@ -42,50 +42,60 @@ struct OldStamp {
 }
 
 impl<DB: SqlDatabase> SqlOutbox<DB> {
-    /// Locks the records' keys in sorted order, and reserves a microsecond for each record after the
-    /// stamps of all of them. Returns the last of those times, or `None` if no record has a key.
+    /// Locks the records' keys in sorted order, and raises each stamp by a microsecond for each record.
+    /// Returns the records' times, or none if no record has a key.
+    ///
+    /// The times follow the order of the slice, except those of a key that is ahead of the clock.
     pub(super) async fn reserve_stamps(
         &self,
         insert: &Insert,
         connection: &mut Link<'_, DB>,
         records: &[OutboxRecord],
-    ) -> Result<Option<SystemTime>> {
+    ) -> Result<Vec<SystemTime>> {
         let keys = Vec::from_iter(BTreeSet::from_iter(records.iter().filter_map(stamped_by)));
-        let mut stamps = BTreeSet::new();
+        let span = |count: usize| Duration::from_micros(count as u64);
+        let count = records.len();
+        let mut stamps = HashMap::new();
+        let (mut floor, mut now) = (None, SystemTime::UNIX_EPOCH);
         for keys in keys.chunks(insert.keys_per_statement()) {
-            let floor = stamps.last().copied();
-            stamps.extend(self.raise(insert, connection, keys, records.len(), floor).await?);
+            let raise = insert.raise::<DB::Dialect>(keys, count, floor);
+            now = self.raise(connection, raise, keys, &mut stamps).await?;
+            floor = floor.or_else(|| stamps.values().copied().chain([now + span(count)]).min());
         }
-        let last = stamps.last().copied();
-        // A key was ahead of the clock, or its previous writer has made this one wait. The records
-        // keep the order of the slice only if the other keys catch up with it.
-        if stamps.len() > 1 {
+        let Some(mut floor) = floor else { return Ok(Vec::new()) };
+        // A key's previous writer may have made this one wait. The other keys then catch up with the
+        // clock, but never with a stamp, which a wrong clock may have put hours ahead.
+        if stamps.values().any(|stamp| *stamp != floor) {
+            floor = now + span(count);
             for keys in keys.chunks(insert.keys_per_statement()) {
-                self.raise(insert, connection, keys, 0, last).await?;
+                let raise = insert.raise::<DB::Dialect>(keys, 0, Some(floor));
+                self.raise(connection, raise, keys, &mut stamps).await?;
             }
         }
-        Ok(last)
+        let time = |(position, record): (usize, &OutboxRecord)| {
+            let stamp = stamped_by(record).and_then(|key| stamps.get(key));
+            *stamp.unwrap_or(&floor) - span(count - 1 - position)
+        };
+        Ok(records.iter().enumerate().map(time).collect())
     }
 
-    /// Raises the stamps by `step` microseconds, and at least to `floor` or else to the clock.
-    /// Returns the bounds of the results.
+    /// Runs a statement that raises the stamps of `keys`, and notes them. Returns the database's time.
     async fn raise(
         &self,
-        insert: &Insert,
         connection: &mut Link<'_, DB>,
+        raise: Statement,
         keys: &[&str],
-        step: usize,
-        floor: Option<SystemTime>,
-    ) -> Result<[SystemTime; 2]> {
+        stamps: &mut HashMap<String, SystemTime>,
+    ) -> Result<SystemTime> {
         let context = || self.stamps.context("raise the stamps");
-        let raise = insert.raise::<DB::Dialect>(keys, step, floor);
         let rows = connection.fetch(self.adding.plan(raise, Planned::Uncached)).await;
         let rows = rows.map_err(failed_in_transaction("SELECT, INSERT and UPDATE", context));
         let rows = self.stamps.mark_outage(rows)?;
-        let range = |row: RowRef<'_, DB>| {
-            Some([row.time(RaisedColumns::earliest)?, row.time(RaisedColumns::latest)?])
-        };
-        rows.first().and_then(range).ok_or_else(|| {
+        let stamp =
+            |row: RowRef<'_, DB>| row.text(RaisedColumns::id).zip(row.time(RaisedColumns::stamp));
+        stamps.extend(rows.iter().filter_map(stamp));
+        let now = rows.iter().filter_map(|row| row.time(RaisedColumns::now)).max();
+        now.filter(|_| keys.iter().all(|key| stamps.contains_key(*key))).ok_or_else(|| {
             let text = format!(
                 "{}: a stamp is missing or not a time; check the table's rows, row-level security \
                  and triggers",

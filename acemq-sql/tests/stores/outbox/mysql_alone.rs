@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use acemq::{
     ErrorKind, OutboxRecord,
+    idempotency::IdempotencyStore as _,
     outbox::{OutboxStore, store::RecordClaim},
 };
 use sqlx::{
@@ -318,4 +319,45 @@ async fn claim_reads_no_scheduled_rows() {
         assert!(outbox.claim(request).await.unwrap().is_empty());
         assert!(rows_read().await - before < 10, "{order:?}");
     }
+}
+
+fn keyed(key: &str) -> OutboxRecord {
+    let envelope = acemq::Envelope::new("placed").with_ordering_key(key).unwrap();
+    OutboxRecord::new("", "orders", "text/plain", "", &envelope).unwrap()
+}
+
+/// MySQL deprecates assigning them in a statement, and they end ProxySQL's multiplexing.
+#[database::test]
+async fn keyed_add_sets_no_user_variable() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    let mut transaction = database.pool.begin().await.unwrap();
+    outbox.add(&mut transaction, &keyed("a")).await.unwrap();
+    outbox.add_all(&mut transaction, &["a", "b"].map(keyed)).await.unwrap();
+    let is_unset = sqlx::query_scalar::<_, i32>("SELECT @acemq_stamp IS NULL");
+    assert_eq!(is_unset.fetch_one(&mut *transaction).await.unwrap(), 1);
+}
+
+#[database::test]
+async fn relay_and_purges_work_under_safe_updates() {
+    let database = Database::create().await;
+    database.outbox().await;
+    database.idempotency().await;
+    let key =
+        format!("INSERT INTO acemq_idempotency VALUES ('a', 'CONFIRMED', NULL, {PAST}, {PAST})");
+    database.execute(&key).await;
+    let pool = database.pool_after("SET sql_safe_updates = 1").await;
+    let outbox = Outbox::new(pool.clone());
+    let mut transaction = pool.begin().await.unwrap();
+    outbox.add_all(&mut transaction, &["a", "b"].map(keyed)).await.unwrap();
+    transaction.commit().await.unwrap();
+    let claimed = claim(&outbox, 9).await;
+    outbox
+        .mark_published(&Vec::from_iter(claimed.iter().map(|it| it.claim().clone())))
+        .await
+        .unwrap();
+
+    assert_eq!(outbox.purge_published(Duration::ZERO).await.unwrap(), 2);
+    assert_eq!(database.count("acemq_outbox_keys").await, 0);
+    assert_eq!(database::Idempotency::new(pool).purge_expired().await.unwrap(), 1);
 }

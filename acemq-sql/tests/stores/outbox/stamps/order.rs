@@ -74,7 +74,7 @@ async fn rails_table_keeps_order_after_clock_steps_back() {
 
 // promise: OB-12
 #[database::test]
-async fn add_all_keeps_slice_order_with_one_key_ahead_and_a_repeat() {
+async fn add_all_keeps_slice_order_beside_key_ahead_and_a_repeat() {
     let database = Database::create().await;
     let outbox = database.outbox().await;
     let known = event("known", "k999").await;
@@ -82,13 +82,32 @@ async fn add_all_keeps_slice_order_with_one_key_ahead_and_a_repeat() {
     // Several statements of keys and of records. The key that is ahead sorts last.
     let mut records: Vec<_> = (0..1_100).map(|n| any_event(&format!("k{}", n % 1_000))).collect();
     records.insert(500, event("no key", "").await);
-    let expected: Vec<_> = [&known].into_iter().chain(&records).map(OutboxRecord::id).collect();
+    let (ahead, others): (Vec<_>, Vec<_>) =
+        records.iter().partition(|record| record.ordering_key() == Some("k999"));
     let mut with_repeat = records.clone();
     with_repeat.insert(1_050, known.clone());
     add(&database.pool, &outbox, &with_repeat).await;
-    // This key has only caught up with the other.
-    add(&database.pool, &outbox, &[event("last", "k0").await]).await;
-    assert_eq!(publish(&outbox, Strict).await, [expected, vec!["last"]].concat());
+    let last = event("last", "k0").await;
+    add(&database.pool, &outbox, slice::from_ref(&last)).await;
+    let expected = [others, vec![&last, &known], ahead].concat();
+    let expected: Vec<_> = expected.into_iter().map(OutboxRecord::id).collect();
+    assert_eq!(publish(&outbox, Strict).await, expected);
+}
+
+// promise: OB-12
+#[database::test]
+async fn add_all_keeps_slice_order_after_timers_of_one_key() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    let batch = [event("3", "b").await, event("2", "").await, event("1", "a").await];
+    let mut transaction = database.pool.begin().await.unwrap();
+    outbox
+        .add_all(&mut transaction, &["b"; 9].map(|key| any_event(key).after(HOUR)))
+        .await
+        .unwrap();
+    outbox.add_all(&mut transaction, &batch).await.unwrap();
+    transaction.commit().await.unwrap();
+    assert_eq!(publish(&outbox, Strict).await, ["3", "2", "1"]);
 }
 
 // promise: OB-37
@@ -103,11 +122,11 @@ async fn add_all_follows_key_that_is_ahead_among_known_keys() {
     add(&database.pool, &outbox, &[event("3", "a").await]).await;
     // The stamp that the same transaction has raised for another key must not carry over.
     let mut transaction = database.pool.begin().await.unwrap();
-    outbox.add(&mut transaction, &event("2", "a").await).await.unwrap();
+    outbox.add(&mut transaction, &event("2", "b").await).await.unwrap();
     let others = [event("new", "d").await, event("newer", "e").await];
     outbox.add_all(&mut transaction, &others).await.unwrap();
     transaction.commit().await.unwrap();
-    let expected = ["9", "8", "new", "newer", "7", "6", "5", "4", "3", "2"];
+    let expected = ["9", "8", "6", "4", "3", "new", "newer", "7", "5", "2"];
     assert_eq!(publish(&outbox, Strict).await, expected);
 }
 
