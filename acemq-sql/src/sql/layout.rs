@@ -87,8 +87,8 @@ pub struct Layout {
     pub(crate) max_statement_bytes: Option<u64>,
     /// Whether row-level security applies to the current user.
     pub(crate) has_row_security: bool,
-    /// Whether the store's second table exists, and the current user can read it.
-    pub(crate) has_companion: bool,
+    /// The columns that the statements would use in the store's second table, and the user can read.
+    pub(crate) companion: Vec<&'static str>,
     /// Whether the session seems to belong to a connection pooler.
     pub(crate) is_pooled: bool,
     /// Whether the server is MariaDB, which shares its driver with MySQL.

@@ -144,12 +144,13 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
             }
         };
         let mut layout = found.map_err(failed(|| self.context("inspect the table")))?;
-        if let Some((suffix, column)) = S::COMPANION {
+        let (suffix, columns) = S::COMPANION;
+        for &column in columns {
             let companion = table.with_suffix(suffix);
             let find = DialectOf::<DB>::syntax(&companion, &layout).find_readable(column);
             let found = link.fetch(Statement::new(&find.into()).inlined()).await;
             let found = found.map_err(failed(|| self.context("inspect the table")))?;
-            layout.has_companion = !found.is_empty();
+            layout.companion.extend((!found.is_empty()).then_some(column));
         }
         let layout = S::shape(&mut layout).check(table, layout, &self.schema_statements())?;
         let mut hasher = DefaultHasher::new();

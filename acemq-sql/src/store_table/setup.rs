@@ -90,6 +90,23 @@ impl<DB: SqlDatabase, S: StoreSql<DB>> StoreTable<DB, S> {
         self.inspected(operation).await.map(drop)
     }
 
+    /// Runs a `statement` that replaces the index with this suffix. A failure only warns, because the
+    /// table works as it is.
+    pub(crate) async fn replace_index(&self, suffix: &str, statement: &str) -> Result<()> {
+        let name = format!("{}{suffix}", self.table.name());
+        let drop = format!("DROP INDEX {}\"{name}\"; ", self.table.prefix('"'));
+        let context = || self.context("replace an index");
+        // `IF EXISTS` could find the index of another schema in the search path.
+        let exists = self.has(&Object::Index(name)).await.map_err(failed(context))?;
+        let statement = if exists { drop + statement } else { statement.to_owned() };
+        let brief = DialectOf::<DB>::syntax(&self.table, &Layout::default()).briefly(&statement);
+        if let Err(cause) = Session::new(&self.pool).create(&brief).await {
+            let error = failed(context)(cause);
+            tracing::warn!(%error, statement, "using the table as it is; complete it in a migration");
+        }
+        Ok(())
+    }
+
     /// Only warns, because running replicas may depend on the table as it is.
     async fn warn_about_existing(&self) -> sqlx::Result<()> {
         let mut session = Session::new(&self.pool);

@@ -189,17 +189,14 @@ async fn added_and_retried_record_is_published_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs PostgreSQL, MariaDB and MySQL"]
-async fn missing_keys_table_is_reported_until_schema_is_applied() {
-    const MISSING: &str = "acemq_outbox_keys is missing";
+async fn missing_keys_table_refuses_only_keyed_add_until_schema_is_applied() {
     let add = "outbox add --queue orders --ordering-key o-1 {}";
     for database in Database::all().await {
         database.with_table().await;
         database.run("DROP TABLE acemq_outbox_keys").await;
         let [finding] = &database.findings("outbox", "")[..] else { panic!("one finding") };
-        assert_eq!(finding["status"], "warning");
-        assert!(finding.to_string().contains(MISSING), "{finding}");
-        let status = database.command("outbox status").ended().done();
-        assert!(status.stderr.contains(MISSING), "{status:?}");
+        assert_eq!(finding["status"], "ok");
+        assert_eq!(database.command("outbox status").ended().done().stderr, "");
         let refused = database.command(add).ended();
         assert_eq!(refused.code, Some(5), "{refused:?}");
         let names = ["acemq_outbox_keys", "acemq outbox schema"];
@@ -208,6 +205,11 @@ async fn missing_keys_table_is_reported_until_schema_is_applied() {
         database.command("outbox schema --apply").ended().done();
         database.command(add).ended().done();
         assert_eq!(database.findings("outbox", "")[0]["status"], "ok");
+
+        database.run("UPDATE acemq_outbox_keys SET stamp = '2100-01-01 00:00:00'").await;
+        let [finding] = &database.findings("outbox", "")[..] else { panic!("one finding") };
+        assert_eq!(finding["status"], "warning");
+        assert!(finding.to_string().contains("ahead of the database's clock"), "{finding}");
     }
 }
 

@@ -3,7 +3,7 @@
 use super::text::literal;
 use crate::sql::{
     layout::{ColumnKind, Layout, Times},
-    outbox::stamps::KEYS,
+    outbox::stamps::{KEYS, SECOND},
     statement::Batch,
     syntax::Syntax,
     table::Table,
@@ -142,8 +142,13 @@ impl Syntax for PostgresSyntax<'_> {
     }
 
     fn or_latest_stamp(&self, time: &str) -> String {
+        let (indexed, rounding) = match self.layout.companion.contains(&SECOND) {
+            true => (SECOND, "INTERVAL '0.5 seconds'"),
+            false => ("stamp", "INTERVAL '0'"),
+        };
         let latest = format!(
-            "(SELECT max(stamp) FROM {} WHERE stamp > statement_timestamp())",
+            "(SELECT max({indexed}) + {rounding} FROM {} \
+             WHERE {indexed} > statement_timestamp() - {rounding})",
             self.keys_table()
         );
         format!("GREATEST({time}, {})", self.stored(&latest))

@@ -4,18 +4,23 @@
 //! or by a microsecond if that is not later. The row stays locked until the commit, so stamps are in
 //! commit order. They commit with their records, so they also survive the same failovers and restores.
 
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
 use acemq::OutboxRecord;
 
-use super::rows::StampColumns;
+use super::rows::{LatestColumns, StampColumns};
 use crate::sql::{
+    layout::Layout,
     shape::{Access, Shape, text, time},
     syntax::Syntax,
 };
 
 /// Appended to the outbox's name.
 pub(crate) const KEYS: &str = "_keys";
+
+/// On PostgreSQL, the stamp rounded to a second. An index on the stamp itself would rule out heap-only
+/// updates, so each add would visit every version of its row that an open snapshot keeps.
+pub(crate) const SECOND: &str = "stamp_second";
 
 /// The longest ordering key of an envelope.
 const MAX_KEY_BYTES: usize = 255;
@@ -62,28 +67,53 @@ pub(crate) struct Stamping {
     pub(crate) raise_to: Arc<str>,
 }
 
-/// The statements of a purge, on the keys' table.
+/// The statements of purges and operators, on the keys' table.
 #[derive(Debug)]
 pub struct StampSql {
-    /// `$1` minimum age, `$2` limit, `$3` offset. Returns the oldest stamps.
+    /// `$1` minimum age, `$2` limit, `$3` offset. Returns the oldest stamps, to the second.
     pub(crate) oldest: Arc<str>,
     /// `$1` ids, `$2` versions. Deletes the rows that are neither changed nor locked.
     pub(crate) delete: Arc<str>,
+    /// Returns the latest stamp, to the second.
+    pub(crate) latest: Arc<str>,
+    /// Adds [`SECOND`] and its index, if the table lacks them.
+    pub(crate) upgrade: Option<String>,
 }
 
 impl StampSql {
     /// `version` is a row's id and stamp as one text.
-    pub(crate) fn new<S: Syntax>(syntax: &S, version: &str, delete: String) -> Self {
-        let columns =
-            StampColumns { id: &syntax.text("id"), stamp: &syntax.time("stamp"), version };
-        let oldest = format!(
-            "{}{}{}SELECT {columns} FROM {} AS k WHERE stamp <= {} ORDER BY k.stamp LIMIT $2 OFFSET $3",
-            syntax.prelude(),
-            S::ISOLATION,
-            S::SCAN,
-            syntax.table(),
-            syntax.before("$1")
-        );
-        Self { oldest: oldest.into(), delete: delete.into() }
+    pub(crate) fn new(
+        syntax: &impl Syntax,
+        layout: &Layout,
+        version: &str,
+        delete: String,
+    ) -> Self {
+        let id = &syntax.text("id");
+        let mut old = format!("stamp <= {}", syntax.before("$1"));
+        let mut indexed = "stamp";
+        if layout.has(SECOND) {
+            old = format!("{old} AND {SECOND} <= {}", syntax.before("($1 - 500000)"));
+            indexed = SECOND;
+        }
+        let oldest = StampColumns { id, stamp: &syntax.time("stamp"), version };
+        let latest = LatestColumns { id, ahead_by: &format!("-{}", syntax.age("stamp")) };
+        let order = format!("k.{indexed}");
+        Self {
+            oldest: scan(syntax, oldest, &old, &format!("{order} LIMIT $2 OFFSET $3")),
+            delete: delete.into(),
+            latest: scan(
+                syntax,
+                latest,
+                &syntax.is_finite("stamp"),
+                &format!("{order} DESC LIMIT 1"),
+            ),
+            upgrade: None,
+        }
     }
+}
+
+fn scan<S: Syntax>(syntax: &S, columns: impl Display, rows: &str, order: &str) -> Arc<str> {
+    let (prelude, t) = (syntax.prelude(), syntax.table());
+    let settings = format!("{prelude}{}{}", S::ISOLATION, S::SCAN);
+    format!("{settings}SELECT {columns} FROM {t} AS k WHERE {rows} ORDER BY {order}").into()
 }

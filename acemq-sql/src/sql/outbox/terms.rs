@@ -67,7 +67,7 @@ impl Terms {
         });
         // After a step of the clock, a key's records are also ahead of it, and due at once. MariaDB
         // would not end the index range at a subquery that contains another.
-        let end = end.map(|end| match layout.has_companion {
+        let end = end.map(|end| match layout.companion.contains(&"stamp") {
             true => syntax.or_latest_stamp(&end),
             false => end,
         });

@@ -1,9 +1,18 @@
 //! Describes an outbox table to its operator.
 
+use std::time::Duration;
+
 use acemq::{Error, ErrorKind, Result, outbox::RelayOrder};
 
 use super::SqlOutbox;
-use crate::database::{DialectOf, Relaying, SqlDatabase};
+use crate::{
+    database::{DialectOf, Relaying, SqlDatabase},
+    sql::{outbox::rows::LatestColumns, statement::Statement},
+};
+
+/// A stamp is ahead of a correct clock by less than the time that its writer takes.
+const TOLERATED: Duration = Duration::from_secs(5);
+const INSPECT: &str = "inspect the table";
 
 /// The result of [`SqlOutbox::inspect`].
 ///
@@ -36,7 +45,7 @@ pub struct OutboxInspection {
     pub language: Option<&'static str>,
     /// Whether the table records when a record was published.
     pub has_publish_times: bool,
-    /// Problems that do not prevent its use, each with its fix. A relay also logs them.
+    /// Problems that do not prevent its use, each with its fix.
     pub warnings: Vec<String>,
 }
 
@@ -56,7 +65,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
     /// [`ErrorKind::Config`] if `notify` is enabled behind a pooler in
     /// transaction mode, and [`ErrorKind::Unsupported`] if the table cannot be relayed in that order.
     pub async fn inspect(&self, relay: Option<RelayOrder>) -> Result<OutboxInspection> {
-        let sql = self.table.prepared("inspect the table").await?.1;
+        let sql = self.table.prepared(INSPECT).await?.1;
         if let (Some(RelayOrder::PerOrderingKey), Some(fault)) = (relay, sql.ordering_key_fault()) {
             let text = format!("{}: {fault}", self.table.context("relay records"));
             return Err(Error::new(ErrorKind::Unsupported, text));
@@ -64,11 +73,13 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         if relay.is_some() && self.table.options().notify {
             DialectOf::<DB>::check_listening(self.table.pool(), self.table.table()).await?;
         }
-        let mut warnings = sql.warnings(self.stamps.table(), relay);
+        let mut warnings = sql.warnings(relay);
         if sql.has_stamps {
-            match self.check_keys_table().await {
-                Err(error) if error.kind() == ErrorKind::Config => warnings.push(error.to_string()),
-                checked => checked?,
+            match self.stamp_ahead().await {
+                Err(error) if matches!(error.kind(), ErrorKind::Config | ErrorKind::Refused) => {
+                    warnings.push(error.to_string());
+                }
+                ahead => warnings.extend(ahead?),
             }
         }
         Ok(OutboxInspection {
@@ -78,12 +89,33 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         })
     }
 
-    /// Validates the table of ordering keys.
+    /// The warning about the key whose stamp is furthest ahead of the clock, if any is.
+    async fn stamp_ahead(&self) -> Result<Option<String>> {
+        let rows = self.stamps.fetch(INSPECT, |sql| Statement::new(&sql.latest)).await?;
+        let latest = rows
+            .first()
+            .and_then(|row| row.text(LatestColumns::id).zip(row.age(LatestColumns::ahead_by)));
+        Ok(latest.filter(|(_, ahead_by)| *ahead_by > TOLERATED).map(|(key, ahead_by)| {
+            format!(
+                "the stamp of ordering key {key:?} is ahead of the database's clock by {}s, and its \
+                 timers are not due before then; correct the clock, or delete its row from {} \
+                 while the key has no unpublished record",
+                ahead_by.as_secs(),
+                self.stamps.table()
+            )
+        }))
+    }
+
+    /// Validates the table of ordering keys, and gives one of acemq 0.3 on PostgreSQL today's index.
+    /// That holds up its writers for at most 5 seconds, and only warns if it fails.
     ///
     /// # Errors
     /// Fails if that table is missing or incompatible, or on a database error.
     #[doc(hidden)]
-    pub async fn check_keys_table(&self) -> Result<()> {
-        self.stamps.inspected("inspect the table").await.map(drop)
+    pub async fn upgrade_keys_table(&self) -> Result<()> {
+        match &self.stamps.inspected(INSPECT).await?.upgrade {
+            Some(upgrade) => self.stamps.replace_index("_stamp", upgrade).await,
+            None => Ok(()),
+        }
     }
 }

@@ -170,8 +170,8 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         sql: &OutboxSql,
         old: &mut Vec<OldStamp>,
     ) -> Result<usize> {
-        let Some(newest) = old.last() else { return Ok(0) };
-        let until = DialectOf::<DB>::time(newest.stamp);
+        let Some(newest) = old.iter().map(|row| row.stamp).max() else { return Ok(0) };
+        let until = DialectOf::<DB>::time(newest);
         let waiting = Statement::new(&sql.waiting_until).inlined().text(until);
         let rows = session.fetch(waiting.limit(MAX_WAITING_ROWS)).await;
         let rows = rows.map_err(failed_needing("SELECT", || self.table.context(PURGE)))?;

@@ -39,7 +39,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
             None => self.adding.inspected("inspect the table").await?,
         };
         if stamped_by(record).is_some() && self.stamps.cached_sql().is_none() {
-            self.check_keys_table().await?;
+            self.stamps.inspected("inspect the table").await?;
         }
         let statements = sql.for_client::<DB::Dialect>(record)?;
         self.announce(record);

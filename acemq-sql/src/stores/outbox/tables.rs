@@ -7,7 +7,7 @@ use crate::{
         outbox::{
             OutboxOptions, OutboxSql, OutboxSyntax,
             insert::Insert,
-            stamps::{KEYS, SHAPE, StampSql},
+            stamps::{KEYS, SECOND, SHAPE, StampSql},
             variant::{ADDING, Variant},
         },
         shape::Shape,
@@ -19,7 +19,7 @@ use crate::{
 impl<DB: SqlDatabase> StoreSql<DB> for OutboxSql {
     const DEFAULT_TABLE: &'static str = "acemq_outbox";
     const LABEL: &'static str = "outbox";
-    const COMPANION: Option<(&'static str, &'static str)> = Some((KEYS, "stamp"));
+    const COMPANION: (&'static str, &'static [&'static str]) = (KEYS, &["stamp", SECOND]);
 
     type Options = OutboxOptions;
 

@@ -124,7 +124,7 @@ fn stores<C: portable::Connection, D: driver::Driver>() {
         PostgresIdempotency { create_table_if_absent(), purge_expired_with(drop), counts() }
         PostgresOutbox {
             create_table_if_absent(), add(tx(), any()), add_all(tx(), any()), statement(any()),
-            statements(any()), entries(any()), inspect(None), check_keys_table(),
+            statements(any()), entries(any()), inspect(None), upgrade_keys_table(),
             state_of(""), since_last_published(), published_count(any()), discard_stuck(any()),
             states_of(any()), retry_each(any()), discard_each(any()), entries_without_bodies(any()),
             published_count_up_to(any(), 1), purge_published_with(any(), drop), retry_all_with(drop),

@@ -57,7 +57,7 @@ async fn keyed_add_without_table_fails_with_working_ddl() {
 }
 
 #[database::test]
-async fn missing_table_is_reported_until_setup_creates_it() {
+async fn missing_table_is_silent_without_keys_and_setup_creates_it() {
     let database = Database::create().await;
     let (outbox, _) = without_keys(&database).await;
     let mq = acemq::connect(format!("memory://{}", unique("keys"))).await.unwrap();
@@ -65,17 +65,11 @@ async fn missing_table_is_reported_until_setup_creates_it() {
     let (log, _guard) = logs::of_this_thread();
     add(&database.pool, &outbox, &[event("plain", "").await]).await;
     assert_eq!(OutboxRelay::builder(&mq, outbox.clone()).build().drain().await.unwrap(), 1);
-    assert_eq!(
-        log.lines_with(&["WARN", "acemq_outbox_keys is missing", "schema --apply"]).len(),
-        1
-    );
-    let [warning] = outbox.inspect(None).await.unwrap().warnings.try_into().unwrap();
-    assert!(warning.contains("acemq_outbox_keys is missing"), "{warning}");
+    assert_eq!(outbox.inspect(None).await.unwrap().warnings, [""; 0]);
+    assert_eq!(log.lines_with(&["WARN", "acemq"]), [""; 0]);
 
     outbox.create_table_if_absent().await.unwrap();
     add(&database.pool, &outbox, &[event("keyed", "a").await]).await;
-    let is_quiet = async || outbox.inspect(None).await.unwrap().warnings.is_empty();
-    eventually("the running outbox finds the table", SOON, is_quiet).await;
     assert_eq!(database.count("acemq_outbox").await, 2);
 }
 
@@ -109,7 +103,7 @@ async fn handler_waits_for_missing_table_without_an_attempt() {
 async fn stamp_without_microseconds_is_refused() {
     let database = Database::create().await;
     let (outbox, ddl) = without_keys(&database).await;
-    let create = ddl[0].replace("TIMESTAMPTZ", "TIMESTAMPTZ(3)").replace("(6)", "(3)");
+    let create = ddl[0].replace("TIMESTAMPTZ ", "TIMESTAMPTZ(3) ").replace("(6)", "(3)");
     database.execute(&create).await;
     let mut transaction = database.pool.begin().await.unwrap();
     for refused in [

@@ -63,3 +63,26 @@ async fn overdue_keyed_record_keeps_its_place_in_add_all() {
     eventually("both are due", SOON, async || outbox.counts().await.unwrap().waiting == 2).await;
     assert_eq!(publish(&outbox, PerOrderingKey).await, ["2", "1"]);
 }
+
+// promise: OB-32
+#[database::test]
+async fn key_ahead_of_clock_delays_no_other_key_of_add_all() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    add_before_step(&database, &outbox, &event("first", "a").await).await;
+    let records = [event("second", "a").await, event("timer", "b").await.after(Duration::ZERO)];
+    add(&database.pool, &outbox, &records).await;
+    eventually("all are due", SOON, async || outbox.counts().await.unwrap().waiting == 3).await;
+    assert_eq!(publish(&outbox, Strict).await, ["timer", "first", "second"]);
+}
+
+#[database::test]
+async fn stamp_ahead_of_clock_is_reported() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    add(&database.pool, &outbox, &[event("1", "a").await]).await;
+    assert_eq!(outbox.inspect(None).await.unwrap().warnings, [""; 0]);
+    add_before_step(&database, &outbox, &event("2", "b").await).await;
+    let [warning] = outbox.inspect(None).await.unwrap().warnings.try_into().unwrap();
+    assert!(warning.contains("ordering key \"b\" is ahead of the database's clock"), "{warning}");
+}

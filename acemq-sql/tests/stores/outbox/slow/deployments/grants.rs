@@ -130,11 +130,10 @@ async fn with_documented_grants<DB: SqlDatabase>(
     assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
     transaction.rollback().await.unwrap();
 
-    // Without a grant on the keys' table, a relay warns and carries on.
+    // Without a grant on the keys' table, a relay carries on.
     execute(owner, "REVOKE SELECT ON acemq_outbox_keys FROM for_status").await;
     let ungranted = SqlOutbox::new(Pool::<DB>::connect(&url("for_status")).await.unwrap());
-    let warnings = ungranted.inspect(None).await.unwrap().warnings;
-    assert_matches!(&warnings[..], [it] if it.contains("acemq_outbox_keys is missing or hidden"));
+    assert_eq!(ungranted.inspect(None).await.unwrap().warnings, [""; 0]);
     assert_eq!(ungranted.sample(9).await.unwrap().backlog, 0);
 
     // With the grants of earlier releases, a repeat cannot be compared. It is ignored with a warning.
