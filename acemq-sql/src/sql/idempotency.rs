@@ -61,6 +61,11 @@ pub trait IdempotencySyntax: Syntax {
     /// See [`IdempotencySql::in_transaction`].
     fn claim_in_transaction(&self) -> ClaimSql;
 
+    /// The earliest next start of a rate limit's row.
+    fn next_start(&self) -> String {
+        "expires_at".to_owned()
+    }
+
     fn rate_limit(&self) -> RateLimitSql;
 }
 
@@ -92,8 +97,8 @@ pub(crate) struct IdempotencySql {
     /// Claims keys in a handler's transaction.
     pub(crate) in_transaction: ClaimSql,
     pub(crate) rate_limit: RateLimitSql,
-    /// `$1` key. Returns the time until its row expires.
-    pub(crate) until_expiry: Arc<str>,
+    /// `$1` key. Returns the time until a rate limit's next start.
+    pub(crate) until_next_start: Arc<str>,
     /// Whether the table can hold rate limits.
     pub(crate) is_precise: bool,
 }
@@ -154,9 +159,9 @@ impl IdempotencySql {
             claim_batch: syntax.claim_batch(),
             in_transaction: syntax.claim_in_transaction(),
             rate_limit: syntax.rate_limit(),
-            until_expiry: format!(
+            until_next_start: format!(
                 "SELECT -{} FROM {t} WHERE message_id = $1",
-                syntax.age("expires_at")
+                syntax.age(&syntax.next_start())
             )
             .into(),
             is_precise: rate_limit::is_precise(layout),

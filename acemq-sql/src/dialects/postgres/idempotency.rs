@@ -1,7 +1,7 @@
 //! Idempotency SQL for PostgreSQL.
 
 use super::{
-    syntax::{PostgresSyntax, compared, written},
+    syntax::{PostgresSyntax, compared, read, written},
     transaction::with_lock_timeout,
 };
 use crate::sql::{
@@ -88,26 +88,51 @@ impl IdempotencySyntax for PostgresSyntax<'_> {
         }
     }
 
+    fn next_start(&self) -> String {
+        let t = self.table();
+        format!("CASE WHEN {} THEN {t}.recorded_at ELSE {t}.expires_at END", is_rounded(&t))
+    }
+
     // The clock is read after the row's lock is granted, so a start is never in the past.
+    //
+    // A change of the indexed `expires_at` rules out a heap-only update, so each reservation would visit
+    // every version of the row that an open snapshot keeps. It is therefore rounded up to a second, and
+    // `recorded_at` has the exact time. acemq 0.3 waits for the rounded one, so after its write the
+    // rounding resumes only with the next minute.
     fn rate_limit(&self) -> RateLimitSql {
         let t = self.table();
         let now = self.written();
         let insert = rate_limit::insert(&t, now, &self.after("$2"));
         let upsert = format!("{}{insert} ON CONFLICT (message_id) DO UPDATE", self.prelude());
-        let start = format!("GREATEST({t}.expires_at, {now})");
+        let next_start = self.next_start();
+        let interval = "$2 * INTERVAL '1 microsecond'";
+        let times = format!(
+            "SELECT exact, CASE WHEN {} \
+             OR date_trunc('minute', exact) <> date_trunc('minute', {t}.expires_at) \
+             THEN date_trunc('second', exact) + INTERVAL '1 second' END AS rounded \
+             FROM (SELECT GREATEST({next_start}, {now}) + {interval} AS exact) AS reserved",
+            is_rounded(&t)
+        );
         RateLimitSql {
             reserve: format!(
-                "{upsert} SET recorded_at = {start}, \
-                 expires_at = {start} + $2 * INTERVAL '1 microsecond' WHERE {t}.expires_at <= {} \
-                 RETURNING (extract(epoch FROM recorded_at - {now}) * 1000000)::bigint",
+                "{upsert} SET (recorded_at, expires_at, claimed_by) = \
+                 (SELECT exact, COALESCE(rounded, exact), ({})::text FROM ({times}) AS times) \
+                 WHERE {next_start} <= {} \
+                 RETURNING (extract(epoch FROM recorded_at - {now}) * 1000000)::bigint - $2",
+                read("rounded"),
                 self.after("$3")
             )
             .into(),
             delay: format!(
-                "{upsert} SET expires_at = GREATEST({t}.expires_at, {})",
+                "{upsert} SET expires_at = GREATEST({next_start}, {}), claimed_by = NULL",
                 self.after("$2")
             )
             .into(),
         }
     }
+}
+
+/// Whether a limit's `expires_at` is the rounded time that `claimed_by` names. Any other write ends that.
+fn is_rounded(table: &str) -> String {
+    format!("{table}.claimed_by = ({})::text", read(&format!("{table}.expires_at")))
 }

@@ -1,7 +1,7 @@
 //! The statements of a shared rate limit, which is one row of the idempotency table.
 //!
-//! Its `expires_at` is the earliest next start, and its `recorded_at` that of the last reservation. The row
-//! expires exactly when it stops limiting anything, so the purge of any AceMQ release may delete it.
+//! Its `expires_at` is the earliest next start, which PostgreSQL's statements may round up. The row
+//! expires only when it has stopped limiting anything, so the purge of any AceMQ release may delete it.
 
 use std::sync::Arc;
 

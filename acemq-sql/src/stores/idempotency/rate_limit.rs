@@ -36,7 +36,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> RateLimitStore for SqlIdempotenc
 
     async fn next_start_in(&self, name: &str) -> Result<Duration> {
         let operation = format!("read rate limit {name:?}");
-        let wait = self.query_limit(&operation, name, |sql| &sql.until_expiry, &[]).await?;
+        let wait = self.query_limit(&operation, name, |sql| &sql.until_next_start, &[]).await?;
         Ok(wait.unwrap_or_default())
     }
 }
