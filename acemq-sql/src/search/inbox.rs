@@ -95,7 +95,7 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
         let columns = KeyColumns {
             key: &syntax.text("message_id"),
             is_confirmed: &syntax.flag("state = 'CONFIRMED'"),
-            is_expired: &syntax.flag(&format!("expires_at <= {}", syntax.now())),
+            is_expired: &syntax.flag(&syntax.is_until("expires_at", syntax.now())),
             tag: &syntax.text("claimed_by"),
             recorded_at: &syntax.time("recorded_at"),
             expires_at: &syntax.time("expires_at"),
@@ -106,9 +106,9 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
             is_listed: syntax.in_list("message_id"),
             purgeable: format!(
                 "count(*) FROM (SELECT 1 AS one FROM {} \
-                 WHERE expires_at <= {} AND {IS_KEY} LIMIT $2) AS head",
+                 WHERE {} AND {IS_KEY} LIMIT $2) AS head",
                 syntax.table(),
-                syntax.before("$1")
+                syntax.is_until("expires_at", &syntax.before("$1"))
             ),
         }
     }

@@ -180,8 +180,8 @@ impl<DB: SqlDatabase> StoreSql<DB> for Sql {
             ),
             purgeable: format!(
                 "count(*) FROM (SELECT 1 AS one FROM {t} WHERE status IN ('COMPLETED', \
-                 'COMPENSATED') AND updated_at <= {} LIMIT $2) AS head",
-                syntax.before("$1")
+                 'COMPENSATED') AND {} LIMIT $2) AS head",
+                syntax.is_until("updated_at", &syntax.before("$1"))
             ),
             count: format!(
                 "count(*) FROM (SELECT 1 AS one FROM {t} WHERE status = $1 LIMIT $2) AS head"

@@ -113,7 +113,7 @@ impl IdempotencySql {
         let insert = format!(
             "{isolation}INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at)"
         );
-        let expired = format!("expires_at <= {}", syntax.now());
+        let expired = syntax.is_until("expires_at", syntax.now());
         let fenced = "message_id = $1 AND claimed_by = $2 AND state = 'CLAIMED'";
         let key = KeyColumns {
             state: &syntax.text("state"),

@@ -170,8 +170,8 @@ impl SagaSql {
         // The alias keeps `ORDER BY` from resolving to a result column of the same name.
         let select = format!("SELECT {columns} FROM {t} AS s WHERE");
         let finished = format!(
-            "status IN ('COMPLETED', 'COMPENSATED') AND updated_at <= {}",
-            syntax.before("$2")
+            "status IN ('COMPLETED', 'COMPENSATED') AND {}",
+            syntax.is_until("updated_at", &syntax.before("$2"))
         );
         // The order keeps the planner on the index, however many rows it expects to match.
         let steps_in = |range: &str| {

@@ -22,6 +22,8 @@ mod maintenance;
 #[cfg(feature = "_postgres")]
 mod neighbours;
 mod outbox;
+#[cfg(feature = "_postgres")]
+mod row_versions;
 mod saga;
 mod schemas;
 #[cfg(feature = "_postgres")]
@@ -32,3 +34,4 @@ mod slow;
 mod support;
 mod tables;
 mod transaction;
+mod unreadable_times;

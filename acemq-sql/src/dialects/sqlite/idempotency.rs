@@ -55,7 +55,7 @@ impl IdempotencySyntax for SqliteSyntax<'_> {
         let expiry = later("$2");
         let key = KeyColumns {
             state: "CAST(state AS TEXT)",
-            is_expired: &format!("expires_at <= {NOW}"),
+            is_expired: &self.is_until("expires_at", NOW),
             tag: "CAST(claimed_by AS TEXT)",
         };
         ClaimSql {

@@ -71,6 +71,16 @@ impl Syntax for SqliteSyntax<'_> {
         later(&format!("-{span}"))
     }
 
+    // Every number sorts before all text. Python and JDBC store milliseconds, but a count that would be
+    // before 2001 probably has another unit.
+    fn is_until(&self, column: &str, time: &str) -> String {
+        format!(
+            "{column} <= {time} AND CASE typeof({column}) WHEN 'integer' \
+             THEN {column} BETWEEN 1e12 AND unixepoch({time}, 'subsec') * 1000 \
+             ELSE {column} GLOB '????-??-??*' END"
+        )
+    }
+
     fn or_latest_stamp(&self, time: &str) -> String {
         format!("max({time}, COALESCE((SELECT max(stamp) FROM {}), ''))", self.keys_table())
     }

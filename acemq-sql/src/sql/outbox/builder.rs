@@ -57,11 +57,11 @@ impl<'s, S: OutboxSyntax> Builder<'s, S> {
 
     /// The condition for published rows of at least this age, and the column that orders them.
     pub(super) fn published_before(&self, age: &str) -> Option<(String, &'static str)> {
-        let time = self.syntax.before(age);
+        let is_old = |column| self.syntax.is_until(column, &self.syntax.before(age));
         match self.variant.published {
-            Published::Time => Some((format!("published_at <= {time}"), "published_at")),
+            Published::Time => Some((is_old("published_at"), "published_at")),
             Published::Flag => {
-                Some((format!("published <> 0 AND created_at <= {time}"), "published"))
+                Some((format!("published <> 0 AND {}", is_old("created_at")), "published"))
             }
             Published::Deleted => None,
         }

@@ -89,7 +89,7 @@ impl StampSql {
         delete: String,
     ) -> Self {
         let id = &syntax.text("id");
-        let mut old = format!("stamp <= {}", syntax.before("$1"));
+        let mut old = syntax.is_until("stamp", &syntax.before("$1"));
         let mut indexed = "stamp";
         if layout.has(SECOND) {
             old = format!("{old} AND {SECOND} <= {}", syntax.before("($1 - 500000)"));

@@ -104,7 +104,7 @@ impl<DB: SqlDatabase> StoreSql<DB> for CountsSql {
         let Variant { language, confirmed, expiry, .. } = Variant::of(layout);
         let syntax = DialectOf::<DB>::syntax(table, layout);
         let expired = match expiry {
-            Expiry::Time => format!("expires_at <= {}", syntax.now()),
+            Expiry::Time => syntax.is_until("expires_at", syntax.now()),
             Expiry::Millis => format!("{} >= 0", syntax.age_of_millis("expires_at")),
             Expiry::ClaimedAt(column) => {
                 format!("NOT ({confirmed}) AND {} >= {}", syntax.age(column), micros(DEFAULT_LEASE))
