@@ -5,23 +5,31 @@
 //!
 //! A connection that goes silent is replaced after 5 s if it was idle, and after 30 s during one of acemq's own
 //! statements.
+//!
+//! An acquire that has begun to connect also ignores the connections that become idle, for its whole timeout if
+//! the server is full. So a further attempt overtakes it.
 
 use std::{
     ops::{Deref, DerefMut},
     pin::pin,
+    sync::Arc,
     time::Duration,
 };
 
+use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use sqlx::{Pool, pool::PoolConnection};
 use tokio::{
     runtime::Handle,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout, timeout_at},
 };
 
+use super::pool_state::PoolState;
 use crate::database::{DialectOf, SqlDatabase, limits::TransactionLimits as _};
 
 /// A connection that takes longer to answer a ping is suspected to be silent.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a waiting acquire looks for an idle connection. sqlx does not announce one.
+const IDLE_CHECK: Duration = Duration::from_millis(100);
 
 /// A connection that returns to its pool when dropped, or is closed if it is silent.
 pub(crate) struct Pooled<DB: SqlDatabase> {
@@ -34,18 +42,43 @@ pub(crate) struct Pooled<DB: SqlDatabase> {
 impl<DB: SqlDatabase> Pooled<DB> {
     pub(crate) async fn acquire(pool: &Pool<DB>) -> sqlx::Result<Self> {
         // Boxed, or its deeply nested future could exceed the recursion limit of the caller's crate.
-        let acquire = || Box::pin(pool.acquire());
+        if !DialectOf::<DB>::IS_REMOTE {
+            return Ok(Self::new(pool, pool.acquire().boxed().await?));
+        }
+        let state = PoolState::of(pool);
+        let _ = timeout(PING_TIMEOUT, until_idle_or_connected(pool, &state)).await;
+        let patient = || pool.acquire().map(Some).boxed();
+        // It may meet a silent connection too, or have to connect after all.
+        let brief = || {
+            let attempt = timeout(PING_TIMEOUT, pool.acquire());
+            attempt.map(|acquired| acquired.ok().filter(Result::is_ok)).boxed()
+        };
+        let suspect_at = Instant::now() + PING_TIMEOUT;
+        let mut has_pinged = false;
         // The first attempt keeps running, because it may only be waiting for its turn.
-        let second_attempt = async {
-            sleep(PING_TIMEOUT).await;
-            Self::ping_idle(pool);
-            acquire().await
+        let mut attempts = FuturesUnordered::from_iter([patient()]);
+        let connection = loop {
+            match timeout(IDLE_CHECK, attempts.next()).await {
+                Ok(Some(Some(acquired))) => break acquired?,
+                Err(_) if !has_pinged && Instant::now() >= suspect_at => {
+                    has_pinged = true;
+                    Self::ping_idle(pool);
+                    attempts.push(patient());
+                }
+                Err(_) if pool.num_idle() > 0 => attempts.push(brief()),
+                _ => {}
+            }
         };
-        let connection = tokio::select! {
-            biased;
-            first = acquire() => first?,
-            second = second_attempt, if DialectOf::<DB>::IS_REMOTE => second?,
-        };
+        if !attempts.is_empty() {
+            // Dropping them would close their connections, so the pool of a distant server could not grow.
+            let (pool, overtaken) = (pool.clone(), Arc::clone(&state.overtaken));
+            tokio::spawn(timeout_at(suspect_at, async move {
+                let _overtaken = overtaken;
+                while let Some(acquired) = attempts.next().await {
+                    drop(acquired.and_then(Result::ok).map(|late| Self::new(&pool, late)));
+                }
+            }));
+        }
         Ok(Self::new(pool, connection))
     }
 
@@ -76,6 +109,17 @@ impl<DB: SqlDatabase> Pooled<DB> {
     pub(crate) async fn drain(&mut self) {
         let ping = sqlx::Connection::ping(&mut *self.connection);
         unless_silent(&self.pool, self.acquired, ping).await;
+    }
+}
+
+/// While an overtaken attempt is still connecting, a further one would be as slow.
+async fn until_idle_or_connected<DB: SqlDatabase>(pool: &Pool<DB>, state: &PoolState) {
+    loop {
+        let released = state.released.notified();
+        if pool.num_idle() > 0 || Arc::strong_count(&state.overtaken) == 1 {
+            return;
+        }
+        let _ = timeout(IDLE_CHECK, released).await;
     }
 }
 
@@ -119,7 +163,10 @@ impl<DB: SqlDatabase> Drop for Pooled<DB> {
             let release = self.connection.return_to_pool();
             let pool = self.pool.clone();
             let acquired = self.acquired;
-            runtime.spawn(async move { unless_silent(&pool, acquired, release).await });
+            runtime.spawn(async move {
+                unless_silent(&pool, acquired, release).await;
+                PoolState::of(&pool).released.notify_waiters();
+            });
         }
     }
 }

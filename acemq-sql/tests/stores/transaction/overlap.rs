@@ -121,6 +121,37 @@ async fn next_transaction_begins_during_commit_and_its_handler_waits() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
+async fn backlog_is_handled_while_server_refuses_further_connections() {
+    async fn succeed(_: Message<u32>, _: &mut Transaction) -> Handled {
+        Ok(())
+    }
+    for (connections, concurrency) in [(1, 1), (2, 1), (2, 4)] {
+        let database = testkit::PostgresDatabase::create().await;
+        let pool = Pool::connect(database.url()).await.unwrap();
+        let limit = format!(
+            "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I CONNECTION LIMIT {connections}', \
+             current_database()); END $$"
+        );
+        pool.execute(sqlx::AssertSqlSafe(limit)).await.unwrap();
+        let mq = acemq::connect(format!("memory://{}", unique("full"))).await.unwrap();
+        // A stall would last for the pool's timeout of 30 seconds.
+        let handled = tokio::time::timeout(SOON / 2, async {
+            let inbox = Idempotency::new(pool);
+            inbox.create_table_if_absent().await.unwrap();
+            let subscribe = mq.subscribe("orders", Router::new().on("orders", succeed));
+            let consumer = subscribe.concurrency(concurrency).in_transaction(inbox).await.unwrap();
+            for order in 0..100 {
+                mq.send_to_queue("orders", &order).await.unwrap();
+            }
+            settled(&consumer, 100).await;
+        });
+        assert!(handled.await.is_ok(), "{concurrency} handlers stall on {connections} connections");
+        mq.close().await.unwrap();
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn pool_hooks_run_once_for_each_message_of_backlog() {
     async fn leave_tenant(order: Message<String>, tx: &mut Transaction) -> Handled {
         let tenant = sqlx::query_scalar("SELECT current_setting('shop.tenant')");
