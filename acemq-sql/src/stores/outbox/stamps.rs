@@ -88,6 +88,7 @@ impl<DB: SqlDatabase> SqlOutbox<DB> {
         stamps: &mut HashMap<String, SystemTime>,
     ) -> Result<SystemTime> {
         let context = || self.stamps.context("raise the stamps");
+        let _wait = acemq::begin_key_wait();
         let rows = connection.fetch(self.adding.plan(raise, Planned::Uncached)).await;
         let rows = rows.map_err(failed_in_transaction("SELECT, INSERT and UPDATE", context));
         let rows = self.stamps.mark_outage(rows)?;

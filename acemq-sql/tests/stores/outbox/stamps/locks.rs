@@ -1,21 +1,36 @@
 //! The writers of one key take turns.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU32, Ordering},
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
 };
 
-use acemq::{Message, Queue, outbox::RelayOrder::PerOrderingKey};
+use acemq::{
+    Message, Queue, Saga,
+    outbox::RelayOrder::{PerOrderingKey, Strict},
+    saga::{CancelOutcome, SagaStatus, StepContext},
+};
 use acemq_sql::HandlerTransaction;
 use futures_util::future::join_all;
 use testkit::{eventually, unique};
-use tokio::sync::Barrier;
+use tokio::{sync::Barrier, time::timeout};
 
 use super::{
-    SOON, add, any_event,
+    HOUR, SOON, add, any_event,
     database::{self, Database, Db},
     event, publish,
 };
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Polls a call for long enough to send its statement, which has to wait for a lock.
+async fn assert_waits(call: impl Future) {
+    assert!(timeout(Duration::from_millis(200), call).await.is_err(), "it did not wait");
+}
 
 // promise: OB-37
 #[database::test]
@@ -136,4 +151,117 @@ async fn handlers_that_deadlock_on_keys_are_rerun_without_an_attempt() {
     assert_eq!((consumer.counters().retried, consumer.counters().dead_lettered), (0, 0));
     assert_eq!(database.count("acemq_outbox").await, 4);
     mq.close().await.unwrap();
+}
+
+// promise: OB-12
+#[database::server_test]
+async fn add_all_keeps_slice_order_after_waiting_for_a_key() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    let mut open = database.pool.begin().await.unwrap();
+    outbox.add(&mut open, &event("5", "b").await).await.unwrap();
+    let batch = [event("3", "b").await, event("2", "").await, event("1", "a").await];
+    let mut waiting = pin!(add(&database.pool, &outbox, &batch));
+    assert_waits(&mut waiting).await;
+    outbox.add(&mut open, &event("4", "b").await).await.unwrap();
+    open.commit().await.unwrap();
+    waiting.await;
+    assert_eq!(publish(&outbox, Strict).await, ["5", "4", "3", "2", "1"]);
+}
+
+// promise: ID-27
+#[database::server_test]
+async fn handler_that_waits_for_key_beyond_its_timeout_uses_no_attempt() {
+    let database = Database::create().await;
+    let (outbox, inbox) = (database.outbox().await, database.idempotency().await);
+    let mut import = database.pool.begin().await.unwrap();
+    outbox.add(&mut import, &any_event("held")).await.unwrap();
+    let mq = acemq::connect(format!("memory://{}", unique("import"))).await.unwrap();
+    mq.declare_queue(&Queue::new("orders").dead_letters()).await.unwrap();
+    let handler = async move |keys: Message<Vec<String>>, tx: &mut HandlerTransaction<Db>| {
+        outbox
+            .add_all(tx, &Vec::from_iter(keys.payload().iter().map(|key| any_event(key))))
+            .await?;
+        if *keys.payload() == ["hangs"] {
+            std::future::pending::<()>().await;
+        }
+        anyhow::Ok(())
+    };
+    let consumer = mq.consumer::<Vec<String>>("orders").concurrency(3).handler_timeout(TIMEOUT);
+    let consumer = consumer.in_progress_wait(TIMEOUT / 10);
+    let consumer = consumer.start_in_transaction(inbox, handler).await.unwrap();
+    for keys in [vec!["held"], vec!["free", "held"], vec!["hangs"]] {
+        mq.send_to_queue("orders", &keys).await.unwrap();
+    }
+    let stopped = async || consumer.counters().in_progress + consumer.counters().dead_lettered >= 3;
+    eventually("all three are stopped", SOON, stopped).await;
+    import.commit().await.unwrap();
+    let ended = async || consumer.counters().acknowledged + consumer.counters().dead_lettered == 3;
+    eventually("all three have ended", SOON, ended).await;
+    assert_eq!((consumer.counters().acknowledged, consumer.counters().dead_lettered), (2, 1));
+    mq.close().await.unwrap();
+}
+
+// promise: ID-27
+#[database::server_test]
+async fn step_that_waits_for_key_beyond_its_timeout_uses_no_attempt() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    let mut import = database.pool.begin().await.unwrap();
+    outbox.add(&mut import, &any_event("held")).await.unwrap();
+    let runs = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&runs);
+    let step = async move |(): (), _: StepContext, tx: &mut HandlerTransaction<Db>| {
+        counted.fetch_add(1, Ordering::Relaxed);
+        outbox.add(tx, &any_event("held")).await
+    };
+    let saga = Saga::durable("order", database.sagas().await).transactional_step("book", step);
+    let saga = saga.timeout(TIMEOUT).build().unwrap();
+    let _worker = saga.worker().start();
+    let _ = saga.start("o-1", &()).await.unwrap();
+    eventually("the step runs again", SOON, async || runs.load(Ordering::Relaxed) > 1).await;
+    import.commit().await.unwrap();
+    let instance = async || saga.instances().find("o-1").await.unwrap().unwrap();
+    let is_complete = async || instance().await.status == SagaStatus::Completed;
+    eventually("the saga completes", SOON, is_complete).await;
+    assert_eq!(instance().await.steps[0].attempts.failed, 0);
+}
+
+/// The manual's order: records, then timers, then the saga. A deadlock would rerun the step or fail a call.
+#[database::server_test]
+async fn documented_lock_order_does_not_deadlock_with_a_step() {
+    let database = Database::create().await;
+    let outbox = database.outbox().await;
+    let mut earlier = database.pool.begin().await.unwrap();
+    outbox.set_timer(&mut earlier, "overdue", &any_event("order").after(HOUR)).await.unwrap();
+    earlier.commit().await.unwrap();
+    let (runs, gate) = (Arc::new(AtomicU32::new(0)), Arc::new(Barrier::new(2)));
+    let (counted, in_step, writer) = (Arc::clone(&runs), Arc::clone(&gate), outbox.clone());
+    let step = async move |(): (), _: StepContext, tx: &mut HandlerTransaction<Db>| {
+        writer.add(tx, &any_event("order")).await?;
+        if counted.fetch_add(1, Ordering::Relaxed) == 0 {
+            in_step.wait().await;
+            in_step.wait().await;
+        }
+        writer.set_timer(tx, "overdue", &any_event("order").after(HOUR)).await.map(drop)
+    };
+    let saga = Saga::durable("order", database.sagas().await).transactional_step("book", step);
+    let saga = saga.build().unwrap();
+    let _worker = saga.worker().start();
+    let _ = saga.start("o-1", &()).await.unwrap();
+    gate.wait().await;
+
+    let mut cancel = pin!(async {
+        let mut transaction = database.pool.begin().await.unwrap();
+        outbox.add(&mut transaction, &any_event("order")).await?;
+        outbox.cancel_timer(&mut transaction, "overdue").await?;
+        saga.cancel(&mut transaction, "o-1", "the customer asked").await
+    });
+    assert_waits(&mut cancel).await;
+    gate.wait().await;
+    let cancelled = cancel.await;
+    if !crate::support::needs_rerun(&cancelled) {
+        assert_eq!(cancelled.unwrap(), CancelOutcome::AlreadyCompleted);
+    }
+    assert_eq!(runs.load(Ordering::Relaxed), 1);
 }
