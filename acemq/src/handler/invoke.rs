@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::{job::Job, message::Received, middleware, verdict::Verdict, watchdog};
 use crate::{
     error::{HandlerError, panic_text},
-    runtime::{GRACE, track_blocking},
+    runtime::{GRACE, key_wait, track_blocking},
 };
 
 type Pinned<'a, T> = Pin<&'a mut (dyn Future<Output = T> + Send + 'a)>;
@@ -59,7 +59,7 @@ async fn watch<T>(
             verdict = watchdog::watch(job, received) => Err(verdict),
         }
     });
-    track_blocking(run).await
+    track_blocking(pin!(key_wait::measure(run))).await
 }
 
 /// Runs the stages before settlement, in which a custom codec or store may panic or hang. After an

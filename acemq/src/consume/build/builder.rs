@@ -257,6 +257,7 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
     ///
     /// The time that a step's output or a reply waits for a claim-check store or schema registry
     /// does not count. In a transaction, that wait has the same limit again, and uses no attempt.
+    /// The same goes for each wait of an outbox's `add` for an ordering key.
     ///
     /// # In a transaction
     ///
