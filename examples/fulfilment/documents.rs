@@ -90,10 +90,11 @@ pub(crate) async fn index(
     let Extract { name, words, .. } = extract.payload();
     let insert = sqlx::query("INSERT INTO search_index VALUES ($1, $2)");
     insert.bind(name).bind(words).execute(&mut **tx).await?;
-    documents.outbox.cancel_timer(tx, &reminder_of(name)).await?;
     let indexed = Indexed { name: name.clone(), words: *words };
     let indexed = documents.mq.record(&indexed).caused_by(extract.envelope()).await?;
-    Ok(documents.outbox.add(tx, &indexed).await?)
+    documents.outbox.add(tx, &indexed).await?;
+    documents.outbox.cancel_timer(tx, &reminder_of(name)).await?;
+    Ok(())
 }
 
 pub(crate) async fn announce(indexed: Message<Indexed>, tx: &mut SqliteTx) -> Result<()> {

@@ -45,8 +45,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// It is safe to repeat the transaction after a conflict, or after a commit with an unknown
     /// outcome.
     ///
-    /// It locks the instance's row until the transaction ends. Call it after your own writes, so that
-    /// it cannot deadlock with a transactional step.
+    /// It locks the instance's row until the transaction ends. Call it after your own writes, records
+    /// with an ordering key and timers, so that it cannot deadlock with a transactional step.
     ///
     /// # Errors
     /// - [`ErrorKind::InDoubt`] while the [pivot](crate::saga::DurableStepBuilder::pivot) may have happened.
