@@ -61,10 +61,10 @@ pub(super) async fn pay(shop: &Shop, id: &str) -> Result<bool> {
     if decided.rows_affected() == 0 {
         return Ok(false);
     }
-    // If the timeout is already on its way, its handler finds the order paid.
-    shop.outbox.cancel_timer(&mut tx, &payment_timer(id)).await?;
     let paid = shop.mq.record(&OrderPaid { id: id.to_owned() }).await?;
     shop.outbox.add(&mut tx, &paid).await?;
+    // If the timeout is already on its way, its handler finds the order paid.
+    shop.outbox.cancel_timer(&mut tx, &payment_timer(id)).await?;
     tx.commit().await?;
     Ok(true)
 }
