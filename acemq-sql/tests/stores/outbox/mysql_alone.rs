@@ -343,8 +343,8 @@ async fn relay_and_purges_work_under_safe_updates() {
     let database = Database::create().await;
     database.outbox().await;
     database.idempotency().await;
-    let key =
-        format!("INSERT INTO acemq_idempotency VALUES ('a', 'CONFIRMED', NULL, {PAST}, {PAST})");
+    let row = format!("'CONFIRMED', NULL, {PAST}, {PAST}");
+    let key = format!("INSERT INTO acemq_idempotency VALUES ('a', {row}), ('b', {row})");
     database.execute(&key).await;
     let pool = database.pool_after("SET sql_safe_updates = 1").await;
     let outbox = Outbox::new(pool.clone());
@@ -359,5 +359,5 @@ async fn relay_and_purges_work_under_safe_updates() {
 
     assert_eq!(outbox.purge_published(Duration::ZERO).await.unwrap(), 2);
     assert_eq!(database.count("acemq_outbox_keys").await, 0);
-    assert_eq!(database::Idempotency::new(pool).purge_expired().await.unwrap(), 1);
+    assert_eq!(database::Idempotency::new(pool).purge_expired().await.unwrap(), 2);
 }
