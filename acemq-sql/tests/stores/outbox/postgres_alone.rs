@@ -262,3 +262,19 @@ async fn recurring_message_is_refused_by_uuid_ids() {
     assert_eq!(error.kind(), ErrorKind::Config);
     assert!(error.to_string().contains("change the column to text"), "{error}");
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn setup_without_right_to_create_keys_table_is_silent() {
+    let database = Database::create().await;
+    let (schema, pool) = database.another_schema().await;
+    let outbox = || Outbox::new(pool.clone()).schema(&schema).unwrap();
+    outbox().create_table_if_absent().await.unwrap();
+    let forbid =
+        "DROP TABLE shop.acemq_outbox_keys; REVOKE CREATE ON SCHEMA shop FROM CURRENT_USER";
+    database.execute(forbid).await;
+    let (log, _guard) = testkit::logs::of_this_thread();
+    outbox().create_table_if_absent().await.unwrap();
+    assert_eq!(log.lines_with(&["WARN", "acemq_sql"]), [""; 0]);
+    assert_eq!(outbox().upgrade_keys_table().await.unwrap_err().kind(), ErrorKind::NotFound);
+}
