@@ -8,7 +8,7 @@ use super::{
     CLAIM, ERROR, Envelope, HeaderTable, HeaderValue, Headers, ImpliedTypes, KnownHeader,
     ORDERING_KEY, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY, PROPERTY_PREFIX, REPLAY_COUNT,
     REPLAYED_AT, REPLAYED_FROM, REPLY_TO, RESERVED_PREFIX, ROUTE, ROUTE_ID, ROUTE_POSITION,
-    Replayed, Route, Scalar, escaped, mark_generated,
+    Replayed, Route, SCHEDULED_TYPE, Scalar, escaped, mark_generated,
 };
 use crate::util::{SmallString, clock::from_epoch_millis};
 
@@ -86,13 +86,14 @@ pub(crate) fn read(table: &HeaderTable, context: ReadContext<'_>) -> Envelope {
 }
 
 /// The `type` property replaces the routing key only where that is empty or just a queue name,
-/// because handlers may dispatch on a routing key.
+/// because handlers may dispatch on a routing key. A scheduler's placeholder ranks like that property.
 fn message_type(
-    header: Option<SmallString>,
+    mut header: Option<SmallString>,
     context: &ReadContext<'_>,
 ) -> (SmallString, Option<Box<ImpliedTypes>>) {
     let key = if context.routing_key.is_empty() { "message" } else { context.routing_key };
-    match context.message_type.filter(|property| !property.is_empty()) {
+    let placeholder = header.take_if(|header| &**header == SCHEDULED_TYPE);
+    match context.message_type.filter(|property| !property.is_empty()).or(placeholder.as_deref()) {
         // A header that repeats the routing key is the default, which copies write too.
         Some(property) if header.as_ref().is_none_or(|header| header == key) => {
             let is_meaningful = !context.exchange.is_empty() && !context.routing_key.is_empty();

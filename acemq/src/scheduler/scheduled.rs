@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use crate::{
-    envelope::{self, HeaderValue, Headers, KnownHeader, TYPE},
+    envelope::{self, HeaderValue, Headers, KnownHeader, SCHEDULED_TYPE, TYPE},
     handler::{Received, priority},
     topology::classic_fallback,
     transport::Outgoing,
@@ -22,8 +22,6 @@ const CONTENT_TYPE: &str = "x-schedule-content-type";
 /// The message type after delivery. The other AceMQ libraries do not write it.
 const MESSAGE_TYPE: &str = "x-schedule-type";
 
-/// The message type while a message is delayed.
-const WAITING_TYPE: &str = "ScheduledMessage";
 /// The content type while a message is delayed.
 const WAITING_CONTENT_TYPE: &str = "application/octet-stream";
 /// The content type after delivery if the header is missing.
@@ -87,7 +85,7 @@ impl<'a> Scheduled<'a> {
             .message_type
             .map(Into::into)
             .or_else(|| received.properties.headers.text(KnownHeader::Type))
-            .unwrap_or_else(|| WAITING_TYPE.into());
+            .unwrap_or_else(|| SCHEDULED_TYPE.into());
         envelope.first_seen = Some(now);
         // It may have been replayed from a dead-letter queue.
         (envelope.attempt, envelope.error) = (1, None);
@@ -122,7 +120,7 @@ pub(super) fn postpone(message: &mut Outgoing, due: i64, delay_queue: &DelayQueu
     let properties = &mut message.properties;
     let content_type = properties.content_type.replace(WAITING_CONTENT_TYPE.into());
     let headers = &mut *properties.headers;
-    let message_type = headers.insert(TYPE.to_owned(), WAITING_TYPE.into());
+    let message_type = headers.insert(TYPE.to_owned(), SCHEDULED_TYPE.into());
     let texts = [
         (TO_EXCHANGE, Some(exchange.as_str().into())),
         (TO_ROUTING_KEY, Some(routing_key.as_str().into())),

@@ -1,8 +1,11 @@
 //! Several types of message on one queue.
 
 use acemq::{
-    HandlerError, Json, Message,
+    Exchange, HandlerError, Json, Message, Topology,
     codec::{ByType, Text},
+    consume::Router,
+    idempotency::MemoryIdempotencyStore,
+    testing::MemoryBroker,
 };
 use serde::{Deserialize, Serialize};
 use testkit::eventually;
@@ -127,5 +130,32 @@ on_every_broker! {
         let handled = async || consumer.counters().acknowledged == 2;
         eventually("both are handled", SOON, handled).await;
         fixture.mq.close().await.unwrap();
+    }
+}
+
+/// The schedulers of the other AceMQ libraries deliver every message with this type.
+#[tokio::test(start_paused = true)]
+async fn scheduled_message_is_routed_by_its_key_or_else_by_its_placeholder() {
+    const PLACEHOLDER: &str = "ScheduledMessage";
+    let fail_once = async |order: Message<u32>| match order.attempt() {
+        1 => Err(HandlerError::from("the bank is unavailable")),
+        _ => Ok(()),
+    };
+    for router in [
+        Router::new().on("order.placed", fail_once),
+        Router::new().on("order.placed", fail_once).ignore(PLACEHOLDER),
+        Router::new().on(PLACEHOLDER, fail_once),
+    ] {
+        let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
+        let subscribe = mq.subscribe("billing", router);
+        let consumer = subscribe.consumer(|it| it.idempotent(MemoryIdempotencyStore::new()));
+        let consumer = consumer.await.unwrap();
+        let orders = Topology::new().exchange(Exchange::topic("orders"));
+        mq.declare(&orders.bind("billing", "orders", "#")).await.unwrap();
+        let orders = mq.publisher::<u32>("orders", "order.placed").message_type(PLACEHOLDER);
+        orders.send(&1).await.unwrap();
+        tokio::time::sleep(SOON).await;
+        let counters = consumer.counters();
+        assert_eq!((counters.retried, counters.acknowledged), (1, 1), "{counters:?}");
     }
 }
