@@ -92,7 +92,7 @@ impl QueuedMessage {
         let properties = &self.delivery.properties;
         self.envelope.first_seen().or_else(|| match properties.timestamp {
             Some(seconds) => UNIX_EPOCH.checked_add(Duration::from_secs(seconds)),
-            None => died_at(&properties.headers),
+            None => self.died_at(),
         })
     }
 
@@ -102,13 +102,12 @@ impl QueuedMessage {
     /// `None` if neither recorded it. The other AceMQ libraries and older versions of acemq do not.
     #[must_use]
     pub fn failed_at(&self) -> Option<SystemTime> {
-        let headers = self.raw_headers();
-        let recorded = envelope::integer(headers, envelope::FAILED_AT).and_then(from_epoch_millis);
+        let recorded = self.recorded_failure();
         if self.is_waiting() {
             // The broker's record is about the end of an earlier wait.
             return recorded;
         }
-        let latest = recorded.max(died_at(headers))?;
+        let latest = recorded.max(self.died_at())?;
         // A client that does not know the header forwards it, so it may predate a replay.
         Some(self.envelope.replayed().at.map_or(latest, |replayed| replayed.max(latest)))
     }
@@ -125,10 +124,39 @@ impl QueuedMessage {
         delay_of(&self.queue).is_some()
     }
 
+    /// The time of failure that a consumer has recorded. Other libraries copy it from an earlier retry,
+    /// beside headers that acemq's own copy would not have.
+    fn recorded_failure(&self) -> Option<SystemTime> {
+        let headers = self.raw_headers();
+        let is_inherited = match self.is_waiting() {
+            true => deaths(headers).next().is_some(),
+            false => self.envelope.error().is_some() && headers.contains_key(envelope::RETRY_AT),
+        };
+        from_epoch_millis(
+            envelope::integer(headers, envelope::FAILED_AT).filter(|_| !is_inherited)?,
+        )
+    }
+
     /// Without the time of failure, such a header is left from an earlier wait.
     fn retry_header(&self, name: &str) -> Option<&HeaderValue> {
-        let headers = self.raw_headers();
-        headers.get(name).filter(|_| headers.contains_key(envelope::FAILED_AT))
+        self.recorded_failure().and(self.raw_headers().get(name))
+    }
+
+    /// The broker's last record, unless it is only the end of a wait before a consumer gave up.
+    fn last_death(&self) -> Option<&Headers> {
+        let death = deaths(self.raw_headers()).next()?;
+        let is_delay =
+            death.get("queue").and_then(HeaderValue::as_str).and_then(delay_of).is_some();
+        (!is_delay || self.envelope.error().is_none()).then_some(death)
+    }
+
+    fn died_at(&self) -> Option<SystemTime> {
+        match self.last_death()?.get("time")? {
+            HeaderValue::Timestamp(seconds) => {
+                UNIX_EPOCH.checked_add(Duration::from_secs(*seconds))
+            }
+            _ => None,
+        }
     }
 
     /// All headers, including the reserved ones that [`Envelope::headers`] leaves out.
@@ -140,7 +168,7 @@ impl QueuedMessage {
     /// The queue from which the broker last dead-lettered the message; `None` if a consumer did.
     #[must_use]
     pub fn dead_lettered_from(&self) -> Option<&str> {
-        last_death(&self.delivery.properties.headers)?.get("queue")?.as_str()
+        self.last_death()?.get("queue")?.as_str()
     }
 
     /// The queue to which [`Client::replay(queue)`](crate::Client::replay) returns this message.
@@ -173,7 +201,7 @@ impl QueuedMessage {
         self.envelope
             .error()
             .or_else(|| self.raw_headers().get(SPRING_REASON)?.as_str())
-            .or_else(|| last_death(&self.delivery.properties.headers)?.get("reason")?.as_str())
+            .or_else(|| self.last_death()?.get("reason")?.as_str())
             .or_else(last_error)
     }
 
@@ -276,17 +304,6 @@ impl fmt::Debug for QueuedMessage {
             .field("envelope", &self.envelope)
             .field("reason", &self.reason())
             .finish_non_exhaustive()
-    }
-}
-
-fn last_death(headers: &Headers) -> Option<&Headers> {
-    deaths(headers).next()
-}
-
-fn died_at(headers: &Headers) -> Option<SystemTime> {
-    match last_death(headers)?.get("time")? {
-        HeaderValue::Timestamp(seconds) => UNIX_EPOCH.checked_add(Duration::from_secs(*seconds)),
-        _ => None,
     }
 }
 

@@ -191,3 +191,42 @@ async fn replay_reads_from_quorum_queue() {
     })
     .await;
 }
+
+/// Python and Ruby copy every header, also those about an earlier wait.
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn copy_of_another_library_shows_no_time_or_reason_of_an_earlier_wait() {
+    on_rabbitmq(|broker| async move {
+        let fixture = Fixture::new(&broker).await;
+        let delay_queue = format!("{}.retry.1h", fixture.queue);
+        broker.leaves(delay_queue.clone());
+        fixture.mq.declare_queue(&Queue::new(&*delay_queue).classic()).await.unwrap();
+        let death = table([
+            ("queue", text(&format!("{}.retry.5s", fixture.queue))),
+            ("reason", text("expired")),
+            ("time", AMQPValue::Timestamp(6)),
+        ]);
+        let theirs =
+            table([("x-death", AMQPValue::FieldArray(vec![AMQPValue::FieldTable(death)].into()))]);
+        let mut ours = theirs.clone();
+        ours.insert("x-acemq-failed-at".into(), AMQPValue::LongLongInt(1_000));
+        ours.insert("x-acemq-retry-at".into(), AMQPValue::LongLongInt(6_000));
+        ours.insert("x-acemq-retry-reason".into(), text("the first failure"));
+        let dead_letters = fixture.dead_letters();
+        for (queue, reason) in [(&dead_letters, Some("the last failure")), (&delay_queue, None)] {
+            for mut headers in [theirs.clone(), ours.clone()] {
+                if let Some(reason) = reason {
+                    headers.insert("x-acemq-error".into(), text(reason));
+                }
+                let properties = BasicProperties::default().with_headers(headers);
+                publish(&broker.url, "", queue, properties).await;
+            }
+            fixture.eventually_ready(queue, 2).await;
+            let copies = fixture.mq.peek(queue).messages().await.unwrap();
+            let shown = copies.iter().map(|it| (it.failed_at(), it.retry_at(), it.reason()));
+            assert_eq!(Vec::from_iter(shown), [(None, None, reason); 2], "{queue}");
+        }
+        fixture.mq.close().await.unwrap();
+    })
+    .await;
+}
