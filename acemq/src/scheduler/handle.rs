@@ -52,8 +52,9 @@ use crate::{
 /// memory. By default they survive broker and service restarts with their due time. At least one
 /// AceMQ scheduler, in any language, must run to forward them.
 ///
-/// **Timing.** Delivery is never early and up to about a second late, by the forwarding process's
-/// clock, so keep clocks synchronized. Messages due at about the same time are unordered.
+/// **Timing.** This scheduler delivers when a message is due or up to about a second later, by its own
+/// clock, so keep clocks synchronized. Another AceMQ library's scheduler in the virtual host can deliver
+/// up to a second early. Messages due at about the same time are unordered.
 ///
 /// A message's age counts from its delivery. Each move between two delay queues costs one publish.
 ///
