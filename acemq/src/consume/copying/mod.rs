@@ -249,6 +249,10 @@ impl Discipline for Copying {
         self.is_circuit_open().then(|| requeue_by_copy(delivery, false).map(drop).boxed())
     }
 
+    fn outwaits(&self, received: &Received, retention: Duration) -> bool {
+        Waiting::of_early(received).is_some_and(|waiting| waiting.outlasts(retention))
+    }
+
     /// A message that has snoozed would probably do so again, which fails its batch.
     fn may_batch(&self, received: &Received) -> bool {
         !has_waited(received) && !self.is_circuit_open()

@@ -7,6 +7,9 @@
 //! A delay that the handler has requested can have any length, so it has no queue of its own. The message
 //! takes the longest delay queue that fits, returns early, and waits again for the rest.
 //!
+//! During a wait that outlasts the inbox's retention, a duplicate could succeed and be forgotten. Such a
+//! message returns at least twice in each retention, and the inbox is asked about it each time.
+//!
 //! More than 20 failures in a row are taken for an outage. An overflowing retry then waits in the consumer
 //! for up to a second first. At the default prefetch, that allows about 20 attempts a second, and a healthy
 //! message waits about 5 seconds behind 100 failing ones. Snoozes never cause this, and a retry whose delay
@@ -92,9 +95,6 @@ impl Retries {
     ) -> Settlement {
         let (cx, received) = (delivery.cx(), delivery.received);
         let attempt = received.envelope.attempt();
-        if let Some(letter) = requested.and_then(|delay| refuse_wait(delivery, delay, reason)) {
-            return self.copier.dead_letter(delivery, letter).await;
-        }
         let (copy, delay) = match requested {
             Some(delay) => {
                 let rest = self.slow_down(delivery, delay).await;
@@ -128,9 +128,6 @@ impl Retries {
         reason: &str,
         delay: Duration,
     ) -> Settlement {
-        if let Some(letter) = refuse_wait(delivery, delay, reason) {
-            return self.copier.dead_letter(delivery, letter).await;
-        }
         tracing::debug!(
             queue = %delivery.cx().queue, message_id = delivery.received.envelope.id(), reason, ?delay,
             "a message is snoozed"
@@ -215,11 +212,12 @@ impl Retries {
         make: MakeCopy,
         waiting: &Waiting<'_>,
     ) -> Outgoing {
-        let delay = waiting.delay;
+        let Unsettled { consumer, token, .. } = delivery;
+        let retention = consumer.processor.retention().filter(|kept| waiting.outlasts(*kept));
+        let delay = retention.map_or(waiting.delay, |kept| waiting.delay.min(kept / 2));
         if delay.is_zero() {
             return copy_for(Wait::InConsumer(delay), delivery, make, waiting);
         }
-        let Unsettled { consumer, token, .. } = delivery;
         let (Settings { client, queue, declares, .. }, policy) =
             (&consumer.settings, &self.copier.policy);
         let place = consumer.try_reserve_wait().filter(|_| !token.is_isolated);
@@ -264,21 +262,6 @@ async fn sleep(cx: &HandlerContext, delay: Duration) -> Duration {
     let started = Instant::now();
     cx.sleep(delay).await;
     started.elapsed()
-}
-
-/// Parks a message that asks for a longer wait than its inbox's retention. Its duplicate could succeed and
-/// be forgotten meanwhile, and both would take effect.
-fn refuse_wait(
-    delivery: Unsettled<'_>,
-    delay: Duration,
-    reason: &str,
-) -> Option<DeadLetter<'static>> {
-    let retention = delivery.consumer.processor.retention().filter(|kept| *kept < delay)?;
-    Some(DeadLetter::parked(format!(
-        "it asked to wait {delay:?}, but its inbox remembers a message for {retention:?}, so it \
-         could take effect after its duplicate; raise the inbox's `retention`, or shorten the \
-         wait: {reason}"
-    )))
 }
 
 /// The copy that waits in a delay queue, or that follows a wait in the consumer.

@@ -47,6 +47,11 @@ impl<'a> Waiting<'a> {
         Some(Self { reason: reason.unwrap_or_default(), failed_at, delay, due_at })
     }
 
+    /// Whether the whole wait, from the failure on, is longer than `time`.
+    pub(super) fn outlasts(&self, time: Duration) -> bool {
+        self.due_at.duration_since(self.failed_at).is_ok_and(|whole| whole > time)
+    }
+
     /// Marks a copy that will have waited for `covered` when it returns. A frame without room for
     /// the headers gets none, because an early retry is better than a dead letter.
     pub(super) fn write(

@@ -282,6 +282,11 @@ pub(crate) trait Discipline: Any + Send + Sync {
         None
     }
 
+    /// Whether a diverted message is in a wait that is longer than the inbox's `retention`.
+    fn outwaits(&self, _: &Received, _retention: Duration) -> bool {
+        false
+    }
+
     /// Whether a message may join a batch.
     fn may_batch(&self, _: &Received) -> bool {
         true

@@ -230,16 +230,20 @@ impl WorkerSlot<'_> {
     async fn process(&self, attempts: u32) {
         let Shared { cx, processor, settings, discipline, .. } = &**self.shared;
         let AckToken { settler, delivered, admission, is_isolated, .. } = self.token;
+        let mut from_inbox = None;
         if let Some(diverting) = discipline.divert(self.unsettled()) {
-            self.release_slot();
-            return diverting.await;
+            from_inbox = Box::pin(self.ask_inbox(attempts)).await;
+            if from_inbox.is_none() {
+                self.release_slot();
+                return diverting.await;
+            }
         }
         // A pause nacks what waits for the reader. Only its discipline may requeue an isolated delivery.
         if let Some(reader) = settings.feed.reader().filter(|_| !is_isolated) {
             reader.begin_decoding(settler, delivered.tag);
         }
         loop {
-            let preset = self.shared.preset_verdict(delivered, admission);
+            let preset = self.shared.preset_verdict(delivered, admission).or(from_inbox.take());
             let in_place = self.in_place.map(|in_place| in_place.policy);
             let job = Job { cx, source: self, offset: None, in_place, attempts };
             let handle = handler::handle(&**processor, job, Arc::clone(delivered), preset);
@@ -255,6 +259,18 @@ impl WorkerSlot<'_> {
             if !(is_ours && self.unsettled().postpone(AFTER_PANIC, None).await && self.is_open()) {
                 return;
             }
+        }
+    }
+
+    /// The verdict that ends a long wait early, as when a duplicate has been handled meanwhile. The inbox
+    /// may have forgotten that by the end of the wait.
+    async fn ask_inbox(&self, attempts: u32) -> Option<Verdict> {
+        let Shared { cx, processor, discipline, .. } = &**self.shared;
+        processor.retention().filter(|kept| discipline.outwaits(self.token.delivered, *kept))?;
+        let job = Job { cx, source: self, offset: None, in_place: None, attempts };
+        match processor.probe(&job, self.token.delivered).await {
+            Verdict::Accepted | Verdict::InProgress => None,
+            verdict => Some(verdict),
         }
     }
 

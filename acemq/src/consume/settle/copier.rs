@@ -66,10 +66,6 @@ impl<'a> DeadLetter<'a> {
         };
         Some(Self { reason, settlement, is_raw })
     }
-
-    pub(crate) fn parked(reason: String) -> Self {
-        Self { reason: reason.into(), settlement: Settlement::Parked, is_raw: false }
-    }
 }
 
 type CountCrashes = dyn Fn(&Received) -> Option<u32> + Send + Sync;

@@ -14,7 +14,7 @@ use acemq::{
 use tokio::time::sleep;
 
 const RETENTION: Duration = Duration::from_hours(2);
-const LONG: Duration = Duration::from_hours(3);
+const LONG: Duration = Duration::from_hours(9);
 const PLACED: &str = "order.placed";
 
 /// Its first run asks to wait, and every later one takes effect.
@@ -51,23 +51,26 @@ fn inbox() -> MemoryIdempotencyStore {
 
 // promise: ID-21
 #[tokio::test(start_paused = true)]
-async fn wait_beyond_retention_is_parked_and_takes_no_second_effect() {
-    let waits: [(fn() -> anyhow::Error, usize); 3] = [
-        (|| acemq::snooze(LONG).into(), 1),
-        (|| acemq::retry_after(LONG, "the bank is closed").into(), 1),
-        (|| acemq::snooze(RETENTION / 2).into(), 0),
-    ];
-    for (wait, expected) in waits {
-        let broker = MemoryBroker::new();
-        let mq = acemq::connect(broker.url()).await.unwrap();
+async fn wait_beyond_retention_is_kept_and_takes_no_second_effect() {
+    let waits: [fn() -> anyhow::Error; 2] =
+        [|| acemq::snooze(LONG).into(), || acemq::retry_after(LONG, "the bank is closed").into()];
+    for (wait, has_duplicate) in waits.into_iter().flat_map(|wait| [(wait, true), (wait, false)]) {
+        let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
         let billing = Billing::new(wait);
         let router = Router::with_state(billing.clone()).on(PLACED, Billing::charge);
         let subscribe = mq.subscribe("billing", router).consumer(|it| it.idempotent(inbox()));
-        let _consumer = subscribe.await.unwrap();
-        assert_eq!(billing.effects(&mq).await, 1, "{}", wait());
-        let parked = broker.messages::<u32>("billing.parked").await.unwrap();
-        assert_eq!(parked.len(), expected);
-        assert!(parked.iter().all(|it| it.envelope().error().unwrap().contains("`retention`")));
+        let consumer = subscribe.await.unwrap();
+        if has_duplicate {
+            assert_eq!(billing.effects(&mq).await, 1, "{}", wait());
+        } else {
+            mq.send_to_queue("billing", &1).message_type(PLACED).await.unwrap();
+            sleep(LONG - Duration::from_secs(1)).await;
+            assert_eq!(*billing.runs.lock().unwrap(), 1, "{}", wait());
+            sleep(LONG / 50).await;
+            assert_eq!(*billing.runs.lock().unwrap(), 2, "{}", wait());
+        }
+        let counters = consumer.counters();
+        assert_eq!((counters.parked, counters.duplicates), (0, has_duplicate.into()));
         mq.close().await.unwrap();
     }
 }
