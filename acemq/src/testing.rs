@@ -182,6 +182,7 @@ impl OutboxRecord {
             routing_key,
             properties: properties.into(),
             body,
+            arrived: Instant::now(),
         };
         decode(delivery, "test").await
     }
@@ -223,6 +224,7 @@ impl<T> Message<T> {
             routing_key: "test".into(),
             properties: Box::default(),
             body: bytes::Bytes::new(),
+            arrived: Instant::now(),
         };
         Self::new(payload, Arc::new(Received::read(delivery, "test".into(), Clock::start())))
     }

@@ -74,6 +74,7 @@ mod tests {
             routing_key: "orders.new.dlq".into(),
             properties: properties.clone().into(),
             body: bytes::Bytes::new(),
+            arrived: tokio::time::Instant::now(),
         };
         if let Some(original) = Destination::of_queued(&delivery, "orders.new.dlq") {
             original.record(&mut properties, None);

@@ -68,8 +68,12 @@ impl<'a> Attempt<'a> {
         self.span.span().clone()
     }
 
-    /// Runs the interceptors' `before_handle`, unless this attempt has done so already.
+    /// Refuses an expired message, and runs the interceptors' `before_handle` once for this attempt.
+    ///
+    /// It follows the claim, which can wait for long. An expired message may also have taken effect, as
+    /// when the reply to its commit was lost, and is then a duplicate instead of a dead letter.
     pub(super) fn before_handle(&mut self) -> Result<(), Verdict> {
+        self.received.check_expiry()?;
         let interceptors = self.job.cx.client.consume_interceptors();
         if interceptors.is_empty() || self.intercepted.is_some() {
             return Ok(());

@@ -26,9 +26,9 @@ impl Client {
     /// persistent, and has no user id, `CC`, `BCC` or `x-death`. Publish interceptors run, but the
     /// client's event codecs and required headers do not apply.
     ///
-    /// The copy expires with the original: it gets what is left of the
-    /// [`expiration`](crate::publish::SendMessage::expiration). To keep the content for longer, as in
-    /// an archive, send a new message. The copy of a dead letter or of a stream's message never expires.
+    /// The copy keeps the deadline of the original's [`expiration`](crate::publish::SendMessage::expiration),
+    /// after which an acemq consumer dead-letters it unhandled. The broker does not expire it. The copy of
+    /// a dead letter or of a stream's message has no deadline.
     ///
     /// An empty `exchange` selects the queue named by `routing_key`. There the copy reports the
     /// original [`exchange`](Message::exchange) and [`routing_key`](Message::routing_key). A copy for
@@ -149,7 +149,6 @@ fn complete(original: &Received, copy: &mut Outgoing, frame_max: Option<usize>) 
     if keeps_id_property {
         properties.message_id.clone_from(&arrived.message_id);
     }
-    properties.expiration = original.onward_expiration(properties.headers.others_mut());
     original.put_deadline(properties.headers.others_mut());
     // The offset is a position in the original's stream.
     properties.headers.remove(STREAM_OFFSET);

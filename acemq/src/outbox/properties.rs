@@ -11,7 +11,7 @@ use std::{
 };
 
 use crate::{
-    envelope::{HeaderValue, Headers, PROPERTY_PREFIX, remaining_expiration},
+    envelope::{EXPIRED, HeaderValue, Headers, PROPERTY_PREFIX},
     error::{Error, ErrorKind, Result},
     transport::Properties,
     util::clock::epoch_millis,
@@ -71,7 +71,12 @@ pub(super) fn store(properties: &Properties, headers: &mut Headers) -> Result<()
 pub(super) fn deduct_from_expiration(properties: &mut Properties, age: Duration) {
     let Some(expiration) = properties.expiration() else { return };
     let left = expiration.saturating_sub(Duration::from_secs(age.as_secs()));
-    properties.expiration = Some(remaining_expiration(left, properties.headers.others_mut()));
+    // A late record is published too, so that it reaches its queue's dead letters. The broker would
+    // deliver it to a consumer that is ready, which therefore needs the mark.
+    if left.is_zero() {
+        properties.headers.insert(EXPIRED.to_owned(), true.into());
+    }
+    properties.expiration = Some(left.as_millis().max(1).to_string());
 }
 
 /// Replaces the timestamp, if there is one.

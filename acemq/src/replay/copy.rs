@@ -3,7 +3,7 @@
 use super::handle::Core;
 use crate::{
     codec::remove_compression_header,
-    envelope::{self, ReadContext},
+    envelope::{self, EXPIRES_AT, ReadContext},
     handler::{Destination, copies::for_queue},
     topology::names::delay_of,
     transport::{Delivery, Outgoing},
@@ -24,6 +24,9 @@ pub(super) fn replayed(core: &Core, into: &str, delivery: &Delivery) -> Outgoing
         // Only its wait ends. An inbox must not trust an id that a second copy would not share.
         let mut copy = for_queue(into, properties, || id, delivery.body.clone());
         copy.properties.message_id.take_if(|_| !delivery.properties.has_id());
+        if let Some(deadline) = delivery.properties.headers.get(EXPIRES_AT) {
+            copy.properties.headers.insert(EXPIRES_AT.to_owned(), deadline.clone());
+        }
         return copy;
     }
     if !delivery.properties.has_id() {

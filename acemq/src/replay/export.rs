@@ -126,6 +126,7 @@ impl<'de> Deserialize<'de> for QueuedMessage {
             routing_key: record.routing_key.into(),
             properties: properties.into(),
             body,
+            arrived: tokio::time::Instant::now(),
         };
         Ok(Self::new(record.queue.into(), record.position, delivery))
     }

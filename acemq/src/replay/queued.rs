@@ -325,6 +325,7 @@ mod tests {
             }
             .into(),
             body: Bytes::from_static(body),
+            arrived: tokio::time::Instant::now(),
         };
         QueuedMessage::new("q.dlq".into(), 1, delivery)
     }

@@ -1,6 +1,7 @@
 //! Outgoing and incoming messages.
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::Properties;
 use crate::{envelope::HeaderTable, util::SmallString};
@@ -55,4 +56,6 @@ pub(crate) struct Delivery {
     /// Boxed, because they are large, and move many times between the socket and the handler.
     pub(crate) properties: Box<Properties>,
     pub(crate) body: Bytes,
+    /// When it left the broker's queue, which enforces no expiration from then on.
+    pub(crate) arrived: Instant,
 }

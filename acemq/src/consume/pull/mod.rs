@@ -144,12 +144,17 @@ impl<T> Stream for Deliveries<T> {
         while let Some(Unread { message, answer, span, .. }) =
             ready!(self.buffer.poll_take(context))
         {
-            if !shared.timed_out.includes(&message.received()) {
+            let received = message.received();
+            let refusal = if shared.timed_out.includes(&received) {
+                Answer::TimedOut
+            } else if let Err(verdict) = received.check_expiry() {
+                Answer::Failed { verdict, precedes_shutdown: false }
+            } else {
                 let acker = Acker { answer: Some(answer), span, consumer: Arc::downgrade(shared) };
                 return Poll::Ready(Some((message, acker)));
-            }
+            };
             // It fails only if the consumer has stopped, which has requeued the message.
-            let _ = answer.send(Answer::TimedOut);
+            let _ = answer.send(refusal);
         }
         Poll::Ready(None)
     }

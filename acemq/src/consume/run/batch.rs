@@ -56,6 +56,9 @@ impl Shared {
 
     /// The size of the next batch and its time to fill, or `None` if the next task runs alone.
     fn plan(&self) -> Option<(usize, Duration)> {
+        if self.settings.rate_limit.is_some() && self.next_time_left().is_zero() {
+            return None;
+        }
         if let Feed::Batches { size, wait, .. } = self.settings.feed {
             return Some((size.into(), wait));
         }
@@ -144,7 +147,7 @@ impl Shared {
             && !is_risky
             && self.discipline.may_batch(received)
             && self.preset_verdict(received, token.admission).is_none()
-            && received.expiry_verdict().is_none()
+            && received.check_expiry().is_ok()
     }
 }
 

@@ -12,7 +12,7 @@
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use tokio::sync::Notify;
@@ -46,6 +46,9 @@ pub(crate) struct Task {
     /// Whether it was already waiting when the previous delivery began to commit. Otherwise a transaction
     /// begun at that time could be older than this message.
     pub(super) is_expected: bool,
+    /// Whether it was taken without a start of the rate limit, because it had expired. It must not run,
+    /// whatever a later reading of the clock says.
+    pub(super) is_expired: bool,
 }
 
 /// How the discipline lets a delivery run.
@@ -58,14 +61,13 @@ pub(crate) enum Admission {
     Refused(String),
 }
 
-/// What a held delivery keeps until its next run. Reading it again would reset its deadline, and the
-/// age of a message that has no time.
+/// What a held delivery keeps until its next run. Reading it again would reset the age of a
+/// message that has no time.
 pub(crate) struct Progress {
     /// `None` if its attempts start again.
     pub(crate) envelope: Option<Envelope>,
     /// The attempts that it has failed in place.
     pub(crate) failures: u32,
-    pub(crate) expires_at: Option<SystemTime>,
 }
 
 impl Task {
@@ -79,6 +81,7 @@ impl Task {
             left_batch: false,
             follows_failed_batch: false,
             is_expected: false,
+            is_expired: false,
         }
     }
 
@@ -101,7 +104,6 @@ impl Progress {
         if let Some(envelope) = self.envelope {
             received.envelope = envelope;
         }
-        received.expires_at = self.expires_at.or(received.expires_at);
         self.failures
     }
 }
@@ -184,6 +186,22 @@ impl Dispatcher {
         };
         state.set_taken(&task, true);
         Some((task, state.reserve_worker()))
+    }
+
+    /// Takes the next task if it `has_expired`. Otherwise the worker keeps its slot.
+    pub(super) fn take_expired(
+        &self,
+        has_expired: impl FnOnce(&Task) -> bool,
+    ) -> Option<(Task, SpawnWorker)> {
+        let state = &mut *self.0.lock();
+        let task = state.ready.pop_front_if(|task| !state.stopped && has_expired(task))?;
+        state.set_taken(&task, true);
+        Some((Task { is_expired: true, ..task }, state.reserve_worker()))
+    }
+
+    /// Reads the next task, if one is ready.
+    pub(super) fn peek<T>(&self, read: impl FnOnce(&Task) -> T) -> Option<T> {
+        self.0.lock().ready.front().map(read)
     }
 
     /// Marks the task that follows a running one with this admission. Returns whether there is one.
@@ -483,6 +501,7 @@ mod tests {
             routing_key: "".into(),
             properties: Box::<Properties>::default(),
             body: Bytes::new(),
+            arrived: tokio::time::Instant::now(),
         };
         Task::new(delivery, Arc::new(Open(true)), Admission::Key(key.into()))
     }

@@ -12,7 +12,7 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     task::Poll,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use futures_util::FutureExt as _;
@@ -30,7 +30,6 @@ use crate::{
     consume::failures_queue::reported_verdict,
     handler::{self, DeliverySource, Job, NextTransaction, Received, Settle, Verdict, count},
     interceptor::Settlement,
-    topology::holds_failures,
     transport::{Delivery, Settler},
     util::BoxFuture,
 };
@@ -71,8 +70,7 @@ impl Shared {
         }
         let queue = self.settings.subscription.as_ref().unwrap_or(&self.cx.queue);
         let mut received = Received::read(delivery, Arc::clone(queue), clock);
-        // A dead letter has ended already, so its deadline must not hide it from its reader.
-        received.expires_at = received.read_expiry().filter(|_| !holds_failures(queue));
+        received.expires_at = received.read_expiry();
         received
     }
 
@@ -110,6 +108,9 @@ impl Shared {
                 continue;
             }
             let mut received = self.read(delivery);
+            if task.is_expired {
+                received.expires_at = Some(UNIX_EPOCH);
+            }
             let failures = progress.map_or(0, |progress| progress.restore(&mut received));
             let received = Arc::new(received);
             let mut slot = WorkerSlot {
@@ -153,17 +154,10 @@ impl Shared {
         {
             return None;
         }
-        if let Some(limit) = &self.settings.rate_limit {
-            loop {
-                if self.dispatcher.retire_if_idle() {
-                    return None;
-                }
-                if self.wait_for_start(limit, 1).await {
-                    break;
-                }
-            }
+        match &self.settings.rate_limit {
+            Some(limit) => self.take_at_rate(limit).await,
+            None => self.dispatcher.take(),
         }
-        self.dispatcher.take()
     }
 }
 

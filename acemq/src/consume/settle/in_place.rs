@@ -72,8 +72,7 @@ pub(crate) fn hold(
         Hold::Backoff(_) => (Some(received.envelope.next_attempt()), attempts),
     };
     let mut task = Task::new(received.delivery(), Arc::clone(token.settler), Admission::Key(key));
-    task.progress =
-        Some(Box::new(Progress { envelope, failures, expires_at: received.expires_at }));
+    task.progress = Some(Box::new(Progress { envelope, failures }));
     if !consumer.dispatcher.halt(task, Arc::clone(&halt)) {
         return Some(Settle::Done(Settlement::Returned));
     }

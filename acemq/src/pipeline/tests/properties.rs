@@ -1,13 +1,13 @@
 //! Properties that are preserved across steps.
 
-use std::time::Duration;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 
 use super::{Fixture, arrivals, shout, with_headers};
 use crate::{
     Message, envelope::HeaderValue, on_every_broker, pipeline::Pipeline, support::Broker,
-    transport::Properties,
+    transport::Properties, util::clock::epoch_millis,
 };
 
 fn arriving(broker: &Broker) -> Properties {
@@ -63,11 +63,13 @@ fn expected(arrived: &Properties) -> Properties {
     }
 }
 
-/// Checks and removes the expiration, from which the step has deducted its time.
-fn without_expiration(onward: &Properties) -> Properties {
-    let left = onward.expiration().unwrap();
-    assert!((Duration::from_secs(30)..=Duration::from_secs(60)).contains(&left), "{left:?}");
-    Properties { expiration: None, ..onward.clone() }
+/// Checks and removes the deadline, which replaces the expiration.
+fn without_deadline(onward: &Properties) -> Properties {
+    let mut onward = onward.clone();
+    let deadline = onward.headers.remove("x-acemq-expires-at").unwrap().as_i64().unwrap();
+    let left = deadline - epoch_millis(SystemTime::now());
+    assert!((30_000..=61_000).contains(&left), "{left}");
+    onward
 }
 
 on_every_broker! {
@@ -81,7 +83,7 @@ on_every_broker! {
         let onward = fixture.take_at("b").await;
         // The content encoding described the old body.
         let expected = Properties { content_encoding: None, ..expected(&arrived) };
-        assert_eq!(without_expiration(&onward.properties), expected);
+        assert_eq!(without_deadline(&onward.properties), expected);
         assert_eq!(onward.body, "\"O-1\"");
         step.close().await.unwrap();
         fixture.mq.close().await.unwrap();
@@ -102,12 +104,12 @@ on_every_broker! {
         fixture.publish("a", arrived.clone(), " \"\\u006f-1\" ").await;
         let onward = fixture.take_at("b").await;
         assert_eq!(onward.body, " \"\\u006f-1\" ");
-        assert_eq!(without_expiration(&onward.properties), expected(&arrived));
+        assert_eq!(without_deadline(&onward.properties), expected(&arrived));
 
         // A missing content type stays missing.
         arrived.content_type = None;
         fixture.publish("a", arrived.clone(), "\"o-1\"").await;
-        assert_eq!(without_expiration(&fixture.take_at("b").await.properties), expected(&arrived));
+        assert_eq!(without_deadline(&fixture.take_at("b").await.properties), expected(&arrived));
         line.close().await.unwrap();
         fixture.mq.close().await.unwrap();
     }

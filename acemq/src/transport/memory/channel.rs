@@ -139,6 +139,7 @@ fn delivery(tag: u64, stored: &Stored) -> Delivery {
         routing_key: message.routing_key.clone(),
         properties: properties.into(),
         body: message.body.clone(),
+        arrived: tokio::time::Instant::now(),
     }
 }
 

@@ -29,8 +29,9 @@ impl MemoryMessage {
 
     pub(crate) fn delivery(&self) -> Delivery {
         let Outgoing { exchange, routing_key, properties, body, .. } = (*self.message).clone();
-        let properties = Box::new(properties);
-        Delivery { tag: 0, redelivered: self.redelivered, exchange, routing_key, properties, body }
+        let (properties, redelivered) = (Box::new(properties), self.redelivered);
+        let arrived = tokio::time::Instant::now();
+        Delivery { tag: 0, redelivered, exchange, routing_key, properties, body, arrived }
     }
 
     /// The exchange it was published to; empty for the default exchange. In a queue after a

@@ -165,7 +165,8 @@ on_every_rabbitmq! {
         let last: Message<String> = service.database.outbox.records()[1].to_message().await.unwrap();
         let set = last.properties();
         assert_eq!(set.priority(), Some(7));
-        assert!(set.expiration().is_some_and(|left| left <= SOON), "{set:?}");
+        assert_eq!(set.expiration(), None);
+        assert!(service.database.outbox.records()[1].headers_json().contains("x-acemq-expires-at"));
         let texts = [set.app_id(), set.message_type(), set.correlation_id()];
         assert_eq!(texts, ["shop", "check", "checkout"].map(Some));
         assert!(set.timestamp().is_some());

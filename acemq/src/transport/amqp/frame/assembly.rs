@@ -1,6 +1,7 @@
 //! Assembles deliveries from method, header and body frames.
 
 use bytes::{Bytes, BytesMut};
+use tokio::time::Instant;
 
 use super::decode::Method;
 use crate::{
@@ -81,7 +82,8 @@ impl Assembly {
         let Partial { tag, redelivered, exchange, routing_key, header, .. } =
             self.partial.take()?;
         let (_, properties) = header?;
-        Some(Delivery { tag, redelivered, exchange, routing_key, properties, body })
+        let arrived = Instant::now();
+        Some(Delivery { tag, redelivered, exchange, routing_key, properties, body, arrived })
     }
 
     pub(crate) fn clear(&mut self) {
