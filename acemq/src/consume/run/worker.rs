@@ -12,7 +12,7 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     task::Poll,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use futures_util::FutureExt as _;
@@ -30,7 +30,6 @@ use crate::{
     consume::failures_queue::reported_verdict,
     handler::{self, DeliverySource, Job, NextTransaction, Received, Settle, Verdict, count},
     interceptor::Settlement,
-    topology::holds_failures,
     transport::{Delivery, Settler},
     util::BoxFuture,
 };
@@ -71,8 +70,7 @@ impl Shared {
         }
         let queue = self.settings.subscription.as_ref().unwrap_or(&self.cx.queue);
         let mut received = Received::read(delivery, Arc::clone(queue), clock);
-        // A dead letter has ended already, so its deadline must not hide it from its reader.
-        received.expires_at = received.read_expiry().filter(|_| !holds_failures(queue));
+        received.expires_at = received.read_expiry();
         received
     }
 
@@ -110,6 +108,9 @@ impl Shared {
                 continue;
             }
             let mut received = self.read(delivery);
+            if task.is_expired {
+                received.expires_at = Some(UNIX_EPOCH);
+            }
             let failures = progress.map_or(0, |progress| progress.restore(&mut received));
             let received = Arc::new(received);
             let mut slot = WorkerSlot {
@@ -153,17 +154,10 @@ impl Shared {
         {
             return None;
         }
-        if let Some(limit) = &self.settings.rate_limit {
-            loop {
-                if self.dispatcher.retire_if_idle() {
-                    return None;
-                }
-                if self.wait_for_start(limit, 1).await {
-                    break;
-                }
-            }
+        match &self.settings.rate_limit {
+            Some(limit) => self.take_at_rate(limit).await,
+            None => self.dispatcher.take(),
         }
-        self.dispatcher.take()
     }
 }
 
@@ -230,16 +224,20 @@ impl WorkerSlot<'_> {
     async fn process(&self, attempts: u32) {
         let Shared { cx, processor, settings, discipline, .. } = &**self.shared;
         let AckToken { settler, delivered, admission, is_isolated, .. } = self.token;
+        let mut from_inbox = None;
         if let Some(diverting) = discipline.divert(self.unsettled()) {
-            self.release_slot();
-            return diverting.await;
+            from_inbox = Box::pin(self.ask_inbox(attempts)).await;
+            if from_inbox.is_none() {
+                self.release_slot();
+                return diverting.await;
+            }
         }
         // A pause nacks what waits for the reader. Only its discipline may requeue an isolated delivery.
         if let Some(reader) = settings.feed.reader().filter(|_| !is_isolated) {
             reader.begin_decoding(settler, delivered.tag);
         }
         loop {
-            let preset = self.shared.preset_verdict(delivered, admission);
+            let preset = self.shared.preset_verdict(delivered, admission).or(from_inbox.take());
             let in_place = self.in_place.map(|in_place| in_place.policy);
             let job = Job { cx, source: self, offset: None, in_place, attempts };
             let handle = handler::handle(&**processor, job, Arc::clone(delivered), preset);
@@ -255,6 +253,18 @@ impl WorkerSlot<'_> {
             if !(is_ours && self.unsettled().postpone(AFTER_PANIC, None).await && self.is_open()) {
                 return;
             }
+        }
+    }
+
+    /// The verdict that ends a long wait early, as when a duplicate has been handled meanwhile. The inbox
+    /// may have forgotten that by the end of the wait.
+    async fn ask_inbox(&self, attempts: u32) -> Option<Verdict> {
+        let Shared { cx, processor, discipline, .. } = &**self.shared;
+        processor.retention().filter(|kept| discipline.outwaits(self.token.delivered, *kept))?;
+        let job = Job { cx, source: self, offset: None, in_place: None, attempts };
+        match processor.probe(&job, self.token.delivered).await {
+            Verdict::Accepted | Verdict::InProgress => None,
+            verdict => Some(verdict),
         }
     }
 
