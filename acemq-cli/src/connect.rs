@@ -53,7 +53,7 @@ pub(crate) struct BrokerArguments {
     server_name: Option<String>,
     /// Authenticate with the client certificate (SASL EXTERNAL)
     #[arg(long)]
-    external_login: bool,
+    pub(crate) external_login: bool,
     /// Accept development certificates
     #[arg(long)]
     allow_development_certificates: bool,
