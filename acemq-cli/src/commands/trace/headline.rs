@@ -86,7 +86,10 @@ fn most_urgent<'a>(entries: &[&'a Entry], kind: Kind) -> Option<(&'a Entry, &'a 
 }
 
 fn clause(entry: &Entry, step: &Step) -> String {
-    let label = entry.label();
+    let label = match &entry.message_type {
+        Some(message_type) => format!("message {} of type {message_type}", entry.name()),
+        None => format!("message {}", entry.name()),
+    };
     let place = step.place.name();
     let state = step.state;
     let (subject, separator) = match (entry.kind, state) {

@@ -41,6 +41,7 @@ impl<'a> Instance<'a> {
 
     pub(super) fn rank(&self) -> Rank {
         Rank::new(self.matched.as_ref(), Some(self.stored.created_at), &self.key)
+            .in_trouble(diagnose(&self.stored).needs_operator)
     }
 
     /// A step or compensation adds its messages when it starts.

@@ -157,6 +157,7 @@ impl Letter {
             self.failed_at,
             self.id.as_ref().unwrap_or(&self.fingerprint),
         )
+        .in_trouble(delay_of(&self.queue).is_none())
     }
 
     pub(super) fn is_parked(&self) -> bool {

@@ -134,7 +134,9 @@ impl<'a> Message<'a> {
     }
 
     pub(super) fn rank(&self) -> Rank {
+        let has_failed = self.record.as_ref().is_some_and(|record| record.attempts > 0);
         Rank::new(self.matched.as_ref(), self.sent_at(), self.id.as_deref().unwrap_or_default())
+            .in_trouble(has_failed && !self.is_published())
     }
 
     pub(super) fn address(&self) -> Option<&Address> {

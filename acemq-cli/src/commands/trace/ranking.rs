@@ -25,13 +25,28 @@ pub(super) struct Rank {
     at: Option<SystemTime>,
     /// The same for a record and its dead letter, which count as one match.
     name: String,
+    is_trouble: bool,
 }
 
 impl Rank {
     pub(super) fn new(matched: Option<&Match>, at: Option<SystemTime>, name: &str) -> Self {
         let is_id = matched.is_some_and(Match::is_id);
-        Self { fit: matched.map(|matched| matched.fit), is_id, at, name: name.to_owned() }
+        let fit = matched.map(|matched| matched.fit);
+        Self { fit, is_id, at, name: name.to_owned(), is_trouble: false }
     }
+
+    /// Marks a match that the headline must count even if it is not shown.
+    pub(super) fn in_trouble(self, is_trouble: bool) -> Self {
+        Self { is_trouble, ..self }
+    }
+}
+
+/// The matches that a story does not show.
+pub(super) struct Hidden {
+    pub(super) looser: u64,
+    pub(super) in_trouble: u64,
+    /// Whether the limit has left out a close match.
+    pub(super) is_limited: bool,
 }
 
 pub(super) struct Ranking {
@@ -39,8 +54,8 @@ pub(super) struct Ranking {
     is_loose: bool,
     /// The closest fit so far.
     pub(super) best: Fit,
-    /// The matches that were not selected.
-    omitted: BTreeMap<String, Fit>,
+    /// The matches that were not selected, each with whether it is in trouble.
+    omitted: BTreeMap<String, (Fit, bool)>,
     /// Whether a search has stopped at the limit.
     pub(super) has_stopped: bool,
 }
@@ -74,19 +89,24 @@ impl Ranking {
     }
 
     pub(super) fn omit(&mut self, ranks: impl IntoIterator<Item = Rank>) {
-        for Rank { fit, name, .. } in ranks {
+        for Rank { fit, name, is_trouble, .. } in ranks {
             let Some(fit) = fit else { continue };
-            self.omitted.entry(name).and_modify(|known| *known = fit.max(*known)).or_insert(fit);
+            let known = self.omitted.entry(name).or_insert((fit, is_trouble));
+            *known = (fit.max(known.0), is_trouble || known.1);
         }
     }
 
-    /// How many looser matches the entries lack, and whether they lack one because of the limit.
-    pub(super) fn missing_from(mut self, entries: &[Entry]) -> (u64, bool) {
+    pub(super) fn missing_from(mut self, entries: &[Entry]) -> Hidden {
         for entry in entries {
             self.omitted.remove(entry.name());
         }
-        let is_looser = |fit: &&Fit| self.is_sample() || **fit < self.floor();
-        let looser = self.omitted.values().filter(is_looser).count();
-        (looser as u64, self.has_stopped || looser < self.omitted.len())
+        let omitted = self.omitted.values();
+        let looser = omitted.clone().filter(|(fit, _)| self.is_sample() || *fit < self.floor());
+        let looser = looser.count();
+        Hidden {
+            looser: looser as u64,
+            in_trouble: omitted.filter(|(_, is_trouble)| *is_trouble).count() as u64,
+            is_limited: self.has_stopped || looser < self.omitted.len(),
+        }
     }
 }

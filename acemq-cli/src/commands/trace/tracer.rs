@@ -12,7 +12,7 @@ use super::{
     letters::{Letter, Letters},
     message::Message,
     question::Question,
-    ranking::Ranking,
+    ranking::{Hidden, Ranking},
     sources::Sources,
     state::State,
     story::{Entry, Gap, Kind, Place, Remedy, Step, Story, Tone, arranged},
@@ -100,7 +100,7 @@ impl<'a> Tracer<'a> {
 
     fn story(mut self, entries: Vec<Entry>, searched: Vec<String>, letter_gaps: Vec<Gap>) -> Story {
         let best = self.ranking.best;
-        let (looser, is_limited) = self.ranking.missing_from(&entries);
+        let Hidden { looser, in_trouble, is_limited } = self.ranking.missing_from(&entries);
         if is_limited {
             let gap = format!("more than {} match; only the newest are shown", self.question.limit);
             self.coverage.gap_with(gap, Remedy::Limit);
@@ -117,6 +117,15 @@ impl<'a> Tracer<'a> {
                 (Tone::Unknown, format!("{line}, but the trace is incomplete"))
             }
             Some(headline) => headline,
+        };
+        let tone = match tone {
+            Tone::Good | Tone::Gone if in_trouble > 0 => Tone::Unknown,
+            tone => tone,
+        };
+        let headline = match in_trouble {
+            0 => headline,
+            1 => format!("{headline}; 1 hidden result is in trouble"),
+            count => format!("{headline}; {count} hidden results are in trouble"),
         };
         let mut fixes = Vec::new();
         for fix in

@@ -31,7 +31,8 @@ async fn waiting_message_shows_its_error_and_due_time() {
     trace.env("ACEMQ_URL", &url).env("ACEMQ_MANAGEMENT_URL", &management);
     let story = Story::of(&trace.ended());
     assert_eq!(story.outline(), "hook: hooks retrying");
-    assert!(story.headline().starts_with("hook is retrying in queue hooks: due in 5"));
+    let headline = "message d-1 of type hook is retrying in queue hooks: due in 5";
+    assert!(story.headline().starts_with(headline), "{}", story.headline());
     assert!(story.headline().ends_with("; the endpoint is down"));
     story.assert_says("due_at");
     story.assert_says("acemq retries now hooks --id d-1");
