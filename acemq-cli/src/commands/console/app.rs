@@ -36,6 +36,8 @@ pub(super) struct App {
     pub(super) registry: RegistryArguments,
     pub(super) is_demo: bool,
     pub(super) mq: Client,
+    /// Names the broker while it is unavailable.
+    pub(super) first_broker: String,
     pub(super) actions: Actions,
     /// The actions before this start.
     pub(super) history: History,
@@ -74,6 +76,11 @@ pub(super) fn is_watched(named: &[String], queue: &str) -> bool {
 impl App {
     pub(super) fn may_act(&self) -> bool {
         self.audit.is_some()
+    }
+
+    /// The broker's URL without its password.
+    pub(super) fn broker(&self) -> String {
+        self.mq.consuming().address().unwrap_or_else(|| self.first_broker.clone())
     }
 
     /// Naming a dead-letter queue also allows replays to its work queue.

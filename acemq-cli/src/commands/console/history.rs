@@ -1,7 +1,7 @@
 //! The actions of earlier runs, from the end of the audit log.
 //!
 //! They are restored from the last 8 MiB, unless the log is a pipe. The default log is shared, so
-//! only the actions on this console's broker URL are taken from it.
+//! only the actions on one of this console's broker URLs are taken from it.
 
 use std::{
     collections::BTreeMap,
@@ -76,7 +76,7 @@ pub(super) fn read(log: &Path, wanted: impl Fn(&PastAction) -> bool) -> io::Resu
         if entry.event != "started" {
             ends.insert(entry.id.clone(), entry);
         } else if wanted(&entry) {
-            // The second entry names no broker if the connection was lost.
+            // An older release names no broker in the second entry if the connection was lost.
             let end = ends.remove(&entry.id);
             actions.push(match end {
                 Some(end) => PastAction { time: entry.time, broker: entry.broker, ..end },

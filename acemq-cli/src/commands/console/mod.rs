@@ -18,6 +18,7 @@ mod actions;
 mod app;
 mod arguments;
 mod audit;
+mod brokers;
 mod calls;
 mod census;
 mod decode;
@@ -128,12 +129,12 @@ impl Console {
         }
     }
 
-    fn history(&self, audit: &Audit, mq: &Client, context: &Context) -> History {
+    fn history(&self, audit: &Audit, brokers: &[String], context: &Context) -> History {
         // A user's consoles share the default log, and must not offer another broker's messages.
-        let broker = mq.consuming().address();
         let is_ours = |action: &PastAction| {
             let queue = action.details.get("queue");
-            (self.audit_log.is_some() || broker.is_some() && action.broker == broker)
+            let is_on_our_broker = action.broker.as_ref().is_some_and(|it| brokers.contains(it));
+            (self.audit_log.is_some() || is_on_our_broker)
                 && queue.is_none_or(|queue| app::is_watched(&self.queue, queue))
         };
         history::read(audit.path().as_ref(), is_ours).unwrap_or_else(|error| {
@@ -176,15 +177,20 @@ impl Console {
         let address = listener.local_addr()?;
         let (actions, orders) = Actions::new();
         let audit = (!self.read_only).then(|| Audit::open(self.audit_log.clone())).transpose()?;
+        let mut brokers = Vec::from_iter(mq.consuming().address());
+        if !self.demo {
+            brokers.extend(brokers::configured(&self.broker, context)?);
+        }
         let app = Arc::new(App {
             access,
             proxy: self.proxy.clone(),
             discard_dir: self.discard_dir.clone().or_else(|| audit.as_ref()?.folder()),
             history: audit
                 .as_ref()
-                .map(|audit| self.history(audit, mq, context))
+                .map(|audit| self.history(audit, &brokers, context))
                 .unwrap_or_default(),
             audit,
+            first_broker: brokers.into_iter().next().unwrap_or_default(),
             sources: self.sources(database.as_ref(), others, context)?,
             queues: self.queue.clone(),
             management: Err("the management API is not connected".to_owned()).into(),

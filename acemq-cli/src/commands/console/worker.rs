@@ -154,7 +154,7 @@ impl Worker<'_> {
                 "title": action.preview.title,
                 "user": user,
                 "peer": peer,
-                "broker": self.app.mq.consuming().address(),
+                "broker": self.app.broker(),
                 "details": details,
                 "count": action.preview.count,
             })
@@ -219,14 +219,11 @@ impl Worker<'_> {
         }
         let limit = self.arguments.index_limit;
         let peek = guard.peek(queue).await?.limit(limit);
-        action.set_total(self.available(&guard, queue).await?.min(limit));
+        if let Some(queue) = self.app.mq.inspect_queue(queue).await? {
+            guard.check_no_other_reader(&queue).await?;
+            action.set_total(queue.messages.min(limit));
+        }
         index(peek, action, Snapshot::create().await?, &self.app.registry()?).await
-    }
-
-    /// The number of ready messages. Fails if the queue has another reader.
-    async fn available(&self, guard: &Guard<'_>, queue: &str) -> Result<u64> {
-        let Some(queue) = self.app.mq.inspect_queue(queue).await? else { return Ok(0) };
-        guard.check_no_other_reader(&queue).await.map(|()| queue.messages)
     }
 
     /// Why reading would republish messages or put them at risk. Stricter than the guard, which
@@ -259,7 +256,12 @@ impl Worker<'_> {
         }
         self.app.check_connection()?;
         let guard = self.guard();
-        let depth = self.available(&guard, &task.queue).await?;
+        let queue = self.app.mq.inspect_queue(&task.queue).await?;
+        // A message that is only held is skipped, but a consumer would compete for all of them.
+        if let Some(queue) = queue.as_ref().filter(|queue| queue.consumers > 0) {
+            guard.check_no_other_reader(queue).await?;
+        }
+        let depth = queue.map_or(0, |queue| queue.messages);
         let shortfall = snapshot.summary().shortfall(&task.selection, depth);
         let verdict = match &task.target {
             Target::Origin(home) => {
@@ -281,7 +283,15 @@ impl Worker<'_> {
                 verdict(&outcome?, action)
             }
         };
-        if !matches!(verdict, Ok(State::Done)) || snapshot.remove(&task.selection).await.is_err() {
+        let is_usable = match verdict {
+            Ok(State::Done) => snapshot.remove(&task.selection).await.is_ok(),
+            // The operator can try again, also on a quorum queue, which is not read automatically.
+            Err(ChangeError::Failed(_)) if action.progress().0 == 0 => {
+                snapshot.complete(snapshot.summary().unread).await.is_ok()
+            }
+            _ => false,
+        };
+        if !is_usable {
             // Only the queue knows what is left. The monitor reads it again.
             self.app.snapshots.lock().remove(&task.queue);
         }
@@ -397,7 +407,15 @@ async fn follow(replay: ReplayBuilder, action: &Action) -> Result<ReplayOutcome>
 /// The state of an action after its last pass.
 fn verdict(outcome: &ReplayOutcome, action: &Action) -> Ended {
     let (done, total) = action.progress();
-    let failure = |error: &acemq::Error| Failure::new(Exit::of(error.kind()), error.to_string());
+    let failure = |error: &acemq::Error| {
+        let (exit, text) = (Exit::of(error.kind()), error.to_string());
+        // The library advises an option that the console has as a tick.
+        match text.split_once("; `allow_reorder()`") {
+            Some((why, _)) => Failure::new(exit, why)
+                .help("preview the replay again, and tick \"Replay out of order\""),
+            None => Failure::new(exit, text),
+        }
+    };
     match (outcome.error(), total.saturating_sub(done)) {
         (Some(error), _) if is_in_doubt(error, outcome) => Err(ChangeError::InDoubt(
             failure(error).help("no message is lost, but a replay of the rest can repeat some"),

@@ -54,7 +54,8 @@ async fn demo_overview_stays_current_while_orders_arrive() {
     let console = Console::start(&mut command(&["--demo"])).await;
     console.until("/", "<code>acemq saga resolve</code>").await;
     // The second burst of emails follows twenty live orders.
-    console.until("/search?search=receipt-120000", ">handled</span>").await;
+    let search = console.until("/search?search=receipt-120000", ">handled</span>").await.body;
+    assert!(!search.contains("incomplete"), "{search}");
     let overview = console.until("/", "orders.dlq holds 135 messages").await.body;
     for flaw in ["are out of date", "badge unknown", "`"] {
         assert!(!overview.contains(flaw), "{flaw}: {overview}");

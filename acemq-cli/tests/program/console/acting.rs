@@ -180,9 +180,11 @@ async fn discarding_one_of_two_long_reasons_shows_samples_and_saves_the_messages
 
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
-async fn queue_with_another_reader_gets_no_snapshot() {
+async fn queue_with_a_consumer_gets_no_snapshot_and_no_replay() {
     let scene = Scene::new("shared").await;
     scene.fail([1, 2].map(letter)).await;
+    let earlier = scene.console(&[]).await;
+    let replay = earlier.preview(&earlier.get(&scene.page).await.form("/replay")).await;
     let hold = |_: acemq::Message<serde_json::Value>| {
         std::future::pending::<Result<(), acemq::HandlerError>>()
     };
@@ -191,6 +193,7 @@ async fn queue_with_another_reader_gets_no_snapshot() {
     let console = Console::start(&mut scene.command(&[])).await;
     let page = console.until(&scene.page, "another reader").await.body;
     assert!(!page.contains("Snapshot of"), "{page}");
+    assert!(earlier.confirm(&replay, "", "failed").await.body.contains("another reader"));
     drop(reader);
     scene.close().await;
 }

@@ -23,7 +23,8 @@ use crate::checkout::no_undo;
 /// Leaves an attribute or a text area, and adds an element, wherever it is not escaped.
 const MARKUP: &str = "\"></textarea></title><u id=x>";
 const NO_MARKUP: &str = "!document.getElementById('x')";
-const FITS: &str = "document.documentElement.scrollWidth <= innerWidth";
+pub(super) const NO_BACKTICKS: &str = "!document.body.innerText.includes('`')";
+pub(super) const FITS: &str = "document.documentElement.scrollWidth <= innerWidth";
 
 pub(super) async fn sign_in(browser: &Browser, console: &Console) {
     browser.open(&console.url(&format!("/?token={}", console.token))).await;
@@ -33,7 +34,7 @@ pub(super) async fn sign_in(browser: &Browser, console: &Console) {
 /// Confirms the preview with this title, and waits until the action is done.
 pub(super) async fn confirm(browser: &Browser, title: &str) {
     browser.sees("#confirm", title).await;
-    browser.until(NO_MARKUP).await;
+    browser.until(&format!("{NO_MARKUP} && {NO_BACKTICKS}")).await;
     browser.click(title).await;
     browser.sees("#state .done", "done").await;
     browser.click("Back").await;
@@ -188,6 +189,7 @@ mod soak {
         scene.holds(&scene.dlq, 598).await;
 
         browser.click("Clear").await;
+        browser.click("Failed ↑").await;
         browser.sees("tbody tr:first-child", "o-899 ").await;
         browser.press("jxjjx").await;
         browser.click("Discard selected…").await;

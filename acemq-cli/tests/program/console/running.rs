@@ -5,6 +5,7 @@ use std::{
     io::{BufRead as _, BufReader},
     net::SocketAddr,
     process::{Child, Command, Stdio},
+    sync::Arc,
 };
 
 use serde_json::Value;
@@ -27,7 +28,7 @@ pub(super) struct Console {
     pub(super) token: String,
     pub(super) cookie: String,
     audit_log: Option<String>,
-    _state: TempDir,
+    state: Arc<TempDir>,
 }
 
 pub(super) fn command(arguments: &[&str]) -> Command {
@@ -52,14 +53,23 @@ impl Console {
 
     /// `from_file` is the token in its --token-file, which it must not print.
     pub(super) async fn start_with(command: &mut Command, from_file: Option<&str>) -> Self {
-        let state = tempfile::tempdir().expect("a folder");
+        Self::start_in(tempfile::tempdir().expect("a folder").into(), command, from_file).await
+    }
+
+    /// Kills it, and starts another with the same default audit log.
+    pub(super) async fn restart(mut self, command: &mut Command) -> Self {
+        self.kill();
+        Self::start_in(Arc::clone(&self.state), command, None).await
+    }
+
+    async fn start_in(state: Arc<TempDir>, command: &mut Command, from_file: Option<&str>) -> Self {
         command.env("XDG_STATE_HOME", state.path()).env("TMPDIR", state.path());
         let mut process = command.stderr(Stdio::inherit()).spawn().expect("the console");
         let mut lines = BufReader::new(process.stdout.take().expect("its output")).lines();
         let address = ([127, 0, 0, 1], 0).into();
         let (token, cookie) = Default::default();
         // From here on, a failure kills the process.
-        let mut this = Self { process, address, token, cookie, audit_log: None, _state: state };
+        let mut this = Self { process, address, token, cookie, audit_log: None, state };
         let line = timeout(PATIENCE, spawn_blocking(move || lines.next())).await.expect("in time");
         let line = line.expect("a thread").expect("a line").expect("text");
         let said: Value = serde_json::from_str(&line).expect(&line);

@@ -22,9 +22,12 @@ async fn halts_and_retries_are_shown_and_resumed() {
     halt_without_reply(&checkout.pool, "i-1").await;
     let console = Console::start(scene.command(&[]).env("ACEMQ_DATABASE_URL", &database.url)).await;
     console
-        .until("/", "3 instances of checkout have halted at `points`: the &lt;account&gt;")
+        .until(
+            "/",
+            "3 instances of checkout have halted at <code>points</code>: the &lt;account&gt;",
+        )
         .await;
-    console.until("/", "1 instance of checkout has been retrying `points` for").await;
+    console.until("/", "1 instance of checkout has been retrying <code>points</code> for").await;
     let list = console.get("/sagas").await;
     for text in ["open <b>7</b>", "halted <b>5</b>", "retrying <b>1</b>", "waiting <b>1</b>"] {
         assert!(list.body.contains(text), "no {text:?} in {}", list.body);

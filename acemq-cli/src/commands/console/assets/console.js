@@ -37,6 +37,15 @@ function saveDraft({ target }) {
   // If the storage is full, an older text must not stay.
   sessionStorage.removeItem(field.dataset.draft);
   sessionStorage.setItem(field.dataset.draft, field.value);
+  markDraft(field);
+}
+
+/**
+ * @param {HTMLInputElement | HTMLTextAreaElement} field
+ * @returns {void}
+ */
+function markDraft(field) {
+  field.form?.querySelector(".draft")?.removeAttribute("hidden");
 }
 
 /**
@@ -53,8 +62,19 @@ function restoreDrafts() {
   if (sent) sessionStorage.removeItem(sent);
   for (const field of textFields(document)) {
     const text = field.dataset.draft ? sessionStorage.getItem(field.dataset.draft) : null;
-    if (text !== null && text !== field.value) field.value = text;
+    if (text === null) continue;
+    if (text !== field.value) field.value = text;
+    markDraft(field);
   }
+}
+
+/**
+ * A browser cannot return to the answer to a POST, so its history gets the page of the form instead.
+ * @returns {void}
+ */
+function forgetPost() {
+  const isPosted = document.querySelector("main[data-posted]");
+  if (isPosted && document.referrer.startsWith(`${location.origin}/`)) history.replaceState(null, "", document.referrer);
 }
 
 /**
@@ -193,6 +213,7 @@ addEventListener("input", saveDraft);
 addEventListener("keydown", onKey);
 addEventListener("DOMContentLoaded", () => {
   document.getElementById("theme")?.addEventListener("click", switchTheme);
+  forgetPost();
   restoreDrafts();
   keepFresh();
 });

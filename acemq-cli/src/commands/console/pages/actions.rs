@@ -24,7 +24,7 @@ use super::{
     outcome::{self, Row},
     parts::{block, empty, failure, field, number, page_links, post, progress},
     request::{Operator, Page, State, form, query},
-    view::{View, sentence},
+    view::{View, prose},
 };
 use crate::{
     commands::console::{
@@ -103,12 +103,12 @@ fn row(action: &Action) -> Row<'_> {
 pub(super) async fn show(app: State, Path(id): Path<String>) -> Page {
     Ok(match history::find(&app, &id) {
         Some(past) => history::show(&app, past),
-        None => page(&app, &*find(&app, &id)?, None),
+        None => page(&app, &*find(&app, &id)?, &Confirmation::default()),
     })
 }
 
-/// `rate` is the text of a confirmation that was refused.
-fn page(app: &App, action: &Action, rate: Option<&str>) -> View {
+/// `entered` has the fields of a confirmation that was refused.
+fn page(app: &App, action: &Action, entered: &Confirmation) -> View {
     use actions::State::{Done, Failed, Outdated, Partial, Previewed, Running, Stopped, Unknown};
     let id = &action.id;
     let state = action.state();
@@ -137,12 +137,12 @@ fn page(app: &App, action: &Action, rate: Option<&str>) -> View {
             }
             @for warning in &preview.warnings {
                 @if state.failure().is_none_or(|failure| failure.text() != warning) {
-                    p.notice.warning { (sentence(warning)) }
+                    p.notice.warning { (prose(warning)) }
                 }
             }
             @if state.has_started() && !is_unknown { (progress(action)) }
             @match &state {
-                Previewed => (confirmation(app, action, rate)),
+                Previewed => (confirmation(app, action, entered)),
                 Running if action.stop.is_cancelled() => p.muted { "Stopping…" },
                 Running => (post(app, &format!("/actions/{id}/stop"), html! { button { "Stop" } })),
                 Outdated => div.notice.warning role="alert" {
@@ -202,7 +202,7 @@ fn reorders(action: &Action) -> bool {
     matches!(action.task, Task::Move(Move { reorders: true, .. }))
 }
 
-fn confirmation(app: &App, action: &Action, rate: Option<&str>) -> Html {
+fn confirmation(app: &App, action: &Action, entered: &Confirmation) -> Html {
     let (effect, is_final) = match &action.task {
         Task::Move(Move { target: Target::File(_), .. }) => (
             "Each message is deleted once it is saved in the file. `acemq dlq import` restores them.",
@@ -243,13 +243,13 @@ fn confirmation(app: &App, action: &Action, rate: Option<&str>) -> Html {
     let has_rate = matches!(action.task, Task::Move(Move { target: Target::Origin(_), .. }))
         && action.preview.count > 1;
     let fields = html! {
-        p.notice.warning[is_final] { (effect) }
+        p.notice.warning[is_final] { (prose(effect)) }
         @if reorders(action) {
             p.notice.warning { (REORDERS) }
-            label.tick { input type="checkbox" name="reorder" required; "Replay out of order" }
+            label.tick { input type="checkbox" name="reorder" checked[entered.reorder.is_some()] required; "Replay out of order" }
         }
         @if has_rate {
-            label { "Messages per second" input type="number" name="rate" value=[rate] min="1" placeholder="No limit"; }
+            label { "Messages per second" input type="number" name="rate" value=[&entered.rate] min="1" placeholder="No limit"; }
         }
         div.buttons {
             button #confirm class=(if is_final { "danger solid" } else { "primary" }) { (action.preview.title) }
@@ -294,7 +294,7 @@ pub(super) async fn download(app: State, Path(id): Path<String>) -> Page<Respons
     Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct Confirmation {
     rate: Option<String>,
     reorder: Option<String>,
@@ -306,20 +306,20 @@ pub(super) async fn confirm(
     Extension(Operator { peer, user }): Extension<Operator>,
     fields: Bytes,
 ) -> Page<Redirect> {
-    let Confirmation { rate, reorder } = form(&fields)?;
-    let rate = rate.filter(|rate| !rate.is_empty());
+    let entered: Confirmation = form(&fields)?;
+    let rate = entered.rate.as_deref().filter(|rate| !rate.is_empty());
     if history::find(&app, &id).is_none() {
         let action = find(&app, &id)?;
-        let per_second = rate.as_deref().map(str::parse::<NonZeroU32>).transpose();
+        let per_second = rate.map(str::parse::<NonZeroU32>).transpose();
         let per_second = per_second.map_err(|_| {
             let help = format!("enter a whole number from 1 to {}", number(u32::MAX.into()));
             let refusal = Failure::usage("invalid rate").help(help);
-            page(&app, &action, rate.as_deref()).refusing(View::from(refusal))
+            page(&app, &action, &entered).refusing(View::from(refusal))
         })?;
-        if reorders(&action) && reorder.is_none() {
+        if reorders(&action) && entered.reorder.is_none() {
             let refusal = Failure::usage("the replay can change the order of a key's messages")
                 .help("tick \"Replay out of order\" to replay anyway");
-            return Err(page(&app, &action, rate.as_deref()).refusing(View::from(refusal)));
+            return Err(page(&app, &action, &entered).refusing(View::from(refusal)));
         }
         app.actions.confirm(Order { action, peer: Some(peer), user, per_second });
     }

@@ -6,10 +6,10 @@ use maud::{Html, html};
 use super::{
     freshness::{change, is_current, is_pending},
     parameters::Parameters,
-    parts::{act, ago, amount, empty, excerpt, failure, number, post, progress},
+    parts::{act, ago, amount, empty, excerpt, failure, number, post, progress, read_button},
     queues::{causes, period_note},
-    request::{Page, State, home, left_action, link, query, queue_path},
-    view::{View, sentence},
+    request::{Page, State, home, left_action, link, query, queue_path, source_page},
+    view::{View, sentence, with_code},
 };
 use crate::{
     commands::console::{
@@ -25,18 +25,18 @@ pub(super) async fn list(app: State, Path(queue): Path<String>, uri: Uri) -> Pag
     home(&app, &queue)?;
     let action = left_action(&app, &uri)?;
     let ticked = action.as_ref().and_then(|action| match &action.task {
-        Task::Move(previewed) => Some(previewed),
+        Task::Move(Move { snapshot, selection, .. }) => Some((&**snapshot, selection)),
         _ => None,
     });
     Ok(page(&app, &queue, &query(&uri)?, ticked).await)
 }
 
-/// The rows that `ticked` selects are ticked again.
+/// `ticked` is a snapshot's id and the rows to tick again.
 pub(super) async fn page(
     app: &App,
     queue: &str,
     parameters: &Parameters,
-    ticked: Option<&Move>,
+    ticked: Option<(&str, &Selection)>,
 ) -> View {
     let is_pending = is_pending(app, queue);
     // In this order, a read that has just ended is shown with its result.
@@ -47,8 +47,8 @@ pub(super) async fn page(
     let letters = match &summarized {
         Some((snapshot, summary)) => {
             // In another snapshot, a position is that of another message.
-            let ticked = ticked.filter(|ticked| ticked.snapshot == snapshot.id);
-            let ticked = ticked.and_then(|ticked| ticked.selection.positions.as_deref());
+            let ticked = ticked.filter(|(id, _)| *id == snapshot.id);
+            let ticked = ticked.and_then(|(_, selection)| selection.positions.as_deref());
             letters(app, queue, snapshot, summary, parameters, ticked.unwrap_or_default()).await
         }
         None => {
@@ -71,9 +71,7 @@ pub(super) async fn page(
                 }
             }
             @if running.is_none() {
-                (post(app, &link(&format!("{reading}/read"), &parameters.filter()), html! {
-                    button.primary[change.is_some()] { "Read queue" }
-                }))
+                (read_button(app, queue, &link(&queue_path("dead-letters", queue), &parameters.filter()), change.is_some()))
             }
         }
         div {
@@ -134,7 +132,7 @@ async fn letters(
             @if selection.search.is_none() { (causes(queue, &found, &filter, is_current)) }
             @else if let Some(reason) = &selection.reason { p.muted { "With the reason: " (reason) } }
             @if selection.period.is_bounded() { (period_note(&found, summary, is_current)) }
-            @for note in search_notes(summary).filter(|_| selection.search.is_some()) { p.muted { (note) } }
+            @for note in search_notes(summary).filter(|_| selection.search.is_some()) { p.muted { (with_code(&note)) } }
         }
         section.card {
             @if page.letters.is_empty() && summary.unread > 0 {
@@ -173,6 +171,7 @@ pub(super) fn search_notes(summary: &Summary) -> impl Iterator<Item = String> {
 fn filter_form(app: &App, queue: &str, filter: &Parameters, is_filtered: bool) -> Html {
     let path = queue_path("dead-letters", queue);
     let snapshots = queue_path("snapshots", queue);
+    let unfiltered = Parameters { sort: filter.sort, ..Parameters::default() };
     html! {
         form.filter method="post" action={ (snapshots) "/filter" } role="search" {
             input type="hidden" name="csrf" value=(app.access.csrf);
@@ -180,7 +179,8 @@ fn filter_form(app: &App, queue: &str, filter: &Parameters, is_filtered: bool) -
                 placeholder="Search ids, bodies, headers and reasons" aria-label="Search" data-key="/";
             (filter.period_fields("Failed since", "2h"))
             button { "Filter" }
-            @if is_filtered { a href=(path) { "Clear" } }
+            @if is_filtered { a href=(link(&path, &unfiltered)) { "Clear" } }
+            @if filter.sort == Some(Sort::Oldest) { input type="hidden" name="sort" value="oldest"; }
             @if let Some(reason) = &filter.reason { input type="hidden" name="reason" value=(reason); }
         }
     }
@@ -253,9 +253,9 @@ fn row(path: &str, letter: &Letter, ticked: Option<&[i64]>, at: &Parameters) -> 
 
 pub(super) async fn read(app: State, Path(queue): Path<String>, uri: Uri) -> Page<Redirect> {
     home(&app, &queue)?;
-    let filter = query::<Parameters>(&uri)?.filter();
+    let next = source_page(&uri, &queue_path("dead-letters", &queue))?;
     app.actions.read(&queue, false)?;
-    Ok(Redirect::to(&link(&queue_path("dead-letters", &queue), &filter)))
+    Ok(Redirect::to(&next))
 }
 
 pub(super) async fn stop(app: State, Path(queue): Path<String>) -> Redirect {

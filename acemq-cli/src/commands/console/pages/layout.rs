@@ -45,8 +45,10 @@ pub(super) async fn render(app: State, request: Request, next: Next) -> Response
     if let Some(mut view) = response.extensions_mut().remove::<View>() {
         let operator = response.extensions().get::<Operator>();
         view.refresh = view.refresh.filter(|_| is_get);
-        let page =
-            prefix::in_page(app.proxy.prefix(), frame(&view, &app, operator, &path).into_string());
+        let page = prefix::in_page(
+            app.proxy.prefix(),
+            frame(&view, &app, operator, &path, is_get).into_string(),
+        );
         response =
             (view.status, axum::response::Html(with_visible_controls(&page))).into_response();
     }
@@ -68,7 +70,7 @@ fn with_visible_controls(page: &str) -> String {
     parts.collect()
 }
 
-fn frame(view: &View, app: &App, operator: Option<&Operator>, path: &str) -> Html {
+fn frame(view: &View, app: &App, operator: Option<&Operator>, path: &str, is_get: bool) -> Html {
     let current = SECTIONS.iter().rposition(|(start, _)| path.starts_with(start));
     html! {
         (DOCTYPE)
@@ -94,7 +96,7 @@ fn frame(view: &View, app: &App, operator: Option<&Operator>, path: &str) -> Htm
                         }
                         @if !app.may_act() { span.badge.warning { "read-only" } }
                         span.broker {
-                            @if app.is_demo { "demo" } @else { (app.mq.consuming().address().unwrap_or_default()) }
+                            @if app.is_demo { "demo" } @else { (app.broker()) }
                         }
                         @if let Some(user) = &operator.user { span.badge.line #user { (user) } }
                     }
@@ -107,7 +109,7 @@ fn frame(view: &View, app: &App, operator: Option<&Operator>, path: &str) -> Htm
                 div #kept .notice.bad role="alert" hidden {
                     strong {} " This page may be out of date. What you have typed is kept."
                 }
-                main #main data-refresh=[view.refresh] { (view.content) }
+                main #main data-refresh=[view.refresh] data-posted[!is_get] { (view.content) }
                 @if operator.is_some() {
                     footer {
                         span { kbd { "1" } "–" kbd { "6" } " sections" }

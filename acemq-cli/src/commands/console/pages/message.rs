@@ -17,9 +17,11 @@ use serde::Deserialize;
 use super::{
     moves::{self, Edit},
     parameters::Parameters,
-    parts::{act, ago, amount, body, field, moment, text_form, trace_link},
+    parts::{
+        act, ago, amount, body, draft_note, field, moment, read_button, text_form, trace_link,
+    },
     request::{Page, State, draft, form, home, link, query, queue_path},
-    view::{View, sentence},
+    view::{View, prose},
 };
 use crate::{
     avro::AvroText,
@@ -35,7 +37,6 @@ use crate::{
             unanswered::{self, is_unanswered},
         },
     },
-    exit::Exit,
     failure::{Failure, Result},
     output::{Body, size},
 };
@@ -77,9 +78,19 @@ impl Found {
                 selected,
             });
         }
-        let missing = Failure::new(Exit::NotFound, "this message is not in the snapshot")
-            .help("it was replayed or discarded, or the queue has to be read first");
-        Err(View::from(missing).below(html! { p.crumb { a href=(list) { (queue) } } }))
+        let missing = html! {
+            div.notice.bad.offer role="alert" {
+                div {
+                    strong { "This message is not in the snapshot." }
+                    p {
+                        "It was replayed or discarded, or " a href=(list) { (queue) } " has to be read first."
+                        @if app.indexed(queue).is_quorum { " Reading a quorum queue can reorder its messages." }
+                    }
+                }
+                (read_button(app, queue, &uri.to_string(), false))
+            }
+        };
+        Err(View::new("Not Found", missing).status(StatusCode::NOT_FOUND).live())
     }
 
     fn link(&self, suffix: &str) -> String {
@@ -125,7 +136,7 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
             }
         }
         div.notice.bad #reason { (message.reason().unwrap_or("No reason was recorded.")) }
-        @if is_done { div.notice.warning { (sentence(unanswered::ADVICE)) } }
+        @if is_done { div.notice.warning { (prose(unanswered::ADVICE)) } }
         div.columns {
             div {
                 section.card #body {
@@ -139,7 +150,7 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
                     }
                     (body(&decoded))
                     @if let Some(Err(why)) = &editable {
-                        p.muted { (sentence(why.text())) " " (sentence(USE_THE_CLI)) }
+                        p.muted { (prose(why.text())) " " (prose(USE_THE_CLI)) }
                     }
                 }
                 section.card #headers {
@@ -154,7 +165,7 @@ pub(super) async fn show(app: State, Path(path): Path<(String, String)>, uri: Ur
             }
         }
     };
-    Ok(View::new(id_of(message), content))
+    Ok(View::new(id_of(message), content).refresh(5_000))
 }
 
 fn route(message: &QueuedMessage) -> Html {
@@ -217,11 +228,12 @@ pub(super) async fn edit(app: State, Path(path): Path<(String, String)>, uri: Ur
     let draft = draft(&app, &uri)?;
     let seen = query(&uri)?;
     let found = Found::at(&app, &path, &uri).await.map_err(|refusal| match &draft {
-        Some(text) => editor(&app, &path, "message", &seen, text).refusing(refusal),
+        Some(text) => editor(&app, &path, "message", &seen, text, true).refusing(refusal),
         None => refusal,
     })?;
     let original = found.editable()?;
-    Ok(editor(&app, &path, id_of(&found.message), &found.selected, &draft.unwrap_or(original)))
+    let text = draft.as_ref().unwrap_or(&original);
+    Ok(editor(&app, &path, id_of(&found.message), &found.selected, text, draft.is_some()))
 }
 
 fn editor(
@@ -230,14 +242,16 @@ fn editor(
     id: &str,
     selected: &Parameters,
     text: &str,
+    is_draft: bool,
 ) -> View {
     let list = queue_path("dead-letters", queue);
     let path = format!("{list}/{fingerprint}");
     let message = link(&path, &Parameters { snapshot: None, ..selected.clone() });
+    let action = link(&format!("{path}/edit"), selected);
     let fields = html! {
         // The HTML parser drops the first line break of a text area.
         label {
-            "Body"
+            span { "Body " (draft_note(&path, &action, is_draft)) }
             textarea name="body" data-draft=(path) rows="20" spellcheck="false" autofocus { "\n" (text) }
         }
         div.buttons {
@@ -253,7 +267,7 @@ fn editor(
                 "The copy keeps its id, headers and content type. "
                 "The original is removed once the broker confirms the copy."
             }
-            (text_form(app, &link(&format!("{path}/edit"), selected), fields))
+            (text_form(app, &action, fields))
         }
     };
     View::new(format!("Edit {id}"), content)
@@ -276,7 +290,7 @@ pub(super) async fn preview(
     let seen = query::<Parameters>(&uri)?;
     let found = Found::at(&app, &path, &uri)
         .await
-        .map_err(|refusal| editor(&app, &path, "message", &seen, &body).refusing(refusal))?;
+        .map_err(|refusal| editor(&app, &path, "message", &seen, &body, true).refusing(refusal))?;
     let Found { message, selected, .. } = &found;
     let previewed = async {
         let edit = Edit {
@@ -286,9 +300,9 @@ pub(super) async fn preview(
         };
         moves::preview(&app, &path.0, target, selected, selected.selection()?, Some(edit)).await
     };
-    previewed
-        .await
-        .map_err(|refusal| editor(&app, &path, id_of(message), selected, &body).refusing(refusal))
+    previewed.await.map_err(|refusal| {
+        editor(&app, &path, id_of(message), selected, &body, true).refusing(refusal)
+    })
 }
 
 /// The body to send for a text that was typed for the message in `seen`.

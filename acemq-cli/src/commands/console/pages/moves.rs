@@ -65,12 +65,14 @@ async fn preview_listed(
     parameters: &Parameters,
     fields: &[u8],
 ) -> Page<Redirect> {
-    let previewed = match selection(parameters, fields) {
+    let selection = selection(parameters, fields);
+    let previewed = match selection.clone() {
         Ok(selection) => preview(app, queue, target, parameters, selection, None).await,
         Err(refusal) => Err(refusal),
     };
     let Err(refusal) = previewed else { return previewed };
-    Err(dead_letters::page(app, queue, &parameters.place(), None).await.refusing(refusal))
+    let ticked = parameters.snapshot.as_deref().zip(selection.as_ref().ok());
+    Err(dead_letters::page(app, queue, &parameters.place(), ticked).await.refusing(refusal))
 }
 
 /// The ticked rows, or else what the filter matches.

@@ -22,7 +22,7 @@ use crate::{
             actions::{Preview, Task},
             app::App,
             calls::bounded_call,
-            snapshot::PAGE,
+            snapshot::{PAGE, elide},
         },
         dlq::retention,
         outbox::records::destination,
@@ -93,17 +93,17 @@ async fn records(app: &App, table: &str, outbox: &SharedOutboxStore, page: usize
             @if failing > 0 {
                 p.muted { "A relay tries a failing record again by itself, until it is stuck." }
             }
-            table {
+            table.letters {
                 thead { tr {
-                    th { "Record" } th { "State" } th { "Destination" } th.wide { "Last error" }
+                    th { "Record and destination" } th { "State" } th { "Last error" }
                     th.number { "Attempts" } th { "Added" } th {}
                 } }
                 tbody { @for record in shown { tr {
                     @let is_stuck = stuck.contains(&record.id);
-                    td { (record::anchor(table, &record.id)) }
+                    @let to = destination(&record.exchange, &record.routing_key);
+                    td.key { (record::anchor(table, &record.id)) small.line.muted title=(to) { (to) } }
                     td { @if is_stuck { span.badge.stuck { "stuck" } } @else { span.badge.warning { "failing" } } }
-                    td data-label="To" { span.whole { (destination(&record.exchange, &record.routing_key)) } }
-                    td { (record.last_error.as_deref().unwrap_or("none was recorded")) }
+                    td.rest { (elide(record.last_error.as_deref().unwrap_or("none was recorded"))) }
                     td.number data-label="Attempts" { (record.attempts) }
                     td.muted { @if let Some(at) = record.created_at { (ago(at)) } }
                     td.number { @if is_stuck { (act(app, &retry(&record.id), "small", "Retry…")) } }

@@ -8,7 +8,7 @@ use maud::{Html, html};
 
 use super::{
     parts::{ago, number},
-    view::sentence,
+    view::prose,
 };
 
 pub(super) const UNKNOWN: &str = "unknown";
@@ -75,9 +75,9 @@ pub(super) fn notice(state: &str, text: &str, advice: Option<&str>) -> Html {
         div.notice.(tone) role="alert" {
             @if state == UNKNOWN {
                 strong { "The action may have taken effect, or may still do so. Check before you repeat it." }
-                p { (sentence(text)) }
-            } @else { strong { (sentence(text)) } }
-            @if let Some(advice) = advice { p { (sentence(advice)) } }
+                p { (prose(text)) }
+            } @else { strong { (prose(text)) } }
+            @if let Some(advice) = advice { p { (prose(advice)) } }
         }
     }
 }

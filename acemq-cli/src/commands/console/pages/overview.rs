@@ -11,7 +11,7 @@ use super::{
     quorum::Origin,
     request::{Page, State},
     sagas,
-    view::{View, sentence},
+    view::{View, prose, with_code},
 };
 use crate::{
     commands::{
@@ -61,7 +61,7 @@ fn tiles(readings: &Readings) -> Html {
     let backlog = outboxes.as_ref().map(|all| all.iter().map(|counts| counts.pending()).sum());
     let stuck = outboxes.as_ref().map(|all| all.iter().map(|counts| counts.exhausted).sum());
     let tables = readings.sagas.values();
-    let counts = tables.map(|census| Some(census.as_ref().ok()?.count(Group::is_trouble)));
+    let counts = tables.map(|census| Some(census.as_ref().ok()?.count(|it| !it.is_healthy())));
     let troubled = counts.sum::<Option<Count>>().filter(|_| !readings.sagas.is_empty());
     let sagas = troubled.map(|count| count.known);
     let is_cut = troubled.is_some_and(|count| count.has_more);
@@ -114,20 +114,11 @@ fn finding(finding: &Finding) -> Html {
         li {
             span.badge.(status) { (status) }
             div {
-                span.muted { (finding.check) ": " } (finding.message)
-                @if let Some(advice) = &finding.advice { p.muted { (with_code(&sentence(advice))) } }
+                span.muted { (finding.check) ": " } (with_code(&finding.message))
+                @if let Some(advice) = &finding.advice { p.muted { (prose(advice)) } }
                 @for command in commands { pre { code { (command) } } }
                 @if let Some((href, label)) = page { p { a href=(href) { (label) } } }
             }
-        }
-    }
-}
-
-/// Shows the parts between backticks as code.
-fn with_code(text: &str) -> Html {
-    html! {
-        @for (index, part) in text.split('`').enumerate() {
-            @if index % 2 == 0 { (part) } @else { code { (part) } }
         }
     }
 }

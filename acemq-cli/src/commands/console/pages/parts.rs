@@ -5,8 +5,8 @@ use std::time::SystemTime;
 use maud::{Html, html};
 
 use super::{
-    request::{HAS_PAGE, link},
-    view::sentence,
+    request::{HAS_PAGE, link, queue_path},
+    view::prose,
 };
 use crate::{
     commands::console::{
@@ -56,8 +56,8 @@ pub(super) fn moment(at: SystemTime) -> Html {
 pub(super) fn failure(failure: &Failure) -> Html {
     html! {
         div.notice.bad role="alert" {
-            strong { (sentence(failure.text())) }
-            @if let Some(advice) = failure.advice() { p { (sentence(advice)) } }
+            strong { (prose(failure.text())) }
+            @if let Some(advice) = failure.advice() { p { (prose(advice)) } }
         }
     }
 }
@@ -94,6 +94,21 @@ pub(super) fn post(app: &App, action: &str, content: Html) -> Html {
 /// it is opened as a page.
 pub(super) fn text_form(app: &App, action: &str, content: Html) -> Html {
     post(app, &format!("{action}&{HAS_PAGE}="), content)
+}
+
+/// Marks the text of a form as not stored. The script shows it too, if the browser has a draft.
+pub(super) fn draft_note(key: &str, blank_form: &str, is_draft: bool) -> Html {
+    html! {
+        span.draft hidden[!is_draft] {
+            span.badge.warning { "unsent draft" } " " a href=(blank_form) data-drops=(key) { "Drop draft" }
+        }
+    }
+}
+
+/// Takes a new snapshot, and leads to `next`, which is a page of that queue.
+pub(super) fn read_button(app: &App, queue: &str, next: &str, is_primary: bool) -> Html {
+    let action = link(&format!("{}/read", queue_path("snapshots", queue)), &[("from", next)]);
+    post(app, &action, html! { button.primary[is_primary] { "Read queue" } })
 }
 
 /// The links to the pages before and after this one, counted from 1.

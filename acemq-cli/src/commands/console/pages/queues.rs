@@ -12,10 +12,10 @@ use serde::Deserialize;
 use super::{
     freshness::{change, is_current, is_pending},
     parameters::Parameters,
-    parts::{ago, amount, chart, empty, failure, number, post, search_form},
+    parts::{ago, amount, chart, empty, failure, number, read_button, search_form},
     quorum::{Origin, offer},
     request::{Page, State, link, query, queue_path},
-    view::{View, sentence},
+    view::{View, prose},
 };
 use crate::{
     commands::{
@@ -115,13 +115,13 @@ pub(super) async fn summaries(app: &App, origin: Origin, filter: &Parameters) ->
                 let found = snapshot.causes(period).await?;
                 let summary = snapshot.summary();
                 let is_current = is_current(app, &name, &summary);
-                let read = link(&format!("{}/read", queue_path("snapshots", &name)), filter);
+                let list = link(&queue_path("dead-letters", &name), filter);
                 html! {
                     @if !is_current && is_pending(app, &name) { div.notice.busy { "Reading the queue…" } }
                     @else if let Some(change) = change(app, &name, &summary) {
                         div.notice.warning.title {
                             span { strong { "These reasons are out of date." } " " (change) }
-                            (post(app, &read, html! { button { "Read queue" } }))
+                            (read_button(app, &name, &list, false))
                         }
                     }
                     (causes(&name, &found, filter, is_current))
@@ -151,8 +151,8 @@ pub(super) async fn summaries(app: &App, origin: Origin, filter: &Parameters) ->
 }
 
 /// Why a queue has no snapshot.
-pub(super) fn why_unread(failure: Option<&Failure>) -> String {
-    failure.map_or_else(|| "Not read yet.".to_owned(), |failure| sentence(failure.text()))
+pub(super) fn why_unread(failure: Option<&Failure>) -> Html {
+    prose(failure.map_or("Not read yet.", Failure::text))
 }
 
 /// What a filter on the time of failure has found, and what it cannot judge.
@@ -203,7 +203,7 @@ pub(super) fn causes(queue: &str, causes: &Causes, filter: &Parameters, has_coun
                     @if unlisted > 0 { p.muted { "Rarer reasons are not listed. Search for them." } }
                 }
             }
-            @if has_unanswered { p.muted { (sentence(unanswered::ADVICE)) } }
+            @if has_unanswered { p.muted { (prose(unanswered::ADVICE)) } }
         }
     }
 }

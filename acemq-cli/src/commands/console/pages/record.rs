@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::{
     parts::{act, body, field, moment, trace_link},
     request::{Page, State, link, query},
-    view::{View, sentence},
+    view::{View, prose},
 };
 use crate::{
     avro::AvroText,
@@ -31,7 +31,7 @@ fn href(table: &str, id: &str) -> String {
 }
 
 pub(super) fn anchor(table: &str, id: &str) -> Html {
-    html! { a.id.whole href=(href(table, id)) data-row { (id) } }
+    html! { a.id.line href=(href(table, id)) title=(id) data-row { (id) } }
 }
 
 pub(super) async fn show(app: State, uri: Uri) -> Page {
@@ -62,7 +62,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
         div.columns {
             div { @match record {
                 Ok(record) => (payload(record, avro)),
-                Err(error) => div.notice.bad role="alert" { (sentence(&error.to_string())) },
+                Err(error) => div.notice.bad role="alert" { (prose(&error.to_string())) },
             } }
             div { section.card { h2 { "Record" } dl {
                 (field("Table", Some(&table)))
@@ -72,7 +72,7 @@ pub(super) async fn show(app: State, uri: Uri) -> Page {
             } } }
         }
     };
-    Ok(View::new(id, content))
+    Ok(View::new(id, content).refresh(5_000))
 }
 
 fn payload(record: &OutboxRecord, avro: Option<AvroText>) -> Html {

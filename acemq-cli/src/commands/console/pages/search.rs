@@ -15,7 +15,7 @@ use super::{
     quorum::{Origin, offer},
     request::{Page, State, link, query, queue_path},
     timeline,
-    view::{View, sentence},
+    view::{View, prose, sentence, with_code},
 };
 use crate::{
     commands::{
@@ -118,7 +118,7 @@ fn results(app: &App, story: &Story, filter: &Parameters) -> Html {
         @if !story.fixes.is_empty() {
             section.card #fixes {
                 h2 { "Next steps" }
-                @for fix in &story.fixes { div { p { (sentence(&fix.advice)) } pre { code { (fix.command) } } } }
+                @for fix in &story.fixes { div { p { (prose(&fix.advice)) } pre { code { (fix.command) } } } }
             }
         }
         details open[story.entries.is_empty()] {
@@ -139,10 +139,10 @@ fn gaps(app: &App, gaps: &[Gap], filter: &Parameters) -> Html {
                     @if home_of(queue).is_some() && is_watched(&app.queues, queue) {
                         a href=(link(&queue_path("dead-letters", queue), &[("search", text)])) { (queue) }
                     } @else { (queue) }
-                    ": " (sentence(&gap.text))
+                    ": " (prose(&gap.text))
                 } @else {
                     // It may start with the name of a table, which must keep its case.
-                    (gap.text)
+                    (with_code(&gap.text))
                 }
             } } }
             @if queues.any(|queue| app.indexed(queue).is_quorum) { (offer(app, Origin::Search, filter)) }
@@ -170,7 +170,10 @@ async fn trace(app: &App, question: &Question) -> Result<Answer> {
         closing.extend(is_pending.then(|| Some(queue.clone())));
         if is_whole { &mut letters.read } else { &mut letters.unread }.insert(queue);
     }
-    search_delay_queues(app, &mut tracer, &mut letters, &mut closing).await;
+    // The demo's retries wait for a millisecond, and it has no management API to list them.
+    if !app.is_demo {
+        search_delay_queues(app, &mut tracer, &mut letters, &mut closing).await;
+    }
     let story = tracer.finish(letters).await;
     let is_provisional = story.gaps.iter().any(|gap| closing.contains(&gap.queue));
     Ok(Answer { story, is_provisional })

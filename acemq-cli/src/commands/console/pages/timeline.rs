@@ -7,6 +7,7 @@ use maud::{Html, html};
 use super::{
     parts::{ago, excerpt},
     request::{link, queue_path},
+    view::with_code,
 };
 use crate::{
     commands::{
@@ -65,7 +66,7 @@ fn row(app: &App, row: &Row<'_>, is_first_mention: bool) -> Html {
                     }
                 } @else if let Some(page) = page { a href=(page) { (place) } } @else { (place) }
                 @for detail in &row.details {
-                    p.muted { (one_line(cut(detail, DETAIL))) @if detail.len() > DETAIL { "…" } }
+                    p.muted { (with_code(&one_line(cut(detail, DETAIL)))) @if detail.len() > DETAIL { "…" } }
                 }
             }
             span.muted { @if let Some(at) = row.at { (moment(at)) } }

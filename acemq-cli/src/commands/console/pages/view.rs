@@ -28,7 +28,7 @@ impl View {
     pub(super) fn problem(status: StatusCode, text: &str, advice: &str) -> Self {
         let title = status.canonical_reason().unwrap_or("Error");
         let alert = html! {
-            div.notice.bad role="alert" { strong { (sentence(text)) } p { (sentence(advice)) } }
+            div.notice.bad role="alert" { strong { (prose(text)) } p { (prose(advice)) } }
         };
         let content = html! { h1 { (title) } (alert) };
         Self { status, alert: Some(alert), ..Self::new(title, content) }
@@ -41,10 +41,6 @@ impl View {
         };
         let content = html! { (alert.unwrap_or(content)) (self.content) };
         Self { status, content, refresh: self.refresh.or(refresh), ..self }
-    }
-
-    pub(super) fn below(self, crumb: Html) -> Self {
-        Self { content: html! { (crumb) (self.content) }, ..self }
     }
 
     pub(super) fn status(self, status: StatusCode) -> Self {
@@ -93,4 +89,19 @@ pub(super) fn sentence(text: &str) -> String {
         sentence.push('.');
     }
     sentence
+}
+
+/// The same as HTML.
+pub(super) fn prose(text: &str) -> Html {
+    with_code(&sentence(text))
+}
+
+/// Shows the parts between backticks as code. Backticks that do not pair up stay as they are.
+pub(super) fn with_code(text: &str) -> Html {
+    let is_paired = text.matches('`').count().is_multiple_of(2);
+    html! {
+        @for (index, part) in text.split(|c| is_paired && c == '`').enumerate() {
+            @if index % 2 == 0 { (part) } @else { code { (part) } }
+        }
+    }
 }

@@ -205,7 +205,7 @@ fn cause(message: &QueuedMessage) -> String {
 }
 
 /// Omits the middle of a long reason, because an error chain ends with its cause.
-fn elide(reason: &str) -> Cow<'_, str> {
+pub(crate) fn elide(reason: &str) -> Cow<'_, str> {
     if reason.len() <= LISTED {
         return reason.into();
     }

@@ -22,7 +22,7 @@ mod summary;
 mod table;
 
 pub(super) use self::{
-    letter::{Letter, SEARCHED, Stored, id_of},
+    letter::{Letter, SEARCHED, Stored, elide, id_of},
     selection::{Cursor, Period, Selection, Sort},
     summary::{Cause, Causes, Summary},
     table::{PAGE, Snapshot},

@@ -69,7 +69,7 @@ impl Snapshot {
         letter::insert(&self.pool, messages, registry).await.map_err(failed)
     }
 
-    /// Ends the reading of a queue in which `unread` messages were not reached.
+    /// Ends a read or an action. `unread` messages of the queue were not reached.
     pub(crate) async fn complete(&self, unread: u64) -> Result {
         let mut fresh = Summary::read(&self.pool, unread).await.map_err(failed)?;
         let mut summary = self.summary.lock();

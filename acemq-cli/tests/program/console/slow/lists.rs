@@ -11,10 +11,10 @@ use super::{console_on, instance, run_all, visit};
 use crate::{
     checkout::{Checkout, is_halted},
     console::{
-        browser::confirm,
+        browser::{FITS, NO_BACKTICKS, confirm},
         running::Console,
         scene::{Scene, letter},
-        webdriver::Browser,
+        webdriver::{Browser, ENTER},
     },
     database::Database,
 };
@@ -35,6 +35,8 @@ async fn lists_reach_every_item_and_keep_their_place() {
         pages_have_each_instance_once(&browser, &sagas).boxed_local(),
         saga_preview_returns_to_its_tab(&browser, &sagas).boxed_local(),
         step_names_do_not_break(&browser, &sagas).boxed_local(),
+        outbox_rows_are_readable(&browser).boxed_local(),
+        filter_keeps_the_order(&browser).boxed_local(),
         replay_preview_returns_to_its_ticks_and_filter(&browser).boxed_local(),
         retry_preview_returns_to_its_page(&browser).boxed_local(),
     ])
@@ -123,7 +125,7 @@ async fn failing_record_is_listed_with_its_error(browser: &Browser) {
     browser.sees("#findings", "may wait behind a failing record").await;
     browser.click("Open the outbox").await;
     browser.sees("tbody .badge", "failing").await;
-    browser.sees("tbody td:nth-child(4)", &missing).await;
+    browser.sees("tbody td:nth-child(3)", &missing).await;
     browser.until("!document.querySelector('tbody button')").await;
     browser.click("r-1").await;
     browser.sees("#reason", &missing).await;
@@ -133,6 +135,8 @@ async fn failing_record_is_listed_with_its_error(browser: &Browser) {
 async fn overview_leads_to_overdue_instances(browser: &Browser, console: &Console) {
     visit(browser, console, "/").await;
     browser.sees("#findings", "that no worker has claimed when due").await;
+    browser.sees(".tile.bad", "460").await;
+    browser.until(NO_BACKTICKS).await;
     browser.click("210 overdue instances").await;
     browser.sees("tbody tr:first-child", "late-1").await;
     let badges = "[...document.querySelectorAll('tbody .badge')]";
@@ -186,7 +190,51 @@ async fn step_names_do_not_break(browser: &Browser, console: &Console) {
         range.selectNode(text);
         return [range.getClientRects().length, document.documentElement.scrollWidth <= innerWidth];
     })()";
-    assert_eq!(browser.evaluate(lines).await, serde_json::json!([1, true]));
+    for width in [1024, 1280] {
+        browser.resize(width).await;
+        assert_eq!(browser.evaluate(lines).await, serde_json::json!([1, true]), "{width}");
+    }
+}
+
+async fn outbox_rows_are_readable(browser: &Browser) {
+    const ID: &str = "0195f3a2-7b1c-7e55-9d40-3c2b1a0f9e8d";
+    const LINES: &str = "(text => {
+        const texts = document.createTreeWalker(document.querySelector('tbody'), NodeFilter.SHOW_TEXT);
+        while (!texts.nextNode().data.startsWith(text));
+        const range = new Range();
+        range.selectNode(texts.currentNode);
+        return range.getClientRects().length;
+    })";
+    let (scene, database) = (Scene::new("rows").await, Database::sqlite());
+    let key = "billing.eu-central.invoice.payment-reminder.second-notice.requested.v2";
+    let error = format!("unroutable: no queue is bound to {key}; {}", "declare one, ".repeat(20));
+    database.with_table().await;
+    database.add(key, 1).await;
+    let stick =
+        format!("UPDATE acemq_outbox SET id = '{ID}', attempts = 10, last_error = '{error}'");
+    database.run(&stick).await;
+    let console = console_on(&scene, &database).await;
+    visit(browser, &console, "/outbox").await;
+    for (width, most) in [(360, 7), (1024, 6), (1920, 4), (1280, 4)] {
+        browser.resize(width).await;
+        let is_readable = format!("{LINES}('{ID}') == 1 && {LINES}('unroutable') <= {most}");
+        browser.until(&format!("{is_readable} && {FITS}")).await;
+    }
+    scene.close().await;
+}
+
+async fn filter_keeps_the_order(browser: &Browser) {
+    let scene = Scene::new("order").await;
+    scene.fail((1..=4).map(letter)).await;
+    let console = scene.console(&[]).await;
+    visit(browser, &console, &format!("{}?sort=oldest", scene.page)).await;
+    browser.fill("search", &format!("declined{ENTER}")).await;
+    browser.sees("mark", "declined").await;
+    browser.sees("tbody tr:first-child", "o-1").await;
+    browser.click("Clear").await;
+    browser.sees("tbody", "o-3").await;
+    browser.sees("tbody tr:first-child", "o-1").await;
+    scene.close().await;
 }
 
 async fn replay_preview_returns_to_its_ticks_and_filter(browser: &Browser) {

@@ -4,6 +4,7 @@
 
 mod drafts;
 mod lists;
+mod outages;
 mod outcomes;
 mod workers;
 

@@ -1,15 +1,18 @@
 //! An outcome or a refusal gives its true reason, in words for people.
 
-use acemq::Queue;
+use acemq::{OutboxRelay, Queue};
+use acemq_sql::SqlOutbox;
 use futures_util::FutureExt as _;
 use lapin::{
     Connection, ConnectionProperties,
     types::{AMQPValue, FieldTable},
 };
+use sqlx::SqlitePool;
+use testkit::{BrokerVersion, VirtualHost};
 
 use super::{console_on, instance, run_all, visit};
 use crate::{
-    checkout::{Checkout, is_halted, is_waiting},
+    checkout::{Checkout, is_halted, is_over, is_waiting},
     console::{
         browser::confirm,
         running::Console,
@@ -27,7 +30,9 @@ const WHOLE_SECONDS: &str = r"!/:\d\d\.\d+Z/.test(document.body.innerText)";
 async fn outcomes_and_refusals_give_their_true_reason() {
     let browser = Browser::start().await;
     run_all([
-        replay_beside_a_held_message_is_partly_done(&browser).boxed_local(),
+        replay_beside_a_held_message_is_partly_done(&browser, false).boxed_local(),
+        replay_beside_a_held_message_is_partly_done(&browser, true).boxed_local(),
+        answer_counts_the_hidden_results_in_trouble(&browser).boxed_local(),
         retry_all_beside_another_operator_is_partly_done(&browser).boxed_local(),
         resume_all_beside_another_operator_is_partly_done(&browser).boxed_local(),
         replay_to_an_unwatched_queue_is_refused(&browser).boxed_local(),
@@ -38,6 +43,7 @@ async fn outcomes_and_refusals_give_their_true_reason() {
         ids_keep_their_case(&browser).boxed_local(),
         times_are_in_seconds(&browser).boxed_local(),
         retried_record_has_no_failed_attempts(&browser).boxed_local(),
+        pages_of_a_record_and_a_message_update_themselves(&browser).boxed_local(),
     ])
     .await;
     browser.close().await;
@@ -61,10 +67,37 @@ async fn stuck_records(count: u32) -> Database {
     database
 }
 
-async fn replay_beside_a_held_message_is_partly_done(browser: &Browser) {
-    let scene = Scene::new("held").await;
+async fn managed(name: &str) -> (VirtualHost, Scene) {
+    let host = VirtualHost::create(BrokerVersion::V4).await;
+    let scene = Scene::on(host.url(), name, |queue| queue.classic().dead_letters()).await;
+    (host, scene)
+}
+
+async fn answer_counts_the_hidden_results_in_trouble(browser: &Browser) {
+    let (host, scene) = managed("hidden").await;
+    let (checkout, database) = Checkout::on_sqlite().await;
+    checkout.start("88002", is_over).await;
+    checkout.start("refused-88002", is_halted).await;
+    checkout.start("healthy-88002", is_over).await;
+    SqlOutbox::new(checkout.pool.clone()).create_table_if_absent().await.unwrap();
+    database.add("mail", 1).await;
+    database.run("UPDATE acemq_outbox SET id = 'receipt-88002', attempts = 10").await;
+    scene.fail([(letter(1).0.with_message_id("order-88002".into()), b"{}".into())]).await;
+    let mut command = scene.command(&["--management", &host.management_url()]);
+    let console = Console::start(command.env("ACEMQ_DATABASE_URL", &database.url)).await;
+    visit(browser, &console, "/search?search=checkout/88002").await;
+    browser.sees("#answer.ok", "is completed").await;
+    browser.fill("search", &format!("88002{ENTER}")).await;
+    browser.sees("#answer.warning", "is completed; 3 hidden results are in trouble").await;
+    browser.click("Search loosely").await;
+    browser.sees(".timeline", "dead-lettered").await;
+}
+
+async fn replay_beside_a_held_message_is_partly_done(browser: &Browser, has_management: bool) {
+    let (host, scene) = managed("held").await;
     scene.fail((1..=5).map(letter)).await;
-    let console = scene.console(&[]).await;
+    let flags = ["--management", &host.management_url()];
+    let console = scene.console(if has_management { &flags } else { &[] }).await;
     visit(browser, &console, &scene.page).await;
     browser.click("Replay all…").await;
     browser.sees("#confirm", "Replay 5 messages").await;
@@ -132,6 +165,11 @@ async fn replay_to_an_unwatched_queue_is_refused(browser: &Browser) {
         }
         browser.sees("[role=alert]", &refusal).await;
     }
+    visit(browser, &console, &scene.page).await;
+    browser.evaluate("document.querySelector('#tick-all').click()").await;
+    browser.click("Replay selected…").await;
+    browser.sees("[role=alert]", &refusal).await;
+    browser.until("document.querySelectorAll('tbody :checked').length == 2").await;
     assert!(console.audit().is_empty());
     drop(console);
 
@@ -258,5 +296,28 @@ async fn retried_record_has_no_failed_attempts(browser: &Browser) {
     browser.click("Trace").await;
     browser.sees(".timeline", "retried after this error: no queue").await;
     assert_eq!(browser.evaluate("document.body.innerText.includes('0 attempts')").await, false);
+    scene.close().await;
+}
+
+async fn pages_of_a_record_and_a_message_update_themselves(browser: &Browser) {
+    let (scene, database) = (Scene::new("live").await, Database::sqlite());
+    let pool = SqlitePool::connect(&format!("{}?mode=rwc", database.url)).await.unwrap();
+    let outbox = SqlOutbox::new(pool);
+    outbox.create_table_if_absent().await.unwrap();
+    database.add(&scene.queue, 1).await;
+    database.run("UPDATE acemq_outbox SET id = 'r-1'").await;
+    scene.fail([letter(1)]).await;
+    let console = console_on(&scene, &database).await;
+    visit(browser, &console, "/outbox/record?table=acemq_outbox&id=r-1").await;
+    browser.sees("#status", "waiting").await;
+    let relay = OutboxRelay::builder(&scene.mq, outbox).start();
+    browser.sees("#status", "published").await;
+    relay.close().await.unwrap();
+
+    browser.open(&console.url(&scene.page)).await;
+    browser.click("o-1").await;
+    browser.sees("#body", "Customer-1").await;
+    console.carry_out(&console.get(&scene.page).await.form("/replay"), "", &[]).await;
+    browser.sees("[role=alert]", "replayed or discarded").await;
     scene.close().await;
 }

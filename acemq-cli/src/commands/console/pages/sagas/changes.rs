@@ -32,6 +32,9 @@ use crate::{
     failure::Failure,
 };
 
+/// The journal keeps 1,000 characters of a failure, which start with `cancelled: `.
+const MAX_REASON: usize = 989;
+
 #[derive(Deserialize)]
 struct Halt {
     table: String,
@@ -58,6 +61,10 @@ async fn preview(app: &App, decision: Decision, which: &Which, text: String) -> 
     if text.trim().is_empty() {
         let empty = Failure::usage(format!("the {} is empty", decision.field()));
         return Err(empty.help(format!("say {}", decision.prompt().to_lowercase())).into());
+    }
+    if decision == Decision::Cancel && text.chars().count() > MAX_REASON {
+        let help = format!("shorten it to at most {MAX_REASON} characters");
+        return Err(Failure::usage("the reason is too long").help(help).into());
     }
     let mut details = Vec::from_iter(step.clone().map(|step| ("step", step)));
     details.push((decision.field(), text.clone()));

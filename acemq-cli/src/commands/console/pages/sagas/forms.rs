@@ -11,7 +11,7 @@ use super::links::Which;
 use crate::commands::console::{
     app::App,
     pages::{
-        parts::text_form,
+        parts::{draft_note, text_form},
         request::{Page, State, draft, link, query},
         view::View,
     },
@@ -70,6 +70,7 @@ impl Decision {
             input type="text" name=(self.field()) value=[text] placeholder=(self.prompt())
                 aria-label=(self.prompt()) data-draft=(self.href(which)) required;
             button.danger[self != Self::Resolve] { (self.button()) }
+            (draft_note(&self.href(which), &link("/sagas/instance", which), text.is_some_and(|it| !it.is_empty())))
         };
         text_form(app, &link(&format!("/sagas/{}", self.name()), which), fields)
     }

@@ -15,7 +15,7 @@ use crate::{
             pages::{
                 parts::{act, ago, amount, block, field, moment, trace_link},
                 request::{Page, State, link, query},
-                view::{View, sentence},
+                view::{View, prose},
             },
         },
         saga::{
@@ -82,7 +82,7 @@ fn notices(instance: &SagaInstance) -> Html {
         @if let Some(step) = instance.current_step().filter(|_| instance.is_halted) {
             div.notice.bad {
                 strong { "Halted at " (step.name) @if let Some(reason) = &step.attempts.failure { ": " (reason) } }
-                @if let Some(obstacle) = pivot_obstacle(instance) { p { (sentence(&obstacle)) } }
+                @if let Some(obstacle) = pivot_obstacle(instance) { p { (prose(&obstacle)) } }
             }
         }
         @if let Some((what, attempts)) = retried(instance) {
@@ -98,7 +98,7 @@ fn notices(instance: &SagaInstance) -> Html {
 fn ways_out(all: &[WayOut<'_>]) -> Html {
     // The card of an unresolved step offers its own.
     let general = all.iter().filter(|way| !matches!(way, WayOut::Retry(_) | WayOut::Resolve(_)));
-    let advice = Vec::from_iter(general.map(|way| sentence(way.advice())));
+    let advice = Vec::from_iter(general.map(|way| prose(way.advice())));
     html! { @if !advice.is_empty() {
         section.card { h2 { "What you can do" } ul { @for text in advice { li { (text) } } } }
     } }
@@ -149,7 +149,7 @@ fn cancel(app: &App, table: &str, instance: &SagaInstance, draft: &Draft) -> Htm
         } @else if let Some(obstacle) = pivot_obstacle(instance) {
             section.card {
                 h2 { "Cancel" }
-                p.muted { "The instance cannot be cancelled. " (sentence(&obstacle)) }
+                p.muted { "The instance cannot be cancelled. " (prose(&obstacle)) }
                 @if diagnose(instance).can_rule_out() {
                     p.muted { "If you have verified that it took no effect, a worker can undo the earlier steps." }
                     div.toolbar.resolve { (draft.form(app, Decision::RuleOut, &which)) }
@@ -163,7 +163,7 @@ fn abandon(app: &App, table: &str, instance: &SagaInstance, draft: &Draft) -> Ht
     html! {
         section.card {
             h2 { "Abandon" }
-            p.muted { "Ends the instance without running anything. " (sentence(&abandon_warning(instance))) }
+            p.muted { "Ends the instance without running anything. " (prose(&abandon_warning(instance))) }
             div.toolbar.resolve { (draft.form(app, Decision::Abandon, &Which::of(table, instance))) }
         }
     }

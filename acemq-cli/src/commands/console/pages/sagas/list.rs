@@ -13,12 +13,12 @@ use crate::{
         console::{
             app::App,
             census::{Census, Count, Group, READ},
-            decode::cut,
             pages::{
                 parts::{act, ago, empty, no_database, number, page_links, table_failure},
                 request::{Page, State, link, query},
                 view::View,
             },
+            snapshot::elide,
             stores::Stores,
         },
         saga::{
@@ -245,7 +245,7 @@ fn instances(table: &str, listing: &Listing, tab: Tab, page: usize) -> Html {
                         @if is_hook(instance, step) { span.whole.muted { "failure hook" } }
                         @else { span.whole { (step.name) } }
                     } }
-                    td { (cut(&reason(instance).unwrap_or_default(), 200)) }
+                    td { (elide(&reason(instance).unwrap_or_default())) }
                     td.muted { (ago(instance.updated_at)) }
                 }
             } }
