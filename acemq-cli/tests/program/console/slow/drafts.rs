@@ -31,14 +31,24 @@ async fn typed_text_survives_previews_outages_and_restarts() {
         marks_in_a_body_arrive_as_typed(&browser).boxed_local(),
         marks_in_a_reason_or_search_stay_as_typed(&browser).boxed_local(),
         failed_edit_is_back_in_its_editor(&browser).boxed_local(),
+        reason_survives_a_database_outage(&browser).boxed_local(),
+        reason_survives_a_restart_with_a_new_token(&browser).boxed_local(),
+        edit_survives_a_restart_with_the_same_token(&browser).boxed_local(),
+    ])
+    .await;
+    browser.close().await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn failed_or_abandoned_text_can_be_sent_again_or_dropped() {
+    let browser = Browser::start().await;
+    run_all([
         failed_edit_on_a_quorum_queue_can_be_repeated(&browser).boxed_local(),
         editor_without_a_snapshot_reads_the_queue(&browser).boxed_local(),
         browser_history_leads_back_to_a_refused_edit(&browser).boxed_local(),
         draft_is_marked_and_can_be_dropped(&browser).boxed_local(),
         long_reason_is_refused_or_visibly_shortened(&browser).boxed_local(),
-        reason_survives_a_database_outage(&browser).boxed_local(),
-        reason_survives_a_restart_with_a_new_token(&browser).boxed_local(),
-        edit_survives_a_restart_with_the_same_token(&browser).boxed_local(),
     ])
     .await;
     browser.close().await;
