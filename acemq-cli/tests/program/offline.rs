@@ -18,6 +18,7 @@ fn usage_error_exits_2_with_reason() {
         (&["consume", "q", "--timeout", "soon"], "soon"),
         (&["consume", "q", "--timeout", "500000000000years"], "100 years"),
         (&["relay", "--listen", "everywhere"], "0.0.0.0:9464"),
+        (&["saga", "cancel", "trip/1", "--reason", &"x".repeat(990)], "at most 989"),
         (&["consume"], "<QUEUE>"),
         (&["publish", "x"], "--queue"),
         (&["publish", "--queue", "q", "x"], "ACEMQ_URL"),

@@ -22,6 +22,7 @@ use crate::{
             stores::{Resolution, SagaChange},
         },
         saga::{
+            cancel::whole_reason,
             diagnosis::{Phase, diagnose},
             effects::{self, RESEND_WARNING, pivot_obstacle},
             resume::resumed_step,
@@ -31,9 +32,6 @@ use crate::{
     },
     failure::Failure,
 };
-
-/// The journal keeps 1,000 characters of a failure, which start with `cancelled: `.
-const MAX_REASON: usize = 989;
 
 #[derive(Deserialize)]
 struct Halt {
@@ -62,8 +60,9 @@ async fn preview(app: &App, decision: Decision, which: &Which, text: String) -> 
         let empty = Failure::usage(format!("the {} is empty", decision.field()));
         return Err(empty.help(format!("say {}", decision.prompt().to_lowercase())).into());
     }
-    if decision == Decision::Cancel && text.chars().count() > MAX_REASON {
-        let help = format!("shorten it to at most {MAX_REASON} characters");
+    if decision == Decision::Cancel
+        && let Err(help) = whole_reason(text.clone())
+    {
         return Err(Failure::usage("the reason is too long").help(help).into());
     }
     let mut details = Vec::from_iter(step.clone().map(|step| ("step", step)));
