@@ -59,7 +59,8 @@ async fn render(code: Message<String>) -> Result<bool> {
     Ok(true)
 }
 
-/// Returns the broker's state, with every copy in the queue of its next reader.
+/// Returns the broker's state, with every copy in the queue of its next reader. It needs 0.3.0, the last
+/// release whose copies the broker expires.
 pub(crate) async fn leave(broker: &OwnBroker) -> Result<Snapshot> {
     let mq = acemq::connect(broker.url()).client_name("shop").await?;
     for queue in ["codes", "review", "unread", "audit"] {
