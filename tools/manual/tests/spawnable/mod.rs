@@ -83,7 +83,7 @@ fn components<E: Event + serde::Serialize>() {
         }
         replay::Replay { outcome(), close() }
         replay::Peek { messages(), reasons(), find(""), scan(|_| true) }
-        replay::Peek { hazard(), delivery_limit(), is_ordered(), check() }
+        replay::Peek { hazard(), delivery_limit(), facts(), check() }
         request::Requester { close() }
         request::Responder { close() }
         request::SendRequest<'_, u32> { message() }

@@ -2,9 +2,8 @@
 
 use acemq::{ErrorKind, HandlerError, Message, Queue, consume::Router};
 use serde_json::json;
-use testkit::eventually;
 
-use super::{DELAY_QUEUE, PATIENCE, site};
+use super::{DELAY_QUEUE, site};
 use crate::support::Run as _;
 
 #[tokio::test(flavor = "multi_thread")]
