@@ -185,6 +185,19 @@ async fn expired_messages_use_none_of_the_rate_limit() {
 
 // promise: RT-14
 #[tokio::test(start_paused = true)]
+async fn message_that_expires_during_rate_limit_pause_is_dead_lettered_unhandled() {
+    let (broker, mailer) = (MemoryBroker::new(), Mailer::new(0, failure));
+    let (mq, limit) = (connected(&broker).await, RateLimit::per_second(10));
+    let consumer = mq.consumer("codes").rate_limit(limit.clone()).with_state(mailer.clone());
+    let _consumer = consumer.start(Mailer::mail).await.unwrap();
+    limit.pause(2 * EXPIRATION).await.unwrap();
+    send_codes(&mq, 3).await;
+    sleep(HOUR).await;
+    assert_eq!((mailer.runs(), dead_letters(&broker)), (0, 3));
+}
+
+// promise: RT-14
+#[tokio::test(start_paused = true)]
 async fn message_that_expires_during_inbox_outage_is_dead_lettered_unhandled() {
     let (broker, mailer) = (MemoryBroker::new(), Mailer::new(0, failure));
     let (mq, inbox) = (connected(&broker).await, Scripted::new(MemoryIdempotencyStore::new()));
