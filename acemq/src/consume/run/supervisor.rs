@@ -25,7 +25,6 @@ use crate::{
     connection::ResubscribeBackoff,
     error::{ErrorKind, Result},
     handler::{ConsumerState, count},
-    topology::QueueFacts,
     transport::{ConsumeEnd, Order, QueueType},
 };
 
@@ -174,8 +173,8 @@ impl Shared {
     /// quorum queue cancels one for a timeout.
     async fn may_have_timed_out(&self) -> bool {
         let Ok(link) = self.cx.client.consuming_link().await else { return false };
-        let kind = QueueFacts::ask_kind(&*link, &self.cx.queue).await;
-        matches!(kind, Ok(Some(QueueType::Quorum) | None))
+        // Unlike a lookup, this probe fails while the queue is down.
+        matches!(link.queue_type(&self.cx.queue).await, Ok(Some(QueueType::Quorum) | None))
     }
 
     pub(crate) async fn subscribe(&self, prefetch: u16, is_recovery: bool) -> Result<Subscribed> {
