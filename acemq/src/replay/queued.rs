@@ -139,7 +139,7 @@ impl QueuedMessage {
 
     /// Without the time of failure, such a header is left from an earlier wait.
     fn retry_header(&self, name: &str) -> Option<&HeaderValue> {
-        self.recorded_failure().and(self.raw_headers().get(name))
+        self.recorded_failure().and_then(|_| self.raw_headers().get(name))
     }
 
     /// The broker's last record, unless it is only the end of a wait before a consumer gave up.

@@ -116,7 +116,7 @@ impl QueueNeeds {
         let route = (queue.dead_letter_exchange(), queue.dead_letter_routing_key());
         let strategy = queue.argument("x-dead-letter-strategy").and_then(|it| it.as_str());
         if route != (Some(DEAD_LETTER_EXCHANGE), Some(&*dead_letter_queue(name))) {
-            Some(MISSES_DEAD_LETTERS).filter(|_| !self.has_policy || route != (None, None))
+            (!self.has_policy || route != (None, None)).then_some(MISSES_DEAD_LETTERS)
         } else {
             (strategy == Some("at-least-once")).then_some(CONFIRMS_DEAD_LETTERS)
         }

@@ -237,7 +237,8 @@ impl WorkerSlot<'_> {
             reader.begin_decoding(settler, delivered.tag);
         }
         loop {
-            let preset = self.shared.preset_verdict(delivered, admission).or(from_inbox.take());
+            let preset =
+                self.shared.preset_verdict(delivered, admission).or_else(|| from_inbox.take());
             let in_place = self.in_place.map(|in_place| in_place.policy);
             let job = Job { cx, source: self, offset: None, in_place, attempts };
             let handle = handler::handle(&**processor, job, Arc::clone(delivered), preset);

@@ -8,7 +8,7 @@ use testkit::{BrokerVersion, VirtualHost, eventually};
 
 use crate::DEADLINE;
 
-const CHECKLIST: &str = include_str!("../../../../docs/operations/checklist.md");
+const CHECKLIST: &str = include_str!("../../../../docs/how-to/provisioned.md");
 const MESSAGES: u64 = 10;
 const DELAY: Duration = Duration::from_secs(1);
 
