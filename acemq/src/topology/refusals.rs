@@ -46,13 +46,26 @@ pub(super) async fn existing_declaration(
     let usual = with_dead_letters(&Queue::new(&*spec.name).ordered());
     let mut spec = spec.clone();
     let mut tried = Vec::new();
-    while survives_refusal(link, &spec.name)
+    // A short name that is not ASCII fits into a reply once, but not again as a routing key.
+    let is_fragile = !survives_refusal(link, &spec.name);
+    if is_fragile {
+        spec.arguments.retain(|name, _| name == QUEUE_TYPE);
+    }
+    while survives_refused_timeout(&spec.name)
         && tried.len() < MAX_DIFFERENCES
         && !tried.contains(&spec)
     {
         tried.push(spec.clone());
         let Err(error) = link.declare_queue(&spec).await else { return Ok(Some(spec)) };
         match (error.conflict(), differing_argument(&error)) {
+            (Some(conflict), _) if is_fragile && conflict.argument == DEAD_LETTER_ARGUMENT => {
+                if conflict.existing != super::DEAD_LETTER_EXCHANGE {
+                    break;
+                }
+                let route =
+                    usual.arguments.iter().filter(|(name, _)| name.starts_with("x-dead-letter-"));
+                spec.arguments.extend(route.map(|(name, value)| (name.clone(), value.clone())));
+            }
             (Some(conflict), _) if adopt(&mut spec, conflict) => {}
             // The reply was cut, so try without the argument, or else with its usual value.
             (_, Some(argument)) => {

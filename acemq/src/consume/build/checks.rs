@@ -23,12 +23,12 @@ pub(super) async fn own_queues(
     }
     let link = &*client.consuming_link().await?;
     for delay_queue in retry.delay_queues(queue) {
-        if !has_delay_queue(link, &delay_queue.name).await {
+        if !has_delay_queue(link, &delay_queue.name).await? {
             obstacles.missing.add_queue(&delay_queue.name);
         }
     }
     for name in [dead_letter_queue(queue), parking_queue(queue)] {
-        if !holds_failures(queue) && !may_exist(link, &name).await {
+        if !holds_failures(queue) && !may_exist(link, &name).await? {
             obstacles.optional.push(name);
         }
     }
@@ -151,7 +151,7 @@ pub(super) async fn failure_route(settings: &Settings) -> Result<()> {
         return Ok(());
     }
     let link = client.consuming_link().await?;
-    if recorded.declared(queue).is_none() && may_exist(&*link, &dlq).await {
+    if recorded.declared(queue).is_none() && may_exist(&*link, &dlq).await? {
         return Ok(());
     }
     let facts = QueueFacts::of(client, queue).await.unwrap_or_else(|error| {
