@@ -14,8 +14,10 @@ const FLAGS: &[&str] =
 const AUDIT: &str = "
     CREATE TABLE limit_log (id SERIAL, start TIMESTAMPTZ, next_start TIMESTAMPTZ, is_pause BOOLEAN);
     CREATE FUNCTION log_limit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-        INSERT INTO limit_log (start, next_start, is_pause) VALUES (NEW.recorded_at, NEW.expires_at,
-            NEW.recorded_at IS NOT DISTINCT FROM OLD.recorded_at OR NEW.expires_at > NEW.recorded_at + '500 ms');
+        -- An update that reserves a start records the next one, and may round `expires_at` up.
+        INSERT INTO limit_log (start, next_start, is_pause) VALUES (
+            NEW.recorded_at - CASE TG_OP WHEN 'UPDATE' THEN INTERVAL '50 ms' ELSE INTERVAL '0' END, NEW.expires_at,
+            CASE TG_OP WHEN 'UPDATE' THEN NEW.recorded_at = OLD.recorded_at ELSE NEW.expires_at > NEW.recorded_at + '500 ms' END);
         RETURN NULL;
     END $$;
     CREATE TRIGGER log AFTER INSERT OR UPDATE ON acemq_idempotency FOR EACH ROW
