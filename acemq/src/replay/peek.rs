@@ -285,7 +285,7 @@ impl Peek {
         Ok(self.facts().await?.declared_delivery_limit())
     }
 
-    /// What is known about the queue. For the CLI.
+    /// The queue's type, arguments and policy, as far as they are known. For the CLI.
     ///
     /// # Errors
     /// As [`messages`](Self::messages).

@@ -21,7 +21,7 @@ struct Waits {
     earlier: Duration,
 }
 
-/// What has used up a timeout.
+/// The cause of a timeout.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expiry {
     Work,

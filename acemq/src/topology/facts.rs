@@ -1,4 +1,4 @@
-//! What is known about a queue. Rules about queues are functions of these facts, and only this module
+//! A queue's type, arguments and policy. Rules about queues are functions of these facts, and only this module
 //! asks for them.
 //!
 //! | Source | Reveals | Needs |

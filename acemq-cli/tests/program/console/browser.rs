@@ -108,9 +108,9 @@ async fn markup_in_message_is_escaped_and_fits_phone() {
     browser.click("Edit and replay…").await;
     browser.until(&format!("document.querySelector('textarea') && {is_safe}")).await;
     browser.click("Preview replay").await;
-    // The message has an ordering key, and the broker truncates what it says of so long a name.
-    browser.sees(".tick", "Replay out of order").await;
-    browser.evaluate("document.querySelector('[name=reorder]').click()").await;
+    // The message has an ordering key, but its queue is known to be unordered, despite the long name.
+    browser.sees("body", "Replay 1 edited message").await;
+    browser.until("!document.querySelector('[name=reorder]')").await;
     confirm(&browser, "Replay 1 edited message").await;
     assert_eq!(scene.messages(&scene.queue).await[0].body(), &body);
     browser.click("Activity").await;
