@@ -185,8 +185,10 @@ impl Missing {
 
     /// The list with its fixes, for the consumer of `queue`.
     pub(crate) fn explain(&self, queue: &str) -> String {
-        let lacks_copies =
-            self.has_queue(&dead_letter_queue(queue)) || self.has_queue(&parking_queue(queue));
+        // From RabbitMQ 4.3.1, a user without any permission on a queue learns only that it may not bind it.
+        let lacks_copies = [dead_letter_queue(queue), parking_queue(queue)].iter().any(|name| {
+            self.has_queue(name) || self.bindings.iter().any(|it| it.target.is_queue(name))
+        });
         match lacks_copies && !self.has_queue(queue) {
             true => format!("{self}; {KEEP_DEAD_LETTER_EXCHANGE}"),
             false => self.to_string(),
