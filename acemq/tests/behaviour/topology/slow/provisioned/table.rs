@@ -261,11 +261,15 @@ impl Cell {
     }
 
     async fn stored(self, site: &Site) -> u64 {
-        let own =
-            ["", ".dlq", ".retry.quorum.2m"].map(|suffix| format!("{}{suffix}", self.queue()));
+        // Inspecting a missing queue with the long name would close the connection.
+        let names = site.host.ctl(&["list_queues", "--no-table-headers", "name"]).await;
+        let own = ["", ".dlq", ".retry.quorum.2m"]
+            .map(|suffix| (format!("{}{suffix}", self.queue()), suffix));
+        let exists = |suffix: &str| names.lines().any(|name| name.ends_with(suffix));
+        let own = own.iter().filter(|(_, suffix)| exists(suffix)).map(|(name, _)| name.as_str());
         let mut stored = 0;
-        for queue in own.iter().map(String::as_str).chain([FAILED]) {
-            stored += site.operator.inspect_queue(queue).await.unwrap().map_or(0, |it| it.messages);
+        for queue in own.chain([FAILED]) {
+            stored += site.operator.inspect_queue(queue).await.unwrap().unwrap().messages;
         }
         stored
     }
