@@ -64,7 +64,8 @@ pub struct Publisher<T, C = Json> {
 
 impl Client {
     /// Creates a JSON publisher for `T`. An empty `exchange` selects the default exchange, which
-    /// routes to the queue named by `routing_key`.
+    /// routes to the queue named by `routing_key`. For an event, use
+    /// [`event_publisher`](Self::event_publisher), which knows its type and ordering key.
     pub fn publisher<T>(
         &self,
         exchange: impl Into<String>,
@@ -78,7 +79,8 @@ impl Client {
         )
     }
 
-    /// Publishes one JSON payload directly to a queue.
+    /// Publishes one JSON payload directly to a queue, whose name becomes the message type. For an
+    /// event, use [`Publisher::to_queue`].
     ///
     /// # Errors
     /// See [`Publisher::send`].
@@ -141,6 +143,29 @@ impl<T, C> Publisher<T, C> {
                 client.meters().of_publishes(&target.exchange, &target.routing_key, &message_type);
             target.message_type = message_type.into();
         })
+    }
+
+    /// Publishes to one queue instead of the exchange, as for a backfill of one subscriber. The
+    /// messages keep their type, and those of an [`event_publisher`](Client::event_publisher) also
+    /// their ordering key and codec. This applies to [`record`](Self::record) too.
+    ///
+    /// The queue must exist, even for an event that may be unroutable. Otherwise a send fails with
+    /// [`Unroutable`](crate::ErrorKind::Unroutable), and a record holds back the later records of its
+    /// key. The broker's user needs the permission to write to `amq.default`.
+    ///
+    /// ```
+    /// # async fn example<E: acemq::Event + serde::Serialize>(mq: acemq::Client, event: E) -> acemq::Result<()> {
+    /// mq.event_publisher::<E>().to_queue("search").send(&event).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn to_queue(self, queue: impl Into<String>) -> Self {
+        let (queue, message_type) = (queue.into(), self.target.message_type.to_string());
+        let readdressed = self.change(|target| {
+            (target.exchange, target.routing_key) = ("".into(), queue.into());
+            target.options.mandatory = true;
+        });
+        // Also labels the metrics with the new destination.
+        readdressed.message_type(message_type)
     }
 
     /// Sets the schema version. Default and minimum 1.
@@ -265,7 +290,7 @@ impl<T, C> Publisher<T, C> {
 
     /// Builds an outbox record of the message that [`send`](Self::send) would publish, without
     /// running interceptors. Needs no connection. Encoding may wait, so call it before opening the
-    /// transaction.
+    /// transaction, unless the payload has state that the transaction reads or writes.
     ///
     /// The relay honours [`allow_unroutable`](Self::allow_unroutable), and always waits for confirms.
     /// An [`expiration`](Self::expiration) counts from the record's due time.

@@ -121,3 +121,41 @@ async fn two_handlers_for_one_event_fail_to_start() {
     let router = Router::with_state(Log::default()).on_event(note::<Paid>).on_event(note::<Paid>);
     assert_eq!(mq.subscribe("billing", router).await.unwrap_err().kind(), ErrorKind::Config);
 }
+
+#[tokio::test]
+async fn event_to_queue_keeps_type_and_key_and_reaches_one_subscriber() {
+    #[derive(Serialize, Deserialize)]
+    struct Changed(u32);
+
+    impl Event for Changed {
+        const EXCHANGE: &str = "products";
+        const TYPE: &str = "product.changed";
+        const ALLOW_UNROUTABLE: bool = true;
+
+        fn ordering_key(&self) -> Option<String> {
+            Some(self.0.to_string())
+        }
+    }
+
+    async fn note_key(log: Log, message: Message<Changed>) -> anyhow::Result<()> {
+        let key = message.envelope().ordering_key().unwrap_or_default();
+        log.lock().unwrap().push(format!("{} {key}", message.queue()));
+        Ok(())
+    }
+
+    let ((broker, mq), log) = (client().await, Log::default());
+    let router = || Router::with_state(Arc::clone(&log)).on_event(note_key);
+    let _search = mq.subscribe("search", router()).await.unwrap();
+    let _prices = mq.subscribe("prices", router()).await.unwrap();
+
+    let search = mq.event_publisher().to_queue("search");
+    search.send(&Changed(1)).await.unwrap();
+    let outbox = MemoryOutboxStore::new();
+    outbox.add(&search.record(&Changed(2)).await.unwrap());
+    assert_eq!(OutboxRelay::builder(&mq, outbox).build().drain().await.unwrap(), 1);
+    broker.wait_until_idle(SOON).await.unwrap();
+    assert_eq!(*log.lock().unwrap(), ["search 1", "search 2"]);
+
+    let missing = search.to_queue("missing");
+    assert_eq!(missing.send(&Changed(3)).await.unwrap_err().kind(), ErrorKind::Unroutable);
+}
