@@ -1,4 +1,6 @@
-//! `acemq idempotency`: the keys of handled messages.
+//! `acemq idempotency`: the keys of handled messages, and the shared rate limits.
+
+use std::time::Duration;
 
 use acemq_sql::{IdempotencyCounts, SqlDatabase, SqlIdempotency};
 use clap::{Args, Subcommand};
@@ -7,14 +9,15 @@ use serde_json::json;
 use crate::{
     context::Context,
     database::{at_table, on_database},
-    failure::Result,
-    output::{Table, counted},
+    exit::Exit,
+    failure::{Failure, Result},
+    output::{Table, counted, elapsed},
     store::{Change, Migration, Store, StoreArguments},
 };
 
 const PURGED: Change = Change { done: "purged", noun: "key" };
 
-/// Inspect and purge the idempotency (deduplication) table
+/// Inspect and purge the idempotency (deduplication) table, and resume its rate limits
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES, mut_args(|argument| argument.global(true)))]
 pub(crate) struct Idempotency {
@@ -56,6 +59,17 @@ enum Action {
     /// is handled again. Deletes in batches of 1,000 with pauses in between, and needs no --yes.
     #[command(after_help = "Example:\n  acemq idempotency purge")]
     Purge,
+    /// List the shared rate limits that allow no start now, such as paused ones
+    #[command(after_help = "Example:\n  acemq idempotency limits")]
+    Limits,
+    /// End the pause of a shared rate limit
+    ///
+    /// Waiting consumers notice it within 10 seconds. Messages that have snoozed keep their due time.
+    #[command(after_help = "Example:\n  acemq idempotency resume bank")]
+    Resume {
+        /// Name of the limit, as `limits` shows it
+        name: String,
+    },
     /// Print the SQL that creates the idempotency table
     #[command(after_help = Migration::examples("idempotency"))]
     Schema(Migration),
@@ -72,6 +86,8 @@ impl Action {
                     .in_batches(PURGED, old, async |report| keys.purge_expired_with(report).await);
                 purging.await.map(drop)
             }
+            Self::Limits => print_limits(&store.bounded_call(keys.waiting_limits()).await?, store),
+            Self::Resume { name } => resume(&name, keys, store).await,
             Self::Schema(migration) => {
                 migration.run(keys.schema_statements(), keys.create_table_if_absent(), store).await
             }
@@ -108,5 +124,38 @@ fn print(counts: IdempotencyCounts, store: &Store<'_>) -> Result {
         let keys = counted(abandoned + expired, "key");
         store.advise(format!("{purge} deletes {keys} past their lease or retention"));
     }
+    Ok(())
+}
+
+fn print_limits(limits: &[(String, Duration)], store: &Store<'_>) -> Result {
+    let output = store.output();
+    if output.is_json() {
+        return limits.iter().try_for_each(|(name, wait)| {
+            output.object(&json!({ "name": name, "wait_seconds": wait.as_secs() }))
+        });
+    }
+    let mut table = Table::new(["limit", "next start"]).keyed();
+    for (name, wait) in limits {
+        table.row([name.clone(), format!("in {}", elapsed(*wait))]);
+    }
+    output.table(&table, "no rate limit is paused")?;
+    if !limits.is_empty() {
+        store.advise(format!("{} ends a pause", store.command("resume NAME")));
+    }
+    Ok(())
+}
+
+async fn resume(name: &str, keys: &SqlIdempotency<impl SqlDatabase>, store: &Store<'_>) -> Result {
+    // Otherwise a typing error would look like a success.
+    if !store.bounded_call(keys.waiting_limits()).await?.iter().any(|(found, _)| found == name) {
+        return Err(Failure::new(Exit::NotFound, format!("no rate limit {name:?} is paused"))
+            .help(format!("{} lists the paused ones", store.command("limits"))));
+    }
+    store.bounded_call(keys.resume_limit(name)).await?;
+    if store.output().is_json() {
+        return store.output().object(&json!({ "resumed": name }));
+    }
+    store.output().line(format!("resumed rate limit {name:?}"))?;
+    store.advise("`acemq retries now QUEUE` runs the messages that have snoozed because of it");
     Ok(())
 }

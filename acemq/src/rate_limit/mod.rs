@@ -155,13 +155,18 @@ impl RateLimit {
     /// limit one that another system has chosen. A consumer with this limit holds its prefetched messages
     /// meanwhile, so there keep it below the broker's consumer timeout.
     ///
+    /// A pause is logged at `info`. `acemq idempotency limits` lists those of shared limits, and
+    /// `acemq idempotency resume` ends one.
+    ///
     /// # Errors
     /// The store's error, which snoozes for 5 seconds.
     ///
     /// # Cancellation
     /// If the future is dropped, the limit may or may not be paused.
     pub async fn pause(&self, duration: Duration) -> Result<()> {
-        self.pacer.pause(duration).await.map_err(snooze_for_outage)
+        self.pacer.pause(duration).await.map_err(snooze_for_outage)?;
+        tracing::info!(limit = self.pacer.schedule.name(), ?duration, "a rate limit is paused");
+        Ok(())
     }
 
     pub(crate) fn is_valid(&self) -> bool {

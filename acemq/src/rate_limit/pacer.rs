@@ -8,7 +8,7 @@
 //! those behind it, or the store's round trip would bound the rate. The replicas' first callers compete
 //! for each reservation. They ask at random moments, so the one nearest to the database has no advantage.
 
-use std::time::Duration;
+use std::{mem, time::Duration};
 
 use tokio::{
     sync::Semaphore,
@@ -22,7 +22,7 @@ use crate::{error::Result, telemetry::RateLimitMeter, util::clock::CENTURY};
 /// add to every interval.
 const HORIZON: Duration = Duration::from_millis(50);
 
-/// A waiting caller reads the limit this often, because an operator may end a pause by deleting its row.
+/// A waiting caller reads the limit this often, because an operator may end a pause.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
 
 /// How a wait for a start has ended.
@@ -86,6 +86,7 @@ impl Pacer {
         // reads first, because even a refused reservation locks the limit's row.
         let mut is_near = turn.is_some();
         let span = if turn.is_some() { self.group_span } else { Duration::ZERO };
+        let mut is_logged = false;
         let wait = loop {
             if !is_wanted() {
                 return Ok(WaitOutcome::Unwanted);
@@ -101,6 +102,10 @@ impl Pacer {
             let wait = self.schedule.next_start_in().await?;
             if wait > time_left() {
                 return Ok(WaitOutcome::Late(wait));
+            }
+            // The pause may be another replica's, or older than this process.
+            if wait > interval + MAX_SLEEP && !mem::replace(&mut is_logged, true) {
+                tracing::info!(limit = self.schedule.name(), ?wait, "waiting for a rate limit");
             }
             is_near = wait <= HORIZON;
             if !is_near {

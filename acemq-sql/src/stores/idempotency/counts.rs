@@ -1,6 +1,6 @@
-//! Counts the keys in the idempotency table of any AceMQ library.
+//! An operator's view of the idempotency table: the keys of any AceMQ library, and the rate limits.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use acemq::Result;
 
@@ -11,7 +11,7 @@ use crate::{
         columns::columns,
         idempotency::{
             IdempotencySql,
-            rate_limit::IS_KEY,
+            rate_limit::{IS_KEY, KEY_PREFIX},
             variant::{Expiry, Variant},
         },
         layout::Layout,
@@ -76,6 +76,27 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         }
         Ok(counts)
     }
+
+    /// The shared rate limits that allow no start now, each with its wait, the longest first. Scans the
+    /// whole table. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    pub async fn waiting_limits(&self) -> Result<Vec<(String, Duration)>> {
+        let table = self.table.with_statements::<CountsSql>();
+        let rows = table.fetch("list the rate limits", |sql| Statement::new(&sql.waiting)).await?;
+        let limits = rows
+            .iter()
+            .filter_map(|row| Some((row.text(0)?.strip_prefix(KEY_PREFIX)?.into(), row.age(1)?)));
+        Ok(limits.collect())
+    }
+
+    /// Lets a shared rate limit start now, by deleting its row. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    pub async fn resume_limit(&self, name: &str) -> Result<()> {
+        let table = self.table.with_statements::<CountsSql>();
+        let key = format!("{KEY_PREFIX}{name}");
+        let resume = |sql: &CountsSql| Statement::new(&sql.resume).text(key);
+        table.fetch("resume a rate limit", resume).await.map(drop)
+    }
 }
 
 columns!(CountColumns { is_confirmed, is_expired, keys });
@@ -84,6 +105,10 @@ struct CountsSql {
     language: Option<&'static str>,
     /// Returns a row for each combination of flags that has keys.
     counts: Arc<str>,
+    /// Returns the key and the wait of each rate limit whose next start is ahead.
+    waiting: Arc<str>,
+    /// `$1` key of a rate limit.
+    resume: Arc<str>,
 }
 
 impl<DB: SqlDatabase> StoreSql<DB> for CountsSql {
@@ -123,6 +148,17 @@ impl<DB: SqlDatabase> StoreSql<DB> for CountsSql {
             CountColumns::is_confirmed + 1,
             CountColumns::is_expired + 1
         );
-        Self { language: *language, counts: counts.into() }
+        let limits = format!("FROM {} WHERE NOT ({IS_KEY})", syntax.table());
+        let waiting = format!(
+            "SELECT {}, -{} {limits} AND NOT ({expired}) ORDER BY expires_at DESC",
+            syntax.text("message_id"),
+            syntax.age("expires_at")
+        );
+        Self {
+            language: *language,
+            counts: counts.into(),
+            waiting: waiting.into(),
+            resume: format!("DELETE {limits} AND message_id = $1").into(),
+        }
     }
 }
