@@ -1,4 +1,4 @@
-//! Whether a queue's consumers make progress, from the broker's recent statistics.
+//! Whether a queue and its consumers make progress, from the broker's recent statistics.
 
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ struct History {
     messages_unacknowledged_details: Series,
     #[serde(default)]
     messages_details: Series,
+    #[serde(default)]
+    messages_ready_details: Series,
     /// Missing if the broker collects no rates, or has counted nothing for the queue.
     message_stats: Option<Totals>,
     consumer_details: Option<Vec<ConsumerDetails>>,
@@ -44,8 +46,10 @@ struct Series {
     samples: Vec<Sample>,
 }
 
-#[derive(PartialEq, Deserialize)]
+#[derive(Deserialize)]
 struct Sample {
+    #[serde(default)]
+    timestamp: u64,
     sample: f64,
 }
 
@@ -55,7 +59,11 @@ impl Series {
     }
 
     fn is_constant(&self) -> bool {
-        self.samples.windows(2).all(|pair| pair[0] == pair[1])
+        self.samples.windows(2).all(|pair| pair[0].sample == pair[1].sample)
+    }
+
+    fn at(&self, timestamp: u64) -> Option<f64> {
+        self.samples.iter().find(|it| it.timestamp == timestamp).map(|it| it.sample)
     }
 }
 
@@ -97,6 +105,22 @@ impl Management {
         Ok(history.messages_details.is_never_zero()
             && history.message_stats.is_none_or(|totals| totals.ack_details.is_constant())
             && !consumers.iter().any(ConsumerDetails::receives))
+    }
+
+    /// Whether a quorum queue held dead letters during the whole `period`, and their number never fell.
+    /// `false` without statistics. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    pub async fn keeps_dead_letters(&self, queue: &str, period: Duration) -> Result<bool> {
+        let Some(history) = self.history(queue, period).await? else { return Ok(false) };
+        // They count towards the total, but are neither ready nor unacknowledged.
+        let held = history.messages_details.samples.iter().map(|&Sample { timestamp, sample }| {
+            let ready = history.messages_ready_details.at(timestamp)?;
+            let unacknowledged = history.messages_unacknowledged_details.at(timestamp)?;
+            Some(Sample { timestamp, sample: sample - ready - unacknowledged })
+        });
+        let mut held = Series { samples: held.flatten().collect() };
+        held.samples.sort_by_key(|it| it.timestamp);
+        Ok(held.is_never_zero() && held.samples.is_sorted_by_key(|it| it.sample))
     }
 
     async fn history(&self, queue: &str, period: Duration) -> Result<Option<History>> {

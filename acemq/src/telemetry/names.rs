@@ -97,7 +97,7 @@ pub fn describe_metrics() {
     ];
     let gauges = [
         (CONSUME_BACKLOG, "messages that are ready in a consumed queue"),
-        (CONSUME_IN_FLIGHT, "deliveries received and not yet settled"),
+        (CONSUME_IN_FLIGHT, "running attempts"),
         (
             CONSUME_WAITING_FOR_STORE,
             "deliveries waiting for an unavailable store or schema registry",

@@ -18,7 +18,8 @@
 //! - `pipelines`: runs that wait for a removed or renamed step are a problem.
 //! - `dead letters`: messages in a `.dlq` or `.parked` queue are a problem, whether ready or
 //!   unacknowledged. In a cluster, a quorum queue with a classic `.dlq` is a warning.
-//! - `retries` warns if a quorum queue or the scheduler uses classic delay queues.
+//! - `retries` warns if a quorum queue or the scheduler uses classic delay queues. Due messages that a
+//!   delay queue has kept for 20 seconds are a problem.
 //! - `routes`: a missing or unbound `.dlq` is a problem, and so are delayed messages without a
 //!   binding to return by. A missing exchange is a warning while its delay queues are empty.
 //! - `delivery limit` warns of a quorum queue that has one, and no dead-letter exchange.
@@ -78,6 +79,7 @@ pub(super) use self::{
     broker::version,
     failures::{failures_queues, subscription_of},
     finding::{Finding, Status},
+    retries::unreturned,
     settings::delay_target,
     stores::Stores,
 };

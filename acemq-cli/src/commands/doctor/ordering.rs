@@ -157,8 +157,8 @@ async fn of_progress(
         false => found(Status::Warning, queue, &format!("a key waits, with {waiting}")),
     };
     Some(finding.advise(format!(
-        "the active replica's health names the key and the error; fix the cause, or restart the \
-         replicas with ACEMQ_SKIP_MESSAGES={}/key=KEY",
+        "the active replica's health names a failing key and its error, but not a key that \
+         snoozes; fix the cause, or restart the replicas with ACEMQ_SKIP_MESSAGES={}/key=KEY",
         queue.name
     )))
 }

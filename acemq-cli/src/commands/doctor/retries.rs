@@ -1,13 +1,17 @@
-//! Delay queues that can lose messages over a broker restart.
+//! Delay queues that can lose messages over a broker restart, or that keep messages that are due.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
-use acemq::management::QueueDetails;
+use acemq::management::{Management, QueueDetails};
 
 use super::{
     finding::{Finding, Status},
     settings::{SCHEDULE_DUE, delay_target, is_at_least_once},
 };
+use crate::output::counted;
+
+/// Four of the broker's samples. A healthy delay queue holds a due message only for one confirm.
+const UNRETURNED_FOR: Duration = Duration::from_secs(20);
 
 const ADVICE: &str = "quorum delay queues are the default: upgrade the services, remove \
                       `wait_in_classic_queues()`, and run `acemq topology apply` if they may not \
@@ -46,4 +50,29 @@ pub(super) fn check(queues: &[&QueueDetails]) -> Vec<Finding> {
         .filter(|queue| targets.contains(queue.name.as_str()))
         .map(warning)
         .collect()
+}
+
+/// Reports the due messages that a quorum delay queue has not returned. AMQP can neither count nor read them.
+pub(crate) async fn unreturned(queue: &QueueDetails, management: &Management) -> Option<Finding> {
+    // With this policy, the total also has the messages that the broker holds back after a read.
+    let is_countable =
+        is_at_least_once(queue) && !queue.effective_policy.contains_key("delayed-retry-type");
+    let (name, target) = (&queue.name, delay_target(queue).filter(|_| is_countable)?);
+    let visible = queue.messages_ready? + queue.messages_unacknowledged?;
+    let due = queue.messages?.checked_sub(visible).filter(|due| *due > 0)?;
+    let text = format!(
+        "{name} holds {} that the broker has not returned to {target}",
+        counted(due, "due message")
+    );
+    let finding = match management.keeps_dead_letters(name, UNRETURNED_FOR).await {
+        Ok(true) => Status::Problem.of("retries", text).advise(
+            "make room in that queue if it is full; otherwise restart the broker's nodes one at a \
+             time, which loses no message",
+        ),
+        Ok(false) => Status::Unknown
+            .of("retries", format!("{text} yet"))
+            .advise("they may be on their way; check again in half a minute"),
+        Err(error) => Status::Unknown.of("retries", format!("{text} yet: {error}")),
+    };
+    Some(finding.about(target).count(due))
 }

@@ -11,6 +11,7 @@ use acemq::{
 
 use super::{
     finding::{Finding, Status},
+    retries::unreturned,
     settings::{DEAD_LETTER_EXCHANGE, dead_letter_exchange, delay_target, has_dead_letter_queue},
 };
 use crate::output::counted;
@@ -112,11 +113,11 @@ async fn delays(
     existing: &BTreeSet<&str>,
     management: &Management,
 ) -> acemq::Result<Vec<Finding>> {
-    let mut waiting = BTreeMap::<&str, u64>::new();
+    let mut waiting = BTreeMap::<&str, Vec<&QueueDetails>>::new();
     for queue in selected.iter().filter(|queue| dead_letter_exchange(queue) == Some(exchange)) {
         // A deleted queue leaves its delay queues behind.
         if let Some(target) = delay_target(queue).filter(|target| existing.contains(target)) {
-            *waiting.entry(target).or_default() += queue.messages.unwrap_or(0);
+            waiting.entry(target).or_default().push(queue);
         }
     }
     if waiting.is_empty() {
@@ -124,8 +125,14 @@ async fn delays(
     }
     let routing = Routing::of(exchange, management).await?;
     let mut findings = Vec::new();
-    for (target, messages) in waiting {
-        let Some(cause) = routing.gap(exchange, target) else { continue };
+    for (target, queues) in waiting {
+        let Some(cause) = routing.gap(exchange, target) else {
+            for queue in queues {
+                findings.extend(unreturned(queue, management).await);
+            }
+            continue;
+        };
+        let messages: u64 = queues.iter().filter_map(|queue| queue.messages).sum();
         let finding = match (messages, &routing) {
             (1.., _) => {
                 let held = counted(messages, "message");

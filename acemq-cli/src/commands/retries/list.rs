@@ -63,6 +63,7 @@ impl List {
         let mut rows = Vec::new();
         let mut failures = Vec::new();
         let read_all = async |queues: &DelayQueues<'_>| {
+            failures = queues.unreturned(output).await;
             for queue in &queues.all {
                 match self.read(queue, queues, &mut rows, context).await {
                     Ok(()) => {}

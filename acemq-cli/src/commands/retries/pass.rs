@@ -137,7 +137,7 @@ impl Pass {
         context: &Context,
     ) -> Result<Vec<Failure>> {
         let file = plan.save.map(archive::create_for_flag).transpose()?;
-        let mut failures = Vec::new();
+        let mut failures = queues.unreturned(&context.output).await;
         for queue in &queues.all {
             let taken = self.take(plan, queue, queues, file.as_ref(), record, context);
             failures.extend(taken.await.err());

@@ -9,14 +9,18 @@ use acemq::{
 use clap::{Args, builder::NonEmptyStringValueParser};
 
 use crate::{
-    commands::{dlq::filter::Filter, doctor::delay_target, trace::is_part_of},
+    commands::{
+        dlq::filter::Filter,
+        doctor::{Status, delay_target, unreturned},
+        trace::is_part_of,
+    },
     connect::BrokerArguments,
     context::Context,
     exit::Exit,
     failure::{Failure, Result},
     guard::Guard,
     management::{HOW_TO_NAME, ManagementArguments},
-    output::{Output, counted},
+    output::{Output, counted, escape::quoted},
 };
 
 // The arguments of every `retries` command.
@@ -141,6 +145,23 @@ impl DelayQueue {
 }
 
 impl DelayQueues<'_> {
+    /// A failure for each one that keeps due messages, which no command can read. Warns of those
+    /// that may be on their way.
+    pub(super) async fn unreturned(&self, output: &Output) -> Vec<Failure> {
+        let mut failures = Vec::new();
+        let Ok(management) = self.guard.management().await else { return failures };
+        for DelayQueue { name, home, .. } in &self.all {
+            let Some(totals) = self.guard.totals(name).await else { continue };
+            let Some(finding) = unreturned(totals, management).await else { continue };
+            let text = format!("{}; run `acemq doctor {}`", finding.message, quoted(home));
+            match finding.status {
+                Status::Problem => failures.push(Failure::new(Exit::Failed, text)),
+                _ => output.warn(text),
+            }
+        }
+        failures
+    }
+
     /// How many messages wait in one. Fails if it is no delay queue, or if another reader or the
     /// broker may hold some back.
     pub(super) async fn ready(&self, queue: &DelayQueue) -> Result<u64> {
