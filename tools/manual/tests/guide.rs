@@ -5,6 +5,7 @@
 mod broadcast;
 mod changing;
 mod clients;
+mod copies;
 mod failures;
 mod migration;
 mod participant;

@@ -4,6 +4,7 @@ mod advice;
 mod checklist;
 mod dead_letters;
 mod doctor;
+mod erasure;
 mod incident;
 mod keys;
 mod ordering;
