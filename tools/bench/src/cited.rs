@@ -34,6 +34,7 @@ pub(crate) const ROWS: &[&str] = &[
     "exactly-once/mariadb",
     "exactly-once/mariadb/unguarded",
     "exactly-once/batch",
+    "batch/bulk-api",
     "shared/1-handler",
     "relay/ordered",
     "relay/hot-key",

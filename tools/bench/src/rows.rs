@@ -4,6 +4,7 @@ mod add;
 mod add_all;
 mod add_keyed;
 mod batch;
+mod bulk_api;
 mod claim;
 mod coalesced;
 mod commit_to_broker;
@@ -80,6 +81,7 @@ pub(crate) fn all() -> Vec<Row> {
         driver::rows(),
         portable::rows(),
         batch::rows(),
+        bulk_api::rows(),
         stream::rows(),
         sharing::rows(),
         ordering_key::rows(),
