@@ -85,13 +85,15 @@ mod slow {
             command.args(line.split(' ')).args(["--management", &management]);
             command.env("ACEMQ_URL", &url).ended()
         };
-        let said = "hooks.retry.quorum.1s holds 30 due messages that the broker has not returned to hooks";
-        let console = Console::start(command(&["--management", &management]).env("ACEMQ_URL", &url));
-        let console = console.await;
+        let said =
+            "hooks.retry.quorum.1s holds 30 due messages that the broker has not returned to hooks";
+        let console =
+            Console::start(command(&["--management", &management]).env("ACEMQ_URL", &url)).await;
         console.until("/", "restart the broker").await;
         console.until("/", said).await;
         let doctor = run("doctor --json");
-        let is_reported = |it: &serde_json::Value| it["status"] == "problem" && it["message"] == said;
+        let is_reported =
+            |it: &serde_json::Value| it["status"] == "problem" && it["message"] == said;
         assert!(doctor.code == Some(1) && doctor.objects().iter().any(is_reported), "{doctor:?}");
         for line in ["retries list hooks", "retries now hooks", "retries discard hooks --yes"] {
             let ended = run(line);

@@ -1,6 +1,6 @@
 //! Runs the commands of "Erasing a person's data", as the page has them.
 
-use std::{fs, process::Command, time::Duration};
+use std::{error::Error, fs, process::Command, time::Duration};
 
 use acemq::{HandlerError, Message, OutboxRelay, RetryPolicy, Saga, consume::Router};
 use acemq_sql::{PostgresOutbox, PostgresSagaStore};
@@ -17,8 +17,9 @@ fn lines_with(start: &str) -> impl Iterator<Item = &str> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ and PostgreSQL"]
-async fn runbook_erases_one_person_and_keeps_the_other() -> anyhow::Result<()> {
-    let (host, database) = (VirtualHost::create(BrokerVersion::V4).await, Database::postgres().await);
+async fn runbook_erases_one_person_and_keeps_the_other() -> Result<(), Box<dyn Error>> {
+    let (host, database) =
+        (VirtualHost::create(BrokerVersion::V4).await, Database::postgres().await);
     let site = Site { database: database.url.clone(), ..Site::managed(&host, "billing").await };
     let (mq, pool) = (&site.mq, sqlx::PgPool::connect(&database.url).await?);
     let (outbox, sagas) = (PostgresOutbox::new(pool.clone()), PostgresSagaStore::new(pool.clone()));
@@ -31,7 +32,8 @@ async fn runbook_erases_one_person_and_keeps_the_other() -> anyhow::Result<()> {
     let billing = mq.subscribe("billing", Router::new().on("billing", fail));
     let _billing = billing.retry(RetryPolicy::fixed(2, Duration::from_hours(1))).await?;
     let welcome = async |name: String, _| Ok::<_, HandlerError>(name);
-    let signup = Saga::durable("signup", sagas).external_action("welcome", welcome).pivot().build()?;
+    let signup =
+        Saga::durable("signup", sagas).external_action("welcome", welcome).pivot().build()?;
     let claims = tempfile::tempdir()?;
 
     let publisher = mq.publisher::<String>("", "billing");
@@ -43,7 +45,7 @@ async fn runbook_erases_one_person_and_keeps_the_other() -> anyhow::Result<()> {
         outbox.add(&mut tx, &later.await?).await?;
         tx.commit().await?;
         publisher.send(&format!("{person} is retried")).await?;
-        mq.send_to_queue("billing", &[person]).await?;
+        mq.send_to_queue("billing.parked", person).await?;
         assert!(signup.run(person, &name).await?.is_complete());
         fs::write(claims.path().join(id), person)?;
     }
@@ -53,8 +55,13 @@ async fn runbook_erases_one_person_and_keeps_the_other() -> anyhow::Result<()> {
     }
     let trace = lines_with("acemq trace").next().unwrap().trim_start_matches("acemq ");
     let found = |person| site.command(&trace.replace("customer-17", person)).arg("--json").ended();
-    // The management API's counts lag.
-    eventually("the trace finds it all", PATIENCE, async || found("customer-17").objects().len() == 6).await;
+    // Two records, a retry, a parked message, a saga and the summary.
+    let has_all = |person| {
+        let traced = found(person);
+        eprintln!("{}{}", traced.text(), traced.stderr);
+        traced.objects().len() == 6
+    };
+    eventually("the trace finds it all", PATIENCE, async || has_all("customer-17")).await;
 
     for line in lines_with("acemq ").filter(|line| line.contains("discard")) {
         site.ends(0, line.trim_start_matches("acemq "));
@@ -67,7 +74,7 @@ async fn runbook_erases_one_person_and_keeps_the_other() -> anyhow::Result<()> {
 
     let left = found("customer-17");
     assert!(left.objects().iter().all(|it| it["kind"] == "summary"), "{}", left.text());
-    assert_eq!(found("customer-28").objects().len(), 6);
+    eventually("the other is kept", PATIENCE, async || has_all("customer-28")).await;
     assert_eq!(["record", "other"].map(|file| claims.path().join(file).exists()), [false, true]);
     Ok(())
 }
