@@ -243,6 +243,56 @@ groups:
         annotations:
           summary: "Messages have waited in {{ $labels.queue }} for over ten minutes. See \"A queue is behind\" in acemq's manual."
 
+      # Every replica reports the whole queue and delay queues, but only its own prefetch.
+      - record: queue:acemq_consume_pending:sum
+        expr: |
+          sum by (namespace, queue) (
+            max by (namespace, queue, location) (acemq_consume_pending{location!="prefetch"} >= 0)
+            or acemq_consume_pending{location="prefetch"} >= 0
+          )
+
+      # A snooze is no failure, and a paused rate limit starts no attempt, so health stays up. A few long
+      # snoozes are normal, and so are long retries and long jobs.
+      - alert: AcemqQueueStalled
+        expr: |
+          (
+            queue:acemq_consume_pending:sum >= 10
+            and sum by (namespace, queue) (last_over_time(acemq_consume_total{outcome="snoozed"}[1d]))
+            or (
+              sum by (namespace, queue) (acemq_consume_pending{location="prefetch"} >= 0) > 1
+              unless sum by (namespace, queue) (acemq_consume_pending{location="prefetch"} >= 0)
+                <= sum by (namespace, queue) (acemq_consume_in_flight)
+            )
+          )
+          unless sum by (namespace, queue) (increase(acemq_consume_total{outcome="acked"}[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Messages wait for {{ $labels.queue }}, and none has succeeded for ten minutes. See \"A queue is behind\" in acemq's manual."
+
+      # No client can count the due messages that a delay queue keeps. So this finds a delay queue that has
+      # shrunk, or is empty after it got messages, although none has returned or waits behind a backlog.
+      - alert: AcemqRetriesNotReturning
+        expr: |
+          count by (namespace, queue) (
+            resets(acemq_consume_pending{location!~"queue|prefetch"}[15m] offset 2m) > 0
+            or acemq_consume_pending == 0 and (
+              increase(acemq_messages_delayed_total[15m] offset 2m) > 0
+              or (acemq_messages_delayed_total offset 2m
+                unless last_over_time(acemq_messages_delayed_total[1h] offset 17m))
+            )
+          )
+          unless count by (namespace, queue) (
+            increase(acemq_messages_returned_total[20m]) > 0
+            or (last_over_time(acemq_messages_returned_total[20m])
+              unless last_over_time(acemq_messages_returned_total[1h] offset 20m))
+          )
+          unless min_over_time(max by (namespace, queue) (acemq_consume_backlog)[3m:15s]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Due retries have not returned to {{ $labels.queue }}. Run acemq doctor."
+
       - alert: AcemqQueueStopped
         expr: sum by (namespace, job, queue) (acemq_consume_stopped) > 0
         for: 1m

@@ -44,6 +44,11 @@ tests:
       - { series: 'acemq_components{job="worker",instance="new",kind="consumer",name="q",status="degraded"}', values: _x718 0x99 1x2 0x619 }
       - { series: 'acemq_consume_waiting_for_store{job="worker",instance="new",queue="q"}', values: _x718 1 0x721 }
       - { series: 'acemq_consume_backlog{job="worker",instance="new",queue="q"}', values: _x718 NaN 300 200 100 0x718 }
+      - { series: 'acemq_consume_pending{job="worker",instance="new",queue="q",location="prefetch"}', values: _x718 20x722 }
+      - { series: 'acemq_consume_pending{job="worker",instance="new",queue="q",location="retry.quorum.2m"}', values: _x718 3 1 0x720 }
+      - { series: 'acemq_consume_total{job="worker",instance="new",queue="q",outcome="acked"}', values: _x718 1+100x722 }
+      - { series: 'acemq_messages_delayed_total{job="worker",instance="new",queue="q",location="retry.quorum.2m"}', values: _x718 3x722 }
+      - { series: 'acemq_messages_returned_total{job="worker",instance="new",queue="q"}', values: _x719 2 3x720 }
       - { series: 'acemq_consume_stalled{job="worker",instance="new",queue="q"}', values: _x718 0x99 1x2 0x619 }
       - { series: 'acemq_consume_halted{job="worker",instance="new",queue="q"}', values: _x718 0x722 }
       - { series: 'acemq_consume_stopped{job="worker",instance="new",queue="q"}', values: _x718 0x722 }
@@ -244,6 +249,22 @@ tests:
         exp_samples:
           - { labels: '{alertname="AcemqSagaTimingOut",severity="warning",saga="checkout"}', value: 1 }
           - { labels: '{alertname="AcemqSagaFailing",severity="critical",saga="quiet"}', value: 1 }
+
+  - name: replicas that each know some of the pending messages, one of them after it has closed
+    interval: 1m
+    input_series:
+      - { series: 'acemq_consume_pending{instance="a",queue="q",location="queue"}', values: 100x5 }
+      - { series: 'acemq_consume_pending{instance="b",queue="q",location="queue"}', values: 100x5 }
+      - { series: 'acemq_consume_pending{instance="a",queue="q",location="prefetch"}', values: 20x5 }
+      - { series: 'acemq_consume_pending{instance="b",queue="q",location="prefetch"}', values: 20x5 }
+      - { series: 'acemq_consume_pending{instance="c",queue="q",location="prefetch"}', values: NaN NaN NaN NaN NaN NaN }
+      - { series: 'acemq_consume_pending{instance="a",queue="q",location="retry.quorum.2m"}', values: 3x5 }
+      - { series: 'acemq_consume_pending{instance="b",queue="q",location="retry.quorum.2m"}', values: 0x5 }
+      - { series: 'acemq_consume_pending{instance="b",queue="q",location="retry.quorum.1h"}', values: 4x5 }
+    promql_expr_test:
+      - expr: queue:acemq_consume_pending:sum
+        eval_time: 5m
+        exp_samples: [{ labels: 'queue:acemq_consume_pending:sum{queue="q"}', value: 147 }]
 
   - name: backlogs with missing samples
     interval: 15s

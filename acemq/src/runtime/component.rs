@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use crate::{error::Result, util::BoxFuture};
+use crate::{error::Result, retry::RetryPolicy, util::BoxFuture};
 
 /// A background component that its client shuts down before closing the connections.
 pub(crate) trait Component: Send + Sync {
@@ -31,6 +31,11 @@ pub(crate) trait Component: Send + Sync {
 
     /// The queue whose backlog it works off.
     fn queue(&self) -> Option<(Arc<str>, Consuming)> {
+        None
+    }
+
+    /// The policy that determines the delay queues of that queue, if it uses any.
+    fn retry_policy(&self) -> Option<&RetryPolicy> {
         None
     }
 

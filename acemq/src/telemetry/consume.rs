@@ -1,15 +1,17 @@
 //! Consumer metrics.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use metrics::{Key, Label};
 
 use super::{
     ConsumeOutcome, Gauged, Outcome as _,
+    backlog::location,
     bounded::{Bounded, OTHER},
     names,
-    recorder::{OutcomeMeter, count, label, lower, observe, raise},
+    recorder::{OutcomeMeter, count, is_recording, label, lower, observe, raise},
 };
+use crate::{topology::names::delay_of, util::sync::Mutex};
 
 /// Publishers choose the message types. Beyond this many per queue, they share a series.
 const MAX_MESSAGE_TYPES: usize = 100;
@@ -20,7 +22,11 @@ pub(crate) struct ConsumeMeter {
     pub(super) queue: Label,
     transport: &'static str,
     by_type: Bounded<1, OutcomeMeter<ConsumeOutcome>>,
+    /// The delay queues that have got a message since their last sample.
+    used: Mutex<BTreeSet<String>>,
     attempts: Key,
+    age: Key,
+    returned: Key,
     in_flight: Key,
     waiting_for_store: Key,
     halted: Key,
@@ -41,6 +47,9 @@ impl ConsumeMeter {
         Self {
             transport,
             by_type: Bounded::new(MAX_MESSAGE_TYPES),
+            used: Mutex::default(),
+            age: Key::from_parts(names::CONSUME_AGE, vec![of_queue.clone()]),
+            returned: Key::from_parts(names::RETURNED_TOTAL, vec![of_queue.clone()]),
             attempts: Key::from_parts(names::CONSUME_ATTEMPTS, vec![of_queue.clone()]),
             in_flight: Key::from_parts(names::CONSUME_IN_FLIGHT, vec![of_queue.clone()]),
             waiting_for_store: Key::from_parts(
@@ -74,6 +83,32 @@ impl ConsumeMeter {
             | ConsumeOutcome::InProgress
             | ConsumeOutcome::Failed => {}
         }
+    }
+
+    /// Records the age of a message that has succeeded. Without a recorder, it reads no clock.
+    pub(crate) fn handled(&self, age: impl FnOnce() -> Duration) {
+        if is_recording() {
+            observe(&self.age, age().as_secs_f64());
+        }
+    }
+
+    pub(crate) fn delayed(&self, queue: &str, delay_queue: &str) {
+        // Otherwise nothing takes the name out again.
+        if is_recording() {
+            let labels = vec![self.queue.clone(), location(queue, delay_queue)];
+            count(&Key::from_parts(names::DELAYED_TOTAL, labels));
+            self.used.lock().insert(delay_queue.to_owned());
+        }
+    }
+
+    /// Takes the delay queues that `queue` has used since the last call. Several queues can share a meter.
+    pub(crate) fn take_used(&self, queue: &str) -> Vec<String> {
+        let is_own = |name: &String| delay_of(name).is_some_and(|(home, _)| home == queue);
+        self.used.lock().extract_if(.., is_own).collect()
+    }
+
+    pub(crate) fn returned(&self) {
+        count(&self.returned);
     }
 
     pub(crate) fn batch_ended(&self, outcome: ConsumeOutcome) {

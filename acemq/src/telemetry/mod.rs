@@ -37,7 +37,7 @@ mod trace_context;
 
 pub use self::names::describe_metrics;
 pub(crate) use self::{
-    backlog::BacklogGauges,
+    backlog::{Backlog, BacklogGauges},
     components::ComponentGauges,
     connection::{ConnectionLabel, ConnectionMeter},
     consume::ConsumeMeter,

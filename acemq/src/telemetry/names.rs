@@ -12,12 +12,16 @@ pub(super) const CONSUME_ATTEMPTS: &str = "acemq.consume.attempts";
 pub(super) const CONSUME_BATCHES_TOTAL: &str = "acemq.consume.batches.total";
 pub(super) const CONSUME_WITHOUT_ID_TOTAL: &str = "acemq.consume.without.id.total";
 pub(super) const CONSUME_BACKLOG: &str = "acemq.consume.backlog";
+pub(super) const CONSUME_PENDING: &str = "acemq.consume.pending";
+pub(super) const CONSUME_AGE: &str = "acemq.consume.age";
 pub(super) const CONSUME_IN_FLIGHT: &str = "acemq.consume.in.flight";
 pub(super) const CONSUME_WAITING_FOR_STORE: &str = "acemq.consume.waiting.for.store";
 pub(super) const CONSUME_STOPPED: &str = "acemq.consume.stopped";
 pub(super) const CONSUME_HALTED: &str = "acemq.consume.halted";
 pub(super) const CONSUME_STALLED: &str = "acemq.consume.stalled";
 pub(super) const RETRIED_TOTAL: &str = "acemq.messages.retried.total";
+pub(super) const DELAYED_TOTAL: &str = "acemq.messages.delayed.total";
+pub(super) const RETURNED_TOTAL: &str = "acemq.messages.returned.total";
 pub(super) const DEAD_LETTERED_TOTAL: &str = "acemq.messages.dead.lettered.total";
 pub(super) const SET_ASIDE_FAILED: &str = "acemq.messages.set.aside.failed";
 pub(super) const RATE_LIMIT_WAIT: &str = "acemq.rate.limit.wait";
@@ -76,6 +80,8 @@ pub fn describe_metrics() {
         (CONSUME_BATCHES_TOTAL, "batches of two or more deliveries, by outcome"),
         (CONSUME_WITHOUT_ID_TOTAL, "deliveries to an inbox that have neither an id nor a key"),
         (RETRIED_TOTAL, "messages scheduled for retry"),
+        (DELAYED_TOTAL, "messages sent to a delay queue"),
+        (RETURNED_TOTAL, "messages received back from a delay queue"),
         (DEAD_LETTERED_TOTAL, "messages dead-lettered or parked"),
         (SET_ASIDE_FAILED, "failed publishes to a dead-letter or parking queue"),
         (DELAY_QUEUE_MISSING, "retries whose delay queue was missing"),
@@ -89,6 +95,7 @@ pub fn describe_metrics() {
     let seconds = [
         (PUBLISH_DURATION, "time from send to the publisher confirm or failure"),
         (CONSUME_DURATION, "time from delivery to settlement"),
+        (CONSUME_AGE, "time from when a message was sent or recorded to its successful handling"),
         (RATE_LIMIT_WAIT, "time that a handler or call has waited for a rate limit"),
         (REQUEST_DURATION, "time from a request to its reply or failure"),
         (PIPELINE_RUN_DURATION, "time from the start to the end of a pipeline run"),
@@ -97,6 +104,7 @@ pub fn describe_metrics() {
     ];
     let gauges = [
         (CONSUME_BACKLOG, "messages that are ready in a consumed queue"),
+        (CONSUME_PENDING, "messages in a consumed queue, its prefetch and its delay queues"),
         (CONSUME_IN_FLIGHT, "running attempts"),
         (
             CONSUME_WAITING_FOR_STORE,

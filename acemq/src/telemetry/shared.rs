@@ -26,7 +26,7 @@ struct Reading {
 pub(super) struct SharedGauge {
     key: Key,
     id: u64,
-    /// `f64::max` or `f64::min`. Both prefer any number to NaN.
+    /// Combines two values. `f64::max` and `f64::min` prefer any number to NaN.
     worse: fn(f64, f64) -> f64,
     /// What the gauge shows if this is the last source to be dropped.
     pub(super) final_value: f64,
@@ -39,6 +39,11 @@ impl SharedGauge {
 
     pub(super) fn lowest(key: Key) -> Self {
         Self::new(key, f64::min)
+    }
+
+    /// For sources that count different things, and whose values are never NaN.
+    pub(super) fn total(key: Key) -> Self {
+        Self::new(key, |one, other| one + other)
     }
 
     fn new(key: Key, worse: fn(f64, f64) -> f64) -> Self {

@@ -25,7 +25,7 @@ pub(super) struct MemoryConsumer {
     prefetch_since: u64,
     held: usize,
     /// Deliveries by tag.
-    unsettled: BTreeMap<u64, Stored>,
+    pub(super) unsettled: BTreeMap<u64, Stored>,
     last_tag: u64,
     /// The last tag that was polled. Higher ones are still buffered in the channel.
     taken: u64,

@@ -315,6 +315,14 @@ impl Link for MemoryLink {
         })
     }
 
+    fn unsettled(&self, queue: &str) -> usize {
+        self.broker.act(|state| {
+            let ours =
+                state.consumers.values().filter(|it| it.link == self.id && *it.queue == *queue);
+            ours.map(|consumer| consumer.unsettled.len()).sum()
+        })
+    }
+
     fn look_up_queue<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Lookup>> {
         Box::pin(self.request(
             move || format!("look up queue {queue:?}"),

@@ -26,7 +26,8 @@ mod shop {
                 CREATE TABLE documents (LIKE products INCLUDING ALL); \
                 CREATE SEQUENCE requests";
             sqlx::raw_sql(tables).execute(&self.pool).await?;
-            let fill = "INSERT INTO products SELECT id, 1, 'first' FROM generate_series(1, $1) AS id";
+            let fill =
+                "INSERT INTO products SELECT id, 1, 'first' FROM generate_series(1, $1) AS id";
             sqlx::query(fill).bind(products).execute(&self.pool).await?;
             Ok(self.outbox.create_table_if_absent().await?)
         }
@@ -43,7 +44,8 @@ mod shop {
 
         /// The ids of the products whose copy is missing or differs.
         pub(super) async fn stale(&self) -> anyhow::Result<Vec<i64>> {
-            let differing = "SELECT id FROM (TABLE products EXCEPT TABLE documents) AS stale ORDER BY id";
+            let differing =
+                "SELECT id FROM (TABLE products EXCEPT TABLE documents) AS stale ORDER BY id";
             Ok(sqlx::query_scalar(differing).fetch_all(&self.pool).await?)
         }
     }

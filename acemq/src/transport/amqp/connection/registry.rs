@@ -27,6 +27,11 @@ pub(crate) trait Channel: Send + Sync {
     fn ping(self: Arc<Self>) -> Option<oneshot::Receiver<()>> {
         None
     }
+
+    /// See [`Link::unsettled`](crate::transport::Link::unsettled).
+    fn unsettled(&self, _queue: &str) -> usize {
+        0
+    }
 }
 
 /// The open channels of one connection.
@@ -107,9 +112,11 @@ impl ChannelRegistry {
 
     /// Starts a round trip on the first channel that can make one.
     pub(crate) fn ping(&self) -> Option<oneshot::Receiver<()>> {
-        let channels: Vec<_> =
-            self.state.lock().registered.values().map(|entry| Arc::clone(&entry.channel)).collect();
-        channels.into_iter().find_map(Channel::ping)
+        self.channels().into_iter().find_map(Channel::ping)
+    }
+
+    pub(crate) fn channels(&self) -> Vec<Arc<dyn Channel>> {
+        self.state.lock().registered.values().map(|entry| Arc::clone(&entry.channel)).collect()
     }
 
     /// See [`ChannelId::mark_closing`].

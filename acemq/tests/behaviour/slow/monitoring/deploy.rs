@@ -93,8 +93,8 @@ fn unknown_names(Query { expression, caption }: &Query, scrape: &[Series]) -> Ve
         }
         let matchers = rest.strip_prefix('{').map(|rest| rest.split_once('}').unwrap().0);
         for matcher in matchers.into_iter().flat_map(|it| it.split(", ")) {
-            let (label, values) = matcher.split_once('=').unwrap();
-            let values = values.trim_matches(['~', '"']).split('|');
+            let (label, values) = matcher.split_once(['=', '!']).unwrap();
+            let values = values.trim_matches(['=', '~', '"']).split('|');
             values.for_each(|value| require(label, Some(value)));
         }
     }
@@ -105,13 +105,17 @@ fn unknown_names(Query { expression, caption }: &Query, scrape: &[Series]) -> Ve
 async fn scrape_of_troubled_service() -> Vec<Series> {
     let metrics = Scraper::of_this_thread();
     let mq = acemq::connect(MemoryBroker::new().url()).await.unwrap();
-    let queues = ["failing", "no-dlq", "waiting", "stalled", "halted"];
+    let queues = ["failing", "no-dlq", "waiting", "stalled", "halted", "snoozing"];
     for queue in queues {
         mq.declare_queue(&Queue::new(queue).dead_letters()).await.unwrap();
     }
     let fail = async |_: Message<u32>| Err::<(), _>(HandlerError::from("no"));
     let reject = async |_: Message<u32>| Err::<(), _>(acemq::fatal("no").into());
     let hang = async |_: Message<u32>| std::future::pending::<Result<(), HandlerError>>().await;
+    let snooze = async |message: Message<u32>| match message.age() < SECOND {
+        true => Err(HandlerError::from(acemq::snooze(30 * SECOND))),
+        false => Ok(()),
+    };
     let unavailable = Scripted::new(MemoryIdempotencyStore::new());
     unavailable.fail(Call::Claim);
     let ordered = mq.consumer("halted").assume_single_consumer().ordered_by_key().prefetch(1);
@@ -119,6 +123,7 @@ async fn scrape_of_troubled_service() -> Vec<Series> {
         mq.consumer("failing").retry(RetryPolicy::fixed(2, SECOND)).start(fail).await.unwrap(),
         mq.consumer("no-dlq").declare(false).start(reject).await.unwrap(),
         mq.consumer("waiting").idempotent(unavailable).start(fail).await.unwrap(),
+        mq.consumer("snoozing").start(snooze).await.unwrap(),
         mq.consumer("stalled").start(hang).await.unwrap(),
         ordered.on_failure(OnFailure::retry_in_place(1, SECOND)).start(fail).await.unwrap(),
     ];

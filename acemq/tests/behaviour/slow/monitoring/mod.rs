@@ -4,6 +4,7 @@ mod backlog;
 mod components;
 mod deploy;
 mod gauges;
+mod lag;
 mod queue_behind;
 mod saga_failing;
 mod scrape;

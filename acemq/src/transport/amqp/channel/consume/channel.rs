@@ -332,6 +332,10 @@ impl State {
 }
 
 impl Channel for SubscriptionChannel {
+    fn unsettled(&self, queue: &str) -> usize {
+        if self.subscription.queue == queue { self.lock().ledger.unsettled() } else { 0 }
+    }
+
     fn take_outgoing(&self, out: &mut WriteBuffer) {
         let mut state = self.lock();
         state.announced = false;

@@ -49,6 +49,10 @@ impl Ledger {
         }
     }
 
+    pub(super) fn unsettled(&self) -> usize {
+        self.unsettled.len()
+    }
+
     pub(super) fn is_settled(&self) -> bool {
         self.unsettled.is_empty()
     }
