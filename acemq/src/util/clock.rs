@@ -34,17 +34,18 @@ impl SteadyClock {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     steady: SteadyClock,
-    /// Its start on the OS monotonic clock, which tests cannot pause.
-    started_monotonic: std::time::Instant,
+    /// The OS monotonic clock, which tests cannot pause, just before and just after its start.
+    before_start: std::time::Instant,
+    after_start: std::time::Instant,
 }
 
 impl Clock {
     pub(crate) fn start() -> Self {
-        Self { steady: SteadyClock::start(), started_monotonic: std::time::Instant::now() }
+        let before_start = std::time::Instant::now();
+        Self { steady: SteadyClock::start(), before_start, after_start: std::time::Instant::now() }
     }
 
-    /// Returns the [time of day](Self::time_of_day) to within [`MIN_STEP`]. Unlike that, it is exact
-    /// on a paused clock.
+    /// Returns the [time of day](Self::time_of_day) to within [`MIN_STEP`], with fewer readings.
     pub(crate) fn now(&self) -> SystemTime {
         let steady = self.steady.now();
         let unstepped = steady - MIN_STEP..steady + MIN_STEP;
@@ -58,7 +59,14 @@ impl Clock {
 
     /// Returns the system time, offset by how far tokio's clock is from real time.
     pub(crate) fn time_of_day(&self) -> SystemTime {
-        shifted(SystemTime::now(), self.steady.started.elapsed(), self.started_monotonic.elapsed())
+        let at_least = self.after_start.elapsed();
+        let system = SystemTime::now();
+        let at_most = self.before_start.elapsed();
+        // A thread can be preempted between two readings. Unless they prove a step, that must not show.
+        if (self.steady.wall + at_least..=self.steady.wall + at_most).contains(&system) {
+            return self.steady.now();
+        }
+        shifted(system, self.steady.started.elapsed(), at_most)
     }
 }
 
@@ -96,6 +104,7 @@ mod tests {
         let before = clock.now();
         tokio::time::advance(Duration::from_secs(86_400)).await;
         assert_eq!(clock.now().duration_since(before).unwrap(), Duration::from_secs(86_400));
+        assert_eq!(clock.time_of_day(), clock.now());
     }
 
     #[tokio::test(start_paused = true)]
