@@ -37,6 +37,7 @@ mod supervisor;
 mod tasks;
 
 use std::{
+    any::Any,
     fmt,
     sync::{Arc, Once, OnceLock},
 };
@@ -72,11 +73,7 @@ use crate::{
     interceptor::{ConsumeInterceptor, PublishInterceptor},
     telemetry::Meters,
     transport::{Link, LinkState, Transport},
-    util::{
-        SmallString,
-        clock::Clock,
-        sync::{Mutex, TryLock},
-    },
+    util::{SmallString, clock::Clock, sync::Mutex},
 };
 
 /// A broker client, returned by [`connect()`]. Clones are cheap and share the same connections.
@@ -103,13 +100,11 @@ pub(crate) struct Inner {
     refused_send_warning: Once,
     registry: Mutex<ComponentRegistry>,
     paused: watch::Sender<bool>,
-    suspect_lock: TryLock,
-    moving_suspects: TaskTracker,
+    extensions: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
     /// Has a token for each consumer and requester that is resubscribing.
     recoveries: TaskTracker,
     /// See [`Connect::wait_for_broker`].
     startup_deadline: Option<Instant>,
-    last_suspect: Mutex<Option<Instant>>,
 }
 
 impl Client {
@@ -205,19 +200,15 @@ impl Client {
         self.0.transport.server()
     }
 
-    /// Held for the one message in this client that is suspected of crashing the process.
-    pub(crate) fn suspect_lock(&self) -> &TryLock {
-        &self.0.suspect_lock
-    }
-
-    /// Has a token for each consumer that is moving suspects back to its queue.
-    pub(crate) fn moving_suspects(&self) -> &TaskTracker {
-        &self.0.moving_suspects
-    }
-
-    /// When a consumer of this client last received a suspect.
-    pub(crate) fn last_suspect(&self) -> &Mutex<Option<Instant>> {
-        &self.0.last_suspect
+    /// This client's one value of type `T`, for the state that its components share.
+    pub(crate) fn extension<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let mut extensions = self.0.extensions.lock();
+        let existing = extensions.iter().find_map(|it| Arc::clone(it).downcast().ok());
+        existing.unwrap_or_else(|| {
+            let created = Arc::new(T::default());
+            extensions.push(Arc::<T>::clone(&created));
+            created
+        })
     }
 
     pub(crate) fn readiness_warnings(&self) -> &Once {

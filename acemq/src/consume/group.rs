@@ -10,7 +10,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     build::{Plan, StartConsumer},
-    run::{Consumer, Control, NO_PREFETCH, shutdown},
+    consumer::{Consumer, NO_PREFETCH},
+    run::{Control, shutdown},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -206,7 +207,10 @@ impl ConsumerGroup {
             (members.prefetch, members.paused)
         };
         let start = |_| {
-            self.plan.start_member(Control::new(prefetch, paused), Some(Arc::clone(&self.counters)))
+            self.plan.start_member(
+                Control::new(prefetch, paused.then_some(ConsumerState::Paused)),
+                Some(Arc::clone(&self.counters)),
+            )
         };
         let mut started = Vec::with_capacity(count);
         let mut failed = None;

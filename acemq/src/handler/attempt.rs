@@ -1,24 +1,25 @@
 //! One attempt: its span, metrics and interceptors.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::time::Instant;
-use tracing::{Instrument as _, Span};
+use tracing::Span;
 
-use super::{
-    in_place::{self, Retry},
-    interceptor,
-    job::{Job, Settle},
-    message::Received,
-    verdict::Verdict,
-};
+use super::{job::Job, message::Received, verdict::Verdict};
 use crate::{
-    interceptor::{ConsumeContext, Settlement},
+    error::HandlerError,
+    interceptor::{ConsumeContext, ConsumeInterceptor, Settlement},
     telemetry::{Cause, ConsumeOutcome, MessageSpan, Operation},
 };
 
 pub(crate) struct Attempt<'a> {
-    job: &'a Job<'a>,
+    pub(crate) job: &'a Job<'a>,
+    /// The message before any interceptor has changed it.
+    pub(super) delivered: &'a Arc<Received>,
     /// The message, with any changes by interceptors.
     pub(crate) received: Arc<Received>,
     started: Instant,
@@ -27,19 +28,31 @@ pub(crate) struct Attempt<'a> {
     intercepted: Option<Box<ConsumeContext>>,
 }
 
+/// An attempt whose delivery has yet to be settled or held.
+pub(crate) struct Ended<'a> {
+    pub(crate) attempt: Attempt<'a>,
+    pub(crate) verdict: Verdict,
+}
+
 impl<'a> Attempt<'a> {
-    pub(crate) fn begin(job: &'a Job<'a>, received: Arc<Received>) -> Self {
-        count_attempt(job, &received);
-        let span = begin_span(job, &received);
-        Self { job, received, started: Instant::now(), span, intercepted: None }
+    pub(crate) fn begin(job: &'a Job<'a>, delivered: &'a Arc<Received>) -> Self {
+        let attempt = Self::uncounted(job, delivered);
+        attempt.count();
+        attempt
     }
 
-    /// Begins the attempt of a batch's member. If the batch fails, the member runs again alone, so the metrics
-    /// count this attempt only in [`conclude`](Self::conclude).
-    pub(super) fn in_batch(job: &'a Job<'a>, received: Arc<Received>, batch: &MessageSpan) -> Self {
-        let span = begin_span(job, &received);
-        batch.span().follows_from(span.span());
-        Self { job, received, started: Instant::now(), span, intercepted: None }
+    /// Begins an attempt that may be [abandoned](Self::abandon), so that the metrics must not count it yet.
+    pub(super) fn uncounted(job: &'a Job<'a>, delivered: &'a Arc<Received>) -> Self {
+        let (received, span) = (Arc::clone(delivered), begin_span(job, delivered));
+        Self { job, delivered, received, started: Instant::now(), span, intercepted: None }
+    }
+
+    pub(super) fn count(&self) {
+        let Job { cx, attempts, .. } = self.job;
+        cx.meter.attempted(self.received.envelope.attempt);
+        if *attempts == 1 {
+            cx.handling.identity.observe(&self.received, &cx.meter);
+        }
     }
 
     /// Leaves the time of other messages' handlers out of this attempt's duration.
@@ -47,20 +60,20 @@ impl<'a> Attempt<'a> {
         self.started += time;
     }
 
-    /// Settles a batch's member for good.
-    pub(super) async fn conclude(mut self, verdict: &Verdict) {
-        count_attempt(self.job, &self.received);
-        let span = self.span();
-        self.settle(verdict).instrument(span).await;
-    }
-
     /// Ends the attempt of a failed batch's member without settling it.
     pub(super) fn abandon(mut self, reason: &str) {
-        self.job.source.record_failed_batch();
         self.span.end(ConsumeOutcome::Failed, Some(Cause::Reason(reason)));
-        if let Some(context) = &self.intercepted {
-            let interceptors = self.job.cx.client.consume_interceptors();
-            interceptor::after_handle(interceptors, context, Settlement::Returned);
+        self.notify(|interceptor, context| interceptor.after_handle(context, Settlement::Returned));
+    }
+
+    /// Calls the interceptors in reverse order, if they have seen the message. A panic here cannot change the
+    /// verdict.
+    fn notify(&self, call: impl Fn(&dyn ConsumeInterceptor, &ConsumeContext)) {
+        let Some(context) = &self.intercepted else { return };
+        for interceptor in self.job.cx.client.consume_interceptors().iter().rev() {
+            if catch_unwind(AssertUnwindSafe(|| call(&**interceptor, context))).is_err() {
+                tracing::error!("a consume interceptor panicked after the handler");
+            }
         }
     }
 
@@ -86,7 +99,10 @@ impl<'a> Attempt<'a> {
             content_type: received.properties.content_type.as_deref().map(str::to_owned),
             body: received.body.clone(),
         }));
-        let allowed = interceptor::before_handle(interceptors, context);
+        let allowed = interceptors.iter().try_for_each(|interceptor| {
+            catch_unwind(AssertUnwindSafe(|| interceptor.before_handle(context)))
+                .unwrap_or_else(|_| Err(HandlerError::fatal("it panicked")))
+        });
         self.received = Arc::new(received.with_envelope(context.envelope.clone()));
         allowed.map_err(|error| {
             let reason = format!("an interceptor refused it: {error}");
@@ -106,45 +122,36 @@ impl<'a> Attempt<'a> {
         );
     }
 
-    /// Settles the delivery or decides to retry it in place, and reports the attempt.
-    pub(crate) async fn settle(&mut self, verdict: &Verdict) -> Option<Box<Retry>> {
-        let Job { cx, source, attempts, .. } = *self.job;
-        let interceptors = cx.client.consume_interceptors();
-        if let (Some(context), Some(reason)) = (&self.intercepted, verdict.reason()) {
-            interceptor::on_error(interceptors, context, reason);
+    pub(crate) fn end(self, verdict: Verdict) -> Ended<'a> {
+        if let Some(reason) = verdict.reason() {
+            self.notify(|interceptor, context| interceptor.on_error(context, reason));
         }
         match verdict {
             Verdict::InProgress | Verdict::CommitUnknown => self.record_deferral(None),
-            _ => cx.deferrals.remove(self.received.envelope.id()),
+            _ => self.job.cx.deferrals.remove(self.received.envelope.id()),
         }
         if matches!(verdict, Verdict::Accepted) {
             self.received.accepted();
         }
-        let retry = in_place::retry(self.job, &self.received, verdict);
-        let settlement = match &retry {
-            Some(retry) => retry.settlement,
-            None => match source.settle(&self.received, verdict, attempts) {
-                Settle::Done(settlement) => settlement,
-                Settle::Pending(settling) => settling.await,
-            },
-        };
-        cx.counters.settled(settlement);
-        let outcome = outcome(settlement, verdict);
-        cx.meter.settled(self.received.envelope.message_type(), outcome, self.started.elapsed());
-        let returned = (settlement == Settlement::Returned)
-            .then_some("the message was not acknowledged and will be redelivered");
-        self.span.end(outcome, verdict.reason().or(returned).map(Cause::Reason));
-        if let Some(context) = &self.intercepted {
-            interceptor::after_handle(interceptors, context, settlement);
-        }
-        retry
+        Ended { attempt: self, verdict }
     }
 }
 
-fn count_attempt(job: &Job<'_>, received: &Received) {
-    job.cx.meter.attempted(received.envelope.attempt);
-    if job.attempts == 1 {
-        job.cx.handling.identity.observe(received, &job.cx.meter);
+impl Ended<'_> {
+    /// Reports the attempt, after the delivery is settled or held.
+    pub(crate) fn report(self, settlement: Settlement) {
+        let Self { mut attempt, verdict } = self;
+        let (cx, outcome) = (attempt.job.cx, outcome(settlement, &verdict));
+        cx.counters.settled(settlement);
+        cx.meter.settled(
+            attempt.received.envelope.message_type(),
+            outcome,
+            attempt.started.elapsed(),
+        );
+        let returned = (settlement == Settlement::Returned)
+            .then_some("the message was not acknowledged and will be redelivered");
+        attempt.span.end(outcome, verdict.reason().or(returned).map(Cause::Reason));
+        attempt.notify(|interceptor, context| interceptor.after_handle(context, settlement));
     }
 }
 

@@ -69,16 +69,9 @@ impl Sum for ConsumerCounters {
 /// Shared by the members of a group.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    acknowledged: AtomicU64,
+    /// One for each kind of settlement.
+    settled: [AtomicU64; Settlement::Halted as usize + 1],
     pub(crate) duplicates: AtomicU64,
-    retried: AtomicU64,
-    snoozed: AtomicU64,
-    rejected: AtomicU64,
-    dead_lettered: AtomicU64,
-    parked: AtomicU64,
-    in_progress: AtomicU64,
-    returned: AtomicU64,
-    halted: AtomicU64,
     pub(crate) copies_failed: AtomicU64,
     pub(crate) losses: AtomicU64,
     pub(super) in_flight: AtomicU64,
@@ -91,33 +84,23 @@ pub(crate) fn count(counter: &AtomicU64) {
 
 impl Counters {
     pub(super) fn settled(&self, settlement: Settlement) {
-        let counter = match settlement {
-            Settlement::Acknowledged => &self.acknowledged,
-            Settlement::Retried => &self.retried,
-            Settlement::Snoozed => &self.snoozed,
-            Settlement::Rejected => &self.rejected,
-            Settlement::DeadLettered => &self.dead_lettered,
-            Settlement::Parked => &self.parked,
-            Settlement::InProgress => &self.in_progress,
-            Settlement::Returned => &self.returned,
-            Settlement::Halted => &self.halted,
-        };
-        count(counter);
+        count(&self.settled[settlement as usize]);
     }
 
     pub(crate) fn read(&self) -> ConsumerCounters {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let settled = |settlement: Settlement| read(&self.settled[settlement as usize]);
         ConsumerCounters {
-            acknowledged: read(&self.acknowledged),
+            acknowledged: settled(Settlement::Acknowledged),
             duplicates: read(&self.duplicates),
-            retried: read(&self.retried),
-            snoozed: read(&self.snoozed),
-            rejected: read(&self.rejected),
-            dead_lettered: read(&self.dead_lettered),
-            parked: read(&self.parked),
-            in_progress: read(&self.in_progress),
-            returned: read(&self.returned),
-            halted: read(&self.halted),
+            retried: settled(Settlement::Retried),
+            snoozed: settled(Settlement::Snoozed),
+            rejected: settled(Settlement::Rejected),
+            dead_lettered: settled(Settlement::DeadLettered),
+            parked: settled(Settlement::Parked),
+            in_progress: settled(Settlement::InProgress),
+            returned: settled(Settlement::Returned),
+            halted: settled(Settlement::Halted),
             copies_failed: read(&self.copies_failed),
             losses: read(&self.losses),
             in_flight: read(&self.in_flight),

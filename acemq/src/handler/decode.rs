@@ -1,6 +1,11 @@
 //! The decode stage.
 
-use super::{job::Job, message::Received, store_outage::wait_after, verdict::Verdict};
+use super::{
+    job::Job,
+    message::Received,
+    store_outage::{Outage, wait_out},
+    verdict::Verdict,
+};
 use crate::{
     codec::{Decode, decode_encoded, has_encoding, no_codec_reads},
     error::{Error, chain},
@@ -43,7 +48,7 @@ pub(super) async fn decode<T, C: Decode<T>>(
     let decoded = match call().await {
         Ok(decoded) => decoded,
         // Boxed, so that healthy messages do not carry room for it.
-        Err(error) => Box::pin(wait_after(job, error, call)).await?,
+        Err(error) => Box::pin(wait_out(job, Outage::after(job.cx, &error), call)).await?,
     };
     decoded.map_err(|error| undecodable(job, received, &error))
 }

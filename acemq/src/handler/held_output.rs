@@ -21,9 +21,6 @@ pub(crate) async fn hold_output<T, F: Future<Output = Result<T>>>(
 ) -> Result<T, Verdict> {
     // Other outputs may not need the store, or it may fail only for this one.
     job.source.release_slot();
-    // Reported at once, because a silent store makes each turn last for minutes.
-    let mut outage = Outage::new(job.cx);
-    outage.report(error);
     let turns = &job.cx.output_turns;
     let in_turn = || async {
         let turn = tokio::select! {
@@ -42,5 +39,5 @@ pub(crate) async fn hold_output<T, F: Future<Output = Result<T>>>(
         }
         encoded.map(Some)
     };
-    wait_out(job, outage, in_turn).await?.ok_or(Verdict::Interrupted)
+    wait_out(job, Outage::after(job.cx, error), in_turn).await?.ok_or(Verdict::Interrupted)
 }

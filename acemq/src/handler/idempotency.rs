@@ -17,6 +17,7 @@ use super::{
     coalescer::{Coalesced, Coalescer},
     context::HandlerContext,
     job::Job,
+    stages::InboxLimits,
     store_outage::{Outage, wait_for_store},
     verdict::Verdict,
 };
@@ -60,12 +61,12 @@ impl Deduplicator {
         bounded(|| self.store.check()).await
     }
 
-    pub(super) fn retention(&self) -> Option<Duration> {
-        self.store.retention()
-    }
-
-    pub(super) fn lease(&self) -> Option<Duration> {
-        self.store.lease()
+    pub(super) fn limits(&self) -> InboxLimits {
+        InboxLimits {
+            retention: self.store.retention(),
+            lease: self.store.lease(),
+            pool_size: None,
+        }
     }
 
     /// Claims a key, waiting out any store outage.

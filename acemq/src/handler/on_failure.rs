@@ -40,7 +40,7 @@ enum Retries {
 
 /// What follows a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AfterFailure {
+pub(super) enum AfterFailure {
     Retry(Duration),
     Skip,
     Stop,
@@ -115,7 +115,7 @@ impl OnFailure {
 
     /// Decides what follows the failure of attempt number `attempt` of a message of this `age`.
     /// `requested` is the handler's [`retry_after`](crate::retry_after).
-    pub(crate) fn after(
+    pub(super) fn after(
         self,
         attempt: u32,
         age: Duration,

@@ -34,18 +34,6 @@ pub(super) fn wait_for_store<T, F: Future<Output = Result<T>>>(
     wait_out(job, Outage::new(job.cx), call)
 }
 
-/// Like [`wait_for_store`], after `call` has failed with `error`. That is reported at once, because
-/// a silent store makes each call last for minutes.
-pub(super) async fn wait_after<T, F: Future<Output = Result<T>>>(
-    job: &Job<'_>,
-    error: Error,
-    call: impl Fn() -> F,
-) -> Result<T, Verdict> {
-    let mut outage = Outage::new(job.cx);
-    outage.report(&error);
-    wait_out(job, outage, call).await
-}
-
 /// Like [`wait_for_store`], for an outage that the caller may have reported already.
 pub(super) async fn wait_out<T, F: Future<Output = Result<T>>>(
     job: &Job<'_>,
@@ -63,7 +51,7 @@ pub(super) async fn wait_out<T, F: Future<Output = Result<T>>>(
 /// A message that is retried in place holds up others, which another replica may be able to handle.
 /// Resolves once the consumer has left its queue.
 async fn hand_over(job: &Job<'_>) {
-    if job.in_place.is_none() {
+    if !job.cx.handling.retries_in_place {
         return pending().await;
     }
     sleep(HAND_OVER_AFTER).await;
@@ -77,17 +65,14 @@ async fn retry<T, F: Future<Output = Result<T>>>(
     call: impl Fn() -> F,
 ) -> Result<T, Verdict> {
     loop {
-        match call().await {
+        let error = match call().await {
             Ok(result) => return Ok(result),
-            Err(error) => back_off(job, &mut outage, error).await?,
+            Err(error) => error,
+        };
+        tokio::select! {
+            () = job.cx.interrupted() => return Err(Verdict::Interrupted),
+            () = outage.pause(&error) => job.source.is_open().ok_or(Verdict::Interrupted)?,
         }
-    }
-}
-
-async fn back_off(job: &Job<'_>, outage: &mut Outage<'_>, error: Error) -> Result<(), Verdict> {
-    tokio::select! {
-        () = job.cx.interrupted() => Err(Verdict::Interrupted),
-        () = outage.pause(&error) => job.source.is_open().then_some(()).ok_or(Verdict::Interrupted),
     }
 }
 
@@ -115,13 +100,20 @@ impl<'a> Outage<'a> {
         Self { cx, backoff: Backoff::new(MIN_BACKOFF, MAX_BACKOFF), is_waiting: false }
     }
 
+    /// Reports `error` at once, because a silent store makes each further call last for minutes.
+    pub(super) fn after(cx: &'a HandlerContext, error: &Error) -> Self {
+        let mut outage = Self::new(cx);
+        outage.report(error);
+        outage
+    }
+
     /// Reports a failure and backs off.
     pub(crate) async fn pause(&mut self, error: &Error) {
         self.report(error);
         self.backoff.pause().await;
     }
 
-    pub(super) fn report(&mut self, error: &Error) {
+    fn report(&mut self, error: &Error) {
         let cx = self.cx;
         let is_first = !std::mem::replace(&mut self.is_waiting, true);
         if is_first {

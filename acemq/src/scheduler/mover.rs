@@ -16,7 +16,7 @@ use super::{
 use crate::{
     connection::{Client, WaitBudget},
     error::{Error, ErrorKind, Result},
-    handler::{Attempt, Job, Processor, Received, Retry, Target, Verdict, guard},
+    handler::{Attempt, Job, Processor, Received, Target, Verdict, guard},
     runtime::{Backoff, Condition, RecentFault},
     topology::declare_untyped_dead_letters,
     transport::Outgoing,
@@ -38,14 +38,9 @@ pub(super) struct DueMover {
 }
 
 impl Processor for DueMover {
-    fn attempt<'a>(
-        &'a self,
-        job: &'a Job<'a>,
-        mut attempt: Attempt<'a>,
-    ) -> BoxFuture<'a, Option<Box<Retry>>> {
+    fn attempt<'a>(&'a self, attempt: &'a mut Attempt<'_>) -> BoxFuture<'a, Verdict> {
         Box::pin(async move {
-            let verdict = guard(job, pin!(self.forward(&attempt.received, job).map(Ok))).await;
-            attempt.settle(&verdict).await
+            guard(attempt.job, pin!(self.forward(&attempt.received, attempt.job).map(Ok))).await
         })
     }
 

@@ -237,7 +237,8 @@ impl Supervisor {
             progress.generation()
         };
         self.reader.cx.tasks.spawn(async move {
-            Position::new(&reader, offset, generation).process(delivery).await;
+            let position = Position::new(&reader, offset, generation);
+            position.process(position.job(), delivery).await;
             drop(slot);
         });
     }

@@ -68,7 +68,8 @@ pub(super) fn retention(
     processor: &dyn Processor,
 ) -> Result<()> {
     let retries = retry.duration();
-    let Some(retention) = processor.retention().filter(|retention| *retention < retries) else {
+    let Some(retention) = processor.inbox().retention.filter(|retention| *retention < retries)
+    else {
         return Ok(());
     };
     let why = format!(
@@ -110,7 +111,7 @@ pub(super) fn warn_about_delay_queues(Settings { queue, .. }: &Settings, retry: 
 
 pub(super) fn warn_about_concurrency(settings: &Settings, processor: &dyn Processor) {
     let Settings { queue, concurrency, prefetch, .. } = settings;
-    if let Some(pool_size) = processor.pool_size().filter(|size| size <= concurrency) {
+    if let Some(pool_size) = processor.inbox().pool_size.filter(|size| size <= concurrency) {
         tracing::warn!(
             %queue, pool_size, concurrency,
             "the database pool is too small for this many handlers; make it larger than the \

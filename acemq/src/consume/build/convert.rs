@@ -20,9 +20,10 @@ use super::{
 };
 use crate::{
     consume::{
+        consumer::{Consumer, NO_PREFETCH},
         copying::{Breaker, CopyingSettings, MIN_CRASH_LIMIT},
         ordered::{OrderedBy, OrderedSettings},
-        run::{Consumer, Feed, NO_PREFETCH, Settings, consumer_error},
+        run::{Feed, Settings, consumer_error},
         settle::Copier,
     },
     error::{ErrorKind, Result},
@@ -66,6 +67,7 @@ impl StartConsumer {
             false => check_names_of(&options.queue, &retry)?,
         }
         options.handling.identity.cannot_park = options.rejects;
+        options.handling.retries_in_place = !matches!(discipline, DisciplineSettings::Copying(_));
         options.handling.age_limit =
             options.on_failure.map_or_else(|| retry.age_limit(), OnFailure::age_limit);
         let needs = QueueNeeds::of(&options);

@@ -348,7 +348,22 @@ impl<T: Send + 'static, C: Decode<T>, Q> ConsumerBuilder<T, C, Each, Q> {
     }
 
     fn plain<H: Invoke<T> + 'static>(mut self, handler: H) -> Typed<T, C, PlainStages<T, H>, Q> {
-        self.options.set_plain_inbox(self.store.is_some(), self.key.make.is_some());
+        let (options, has_key) = (&mut self.options, self.key.make.is_some());
+        options.handling.identity.needs_ids |= self.store.is_some() && !has_key;
+        options.fault = match (&options.feed, &self.store) {
+            (Feed::Pull(_), Some(_)) => Some(
+                "`deliveries` cannot be combined with `idempotent`, because a crash would leave every \
+                 prefetched message leased; use a handler",
+            ),
+            (Feed::Pull(_), None) if has_key => Some(
+                "`deliveries` cannot be combined with `idempotency_key`, which needs an idempotent \
+                 consumer; use a handler",
+            ),
+            (_, None) if has_key => {
+                Some("`idempotency_key` is set but there is no idempotency store; add `idempotent`")
+            }
+            _ => options.fault,
+        };
         self.erase(|key, store| PlainStages::new(handler, key, store))
     }
 
@@ -389,24 +404,5 @@ impl Options {
             store.set_handler_timeout(timeout.saturating_mul(spans));
         }
         Arc::new(store)
-    }
-
-    fn set_plain_inbox(&mut self, has_store: bool, has_key: bool) {
-        self.handling.identity.needs_ids |= has_store && !has_key;
-        let fault = match (&self.feed, has_store, has_key) {
-            (Feed::Pull(_), true, _) => {
-                "`deliveries` cannot be combined with `idempotent`, because a crash would leave every \
-                 prefetched message leased; use a handler"
-            }
-            (Feed::Pull(_), false, true) => {
-                "`deliveries` cannot be combined with `idempotency_key`, which needs an idempotent \
-                 consumer; use a handler"
-            }
-            (_, false, true) => {
-                "`idempotency_key` is set but there is no idempotency store; add `idempotent`"
-            }
-            _ => return,
-        };
-        self.fault = Some(fault);
     }
 }

@@ -7,10 +7,11 @@ use tokio::sync::OnceCell;
 use super::{checks, needs::QueueNeeds, obstacles::Obstacles, routers};
 use crate::{
     consume::{
+        consumer::Consumer,
         copying::{Copying, CopyingSettings, check_crash_limit},
         ordered::{Ordered, OrderedSettings},
         rejecting::Rejecting,
-        run::{Consumer, Control, Discipline, FailureStreak, Settings, Shared},
+        run::{Control, Discipline, FailureStreak, Settings, Shared},
     },
     error::Result,
     handler::{Counters, OnFailure, Processor},
@@ -65,7 +66,7 @@ impl Plan {
 
     pub(crate) async fn start(self) -> Result<Consumer> {
         self.check().await?;
-        self.start_member(Control::new(self.settings.prefetch, false), None).await
+        self.start_member(Control::new(self.settings.prefetch, None), None).await
     }
 
     /// Fails with one error that has the `obstacles` so far, and those of all `plans`. Only a client that
@@ -142,16 +143,21 @@ impl Plan {
         control: Control,
         group: Option<Arc<Counters>>,
     ) -> Result<Consumer> {
+        let mut ordered = None;
         let discipline: Arc<dyn Discipline> = match self.discipline.clone() {
-            DisciplineSettings::Copying(settings) => {
-                Arc::new(Copying::new(settings, self.processor.lease()))
+            DisciplineSettings::Copying(settings) => Arc::new(Copying::new(
+                settings,
+                &self.settings.client,
+                self.processor.inbox().lease,
+            )),
+            DisciplineSettings::Ordered(settings) => {
+                Arc::<Ordered>::clone(ordered.insert(Arc::new(Ordered::new(settings))))
             }
-            DisciplineSettings::Ordered(settings) => Arc::new(Ordered::new(settings)),
             DisciplineSettings::Rejecting(on_failure) => Arc::new(Rejecting(on_failure)),
         };
         let (settings, processor) = (self.settings.clone(), Arc::clone(&self.processor));
-        let peers = (Arc::clone(&self.streak), group);
-        let shared = Arc::new(Shared::new(settings, processor, discipline, control, peers));
+        let streak = Arc::clone(&self.streak);
+        let shared = Arc::new(Shared::new(settings, processor, discipline, control, streak, group));
         let desired = shared.watch().current();
         let subscribed = if let Some(state) = desired.suspended {
             shared.cx.state.send_replace(state);
@@ -163,9 +169,9 @@ impl Plan {
                     .get_or_try_init(|| checks::failure_route(&self.settings))
                     .await?;
             }
-            Some(shared.subscribe(desired.prefetch, false).await?)
+            Some(shared.subscribe(desired.prefetch).await?)
         };
         routers::register(&shared)?;
-        Consumer::spawn(shared, subscribed, self.phase)
+        Consumer::spawn(shared, ordered, subscribed, self.phase)
     }
 }

@@ -7,45 +7,47 @@
 //!
 //! Two features depend on such copies, so only this discipline has them. The circuit [`breaker`] stops
 //! consuming during an outage. Crash detection finds the message that kills the process ([`crashes`],
-//! [`isolation`]).
+//! [`guard`]).
 
 mod breaker;
 mod crashes;
-mod isolation;
+mod guard;
+mod receive;
 mod retry;
 mod waiting;
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use futures_util::{FutureExt as _, future::select};
-use tokio::time::{Instant, sleep_until};
+use futures_util::{FutureExt as _, TryFutureExt as _, future::select};
+use tokio::time::Instant;
 
 pub(super) use self::{
     breaker::Breaker,
     crashes::{MIN_CRASH_LIMIT, check_crash_limit},
 };
 use self::{
-    crashes::Crashes,
-    isolation::Isolation,
-    retry::{HOLD, Retries, move_all_to_tail, move_to_tail, requeue_by_copy},
-    waiting::{Waiting, has_waited},
+    crashes::suspect_from,
+    guard::PoisonGuard,
+    retry::{HOLD, Retries, Run, move_to_tail, requeue_by_copy},
+    waiting::Waiting,
 };
 use crate::{
+    connection::Client,
     consume::{
         failures_queue::FailuresQueue,
         run::{
-            Admission, DesiredState, Discipline, InPlace, Intake, Lost, Shared, Subscribed, Task,
-            Unsettled, Watcher,
+            Admission, DeadLetter, Decision, DesiredState, Discipline, Diversion, Intake, Opening,
+            Shared, Subscribed, Unsettled, Watcher,
         },
-        settle::{Copier, DeadLetter},
+        settle::Copier,
     },
     envelope::Headers,
     error::{ErrorKind, Result},
-    handler::{Received, Settle, Target, Verdict},
+    handler::{Ended, Job, Target, Verdict},
     interceptor::Settlement,
     retry::RetryPolicy,
     runtime::Report,
-    transport::{Link, Order},
+    transport::Order,
     util::{BoxFuture, sync::Mutex},
 };
 
@@ -61,89 +63,24 @@ pub(crate) struct CopyingSettings {
 
 pub(crate) struct Copying {
     retries: Retries,
-    crashes: Arc<Crashes>,
-    isolation: Isolation,
+    guard: PoisonGuard,
 }
 
 impl Copying {
     /// `lease` is that of the consumer's idempotency store.
-    pub(crate) fn new(settings: CopyingSettings, lease: Option<Duration>) -> Self {
+    pub(crate) fn new(settings: CopyingSettings, client: &Client, lease: Option<Duration>) -> Self {
         let CopyingSettings { retry, breaker, crash_limit, failures } = settings;
-        let crashes = Arc::new(Crashes::new(crash_limit, lease));
-        let isolation = Isolation::new(Arc::clone(&crashes));
-        let (mut copier, counter) = (Copier::new(failures), Arc::clone(&crashes));
+        let mut copier = Copier::new(failures);
         copier.policy = retry;
-        copier.crashes_of_report = Box::new(move |received| counter.count_of_report(received));
+        copier.max_reported_crashes = Some(suspect_from(crash_limit));
         Self {
             retries: Retries { copier, breaker, failures: Mutex::default() },
-            crashes,
-            isolation,
+            guard: PoisonGuard::new(client, crash_limit, lease),
         }
     }
 
     fn is_circuit_open(&self) -> bool {
         self.retries.breaker.as_deref().is_some_and(Breaker::is_open)
-    }
-
-    /// Stops the deliveries, and gives back those that no handler has started.
-    ///
-    /// A nack keeps a message's position, but counts as a delivery. Two kinds of message go by a copy
-    /// instead: a suspect, because another process would take that count for a crash, and all messages while
-    /// the circuit is open, because each probe of a long outage would return them again.
-    async fn give_back(
-        &self,
-        consumer: &Arc<Shared>,
-        subscribed: &mut Subscribed,
-        deadline: Instant,
-    ) -> Result<(), Lost> {
-        let (lifecycle, crashes) = (&consumer.cx.lifecycle, &self.crashes);
-        let is_circuit_open = self.is_circuit_open();
-        let settler = subscribed.channel.settler();
-        let (unstarted, cancelled) = consumer.unsubscribe(subscribed, deadline).await;
-        if consumer.withdraw_unread() {
-            crashes.record_requeue();
-        }
-        let needs_copy = |task: &Task| is_circuit_open || crashes.is_suspect(&task.delivery);
-        let (copied, nacked): (Vec<_>, Vec<_>) = unstarted.into_iter().partition(needs_copy);
-        let nack = |task: Task| {
-            crashes.record_requeue();
-            settler.nack(task.delivery.tag, true);
-        };
-        nacked.into_iter().for_each(nack);
-        let copying = async { move_all_to_tail(consumer, copied).await.into_iter().for_each(nack) };
-        // Each copy has its own timeout, so only a shutdown has to cut them short.
-        let late = async {
-            lifecycle.closing.cancelled().await;
-            sleep_until(lifecycle.cleanup_deadline()).await;
-        };
-        tokio::select! {
-            biased;
-            () = copying => cancelled,
-            // The loss of the channel requeues the rest.
-            () = late => Err(subscribed.lost("the broker did not confirm in time")),
-        }
-    }
-
-    /// Gives back a closing consumer's suspects, because closing the channel would count as a crash against
-    /// them. It `has_suspect` if the client was about to run one.
-    async fn release_suspects(
-        &self,
-        consumer: &Arc<Shared>,
-        subscribed: &mut Subscribed,
-        mut has_suspect: bool,
-    ) {
-        let settler = subscribed.channel.settler();
-        while let Some(Ok(delivery)) = subscribed.next().now_or_never() {
-            has_suspect |= self.crashes.is_suspect(&delivery);
-            consumer.dispatch(Task::new(delivery, Arc::clone(&settler), Admission::Unordered));
-        }
-        let deadline = consumer.cx.lifecycle.cleanup_deadline();
-        if has_suspect
-            && settler.is_open()
-            && self.give_back(consumer, subscribed, deadline).await.is_err()
-        {
-            tracing::debug!("failed to cancel the consumer; closing its channel instead");
-        }
     }
 
     /// Keeps a message that has not failed for `wait`, and then moves it to the tail.
@@ -160,15 +97,10 @@ impl Copying {
     /// Like [`run_later`](Self::run_later), for a message that the reader of `deliveries()` has given back.
     ///
     /// A suspect that was given back has not crashed the process, so its copy loses its count. But the reader
-    /// may have panicked or left its loop with an error, which is about to end the process.
-    async fn redeliver(
-        &self,
-        delivery: Unsettled<'_>,
-        wait: Duration,
-        may_crash: bool,
-    ) -> Settlement {
-        let Unsettled { consumer, token, .. } = delivery;
-        if !token.is_isolated || may_crash {
+    /// may have left its loop with an error, which is about to end the process.
+    async fn redeliver(&self, delivery: Unsettled<'_>, wait: Duration) -> Settlement {
+        let consumer = delivery.consumer;
+        if !delivery.is_alone() {
             return self.run_later(delivery, wait).await;
         }
         consumer.cx.sleep(wait).await;
@@ -176,30 +108,19 @@ impl Copying {
             // The next process counts this as a crash.
             return delivery.requeue();
         }
-        requeue_by_copy(delivery, true).await
+        requeue_by_copy(delivery, Run::Ended).await
     }
 }
 
 impl Discipline for Copying {
-    fn subscribe<'a>(
-        &'a self,
-        consumer: &'a Shared,
-        link: &'a dyn Link,
-        prefetch: u16,
-        is_recovery: bool,
-    ) -> BoxFuture<'a, Result<Subscribed>> {
-        Box::pin(async move {
-            self.retries.copier.declare(consumer, link, is_recovery).await?;
-            Subscribed::open(&consumer.settings, link, prefetch, Headers::new()).await
-        })
+    fn prepare<'a>(&'a self, opening: Opening<'a>) -> BoxFuture<'a, Result<Headers>> {
+        Box::pin(self.retries.copier.declare(opening).map_ok(|()| Headers::new()))
     }
 
     fn restrict<'a>(&'a self, _: &'a Shared, desired: &mut DesiredState) -> BoxFuture<'a, ()> {
-        let circuit = self.retries.breaker.as_ref().map(|breaker| breaker.restrict(desired));
-        match (circuit, self.isolation.restrict(desired)) {
-            (Some(circuit), Some(probation)) => Box::pin(select(circuit, probation).map(drop)),
-            (circuit, probation) => circuit.or(probation).unwrap_or_else(|| Box::pin(pending())),
-        }
+        let probation = self.guard.restrict(desired);
+        let Some(breaker) = &self.retries.breaker else { return probation };
+        Box::pin(select(breaker.restrict(desired), probation).map(drop))
     }
 
     fn apply<'a>(
@@ -218,59 +139,42 @@ impl Discipline for Copying {
                 self.give_back(consumer, &mut subscribed, deadline).await?;
             }
             if !is_suspended {
-                self.isolation.receive(consumer, &mut subscribed, desired, changes).await?;
+                self.receive(consumer, &mut subscribed, desired, changes).await?;
             }
             Ok(Some(subscribed))
         };
-        Box::pin(apply.inspect(|intake| self.isolation.record_intake(intake)))
+        Box::pin(apply.inspect_err(|_| self.guard.record_loss()))
     }
 
-    fn close<'a>(
+    fn drain<'a>(
         &'a self,
         consumer: &'a Arc<Shared>,
-        mut open: Option<Subscribed>,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let has_suspect = consumer.cx.client.suspect_lock().try_lock().is_none();
-            consumer.drain().await;
-            if let Some(subscribed) = &mut open {
-                self.release_suspects(consumer, subscribed, has_suspect).await;
-            }
-            consumer.close_channel(open, Order::Preferred).await;
-        })
+        open: Option<&'a mut Subscribed>,
+    ) -> BoxFuture<'a, Order> {
+        Box::pin(self.drain_and_release(consumer, open).map(|()| Order::Preferred))
     }
 
-    fn divert<'a>(&'a self, delivery: Unsettled<'a>) -> Option<BoxFuture<'a, ()>> {
+    fn divert<'a>(&'a self, delivery: Unsettled<'a>, job: &'a Job<'a>) -> Option<Diversion<'a>> {
         if let Some(waiting) = Waiting::of_early(delivery.received)
             && !has_reached_crash_limit(delivery)
         {
-            return Some(Box::pin(self.retries.wait_again(delivery, waiting)));
+            return Some(Box::pin(self.retries.wait_again(delivery, job, waiting)));
         }
-        self.is_circuit_open().then(|| requeue_by_copy(delivery, false).map(drop).boxed())
+        let requeue = async move {
+            job.source.release_slot();
+            requeue_by_copy(delivery, Run::NotStarted).await;
+            None
+        };
+        self.is_circuit_open().then(|| requeue.boxed())
     }
 
-    fn outwaits(&self, received: &Received, retention: Duration) -> bool {
-        Waiting::of_early(received).is_some_and(|waiting| waiting.outlasts(retention))
-    }
-
-    /// A message that has snoozed would probably do so again, which fails its batch.
-    fn may_batch(&self, received: &Received) -> bool {
-        !has_waited(received) && !self.is_circuit_open()
-    }
-
-    fn in_place(&self, _: &Admission) -> Option<InPlace> {
-        None
-    }
-
-    fn record_success(&self, consumer: &Shared) {
-        if let Some(breaker) = &self.retries.breaker {
-            breaker.record_success(&consumer.cx.queue);
+    fn decide<'a>(&'a self, delivery: Unsettled<'a>, ended: &'a Ended<'_>) -> Decision<'a> {
+        let (cx, received, verdict) = (delivery.cx(), delivery.received, &ended.verdict);
+        if let (Verdict::Accepted, Some(breaker)) = (verdict, &self.retries.breaker) {
+            breaker.record_success(&cx.queue);
         }
-    }
-
-    fn settle<'a>(&'a self, delivery: Unsettled<'a>, verdict: &'a Verdict, _: u32) -> Settle<'a> {
-        let (cx, Unsettled { token, received, .. }) = (delivery.cx(), delivery);
-        Settle::Pending(match verdict {
+        Decision::Copy(match verdict {
+            _ if verdict.is_finished() => return Decision::Ack,
             Verdict::Failed(reason, requested) => {
                 self.retries.fail(delivery, verdict, reason, *requested)
             }
@@ -290,17 +194,18 @@ impl Discipline for Copying {
                 );
                 Box::pin(self.run_later(delivery, wait))
             }
-            Verdict::Postponed { delay, may_crash } => {
-                Box::pin(self.redeliver(delivery, *delay, *may_crash))
+            Verdict::Postponed { delay, may_crash: true } => {
+                Box::pin(self.run_later(delivery, *delay))
             }
+            Verdict::Postponed { delay, .. } => Box::pin(self.redeliver(delivery, *delay)),
             // A reader that always requeues must not use up the delivery limit, so only its first time is a nack.
             Verdict::RequeueRequested if received.redelivered => {
-                Box::pin(self.redeliver(delivery, Verdict::REDELIVERY_DELAY, false))
+                Box::pin(self.redeliver(delivery, Verdict::REDELIVERY_DELAY))
             }
-            _ => match DeadLetter::after(delivery, verdict) {
+            _ => match DeadLetter::after(cx, received, verdict) {
                 Some(letter) => Box::pin(self.retries.copier.dead_letter(delivery, letter)),
-                None if token.is_isolated => Box::pin(requeue_by_copy(delivery, false)),
-                None => return Settle::Done(delivery.requeue()),
+                None if delivery.is_alone() => Box::pin(requeue_by_copy(delivery, Run::NotStarted)),
+                None => return Decision::Requeue,
             },
         })
     }
@@ -322,15 +227,14 @@ impl Discipline for Copying {
                 return false;
             }
             // Without a place among the waiting messages, it would keep healthy ones out of the prefetch.
-            let place =
-                delivery.consumer.try_reserve_wait().filter(|_| !delivery.token.is_isolated);
+            let place = delivery.consumer.try_reserve_wait().filter(|_| !delivery.is_alone());
             let wait = if place.is_some() { wait } else { wait.min(HOLD) };
-            delivery.keep_for(wait).await && !move_to_tail(delivery, true).await
+            delivery.keep_for(wait).await && !move_to_tail(delivery, Run::Ended).await
         })
     }
 
     fn requeue(&self, delivery: Unsettled<'_>) {
-        self.crashes.record_requeue();
+        self.guard.record_requeue();
         delivery.token.requeue();
     }
 

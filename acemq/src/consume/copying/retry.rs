@@ -19,15 +19,16 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::time::Instant;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{breaker::Breaker, waiting::Waiting};
 use crate::{
     consume::{
         failures_queue::{is_reported, mark_reported},
-        run::{Settings, Shared, Task, Unsettled},
-        settle::{Copier, DeadLetter, requeue_as},
+        run::{Admission, DeadLetter, Settings, Shared, Task, Unsettled},
+        settle::{Copier, requeue_as},
     },
-    handler::{Destination, HandlerContext, Received, Verdict, copies, priority},
+    handler::{Destination, HandlerContext, Job, Received, Verdict, copies, priority},
     interceptor::Settlement,
     retry::{DelayQueue, RetryPolicy, Wait},
     telemetry::SpanEvent,
@@ -49,8 +50,22 @@ type MakeCopy = fn(&Received, &str) -> Outgoing;
 pub(super) struct Retries {
     pub(super) copier: Copier,
     pub(super) breaker: Option<Arc<Breaker>>,
-    /// The number of acks at the last failure, and the failures since that number changed.
-    pub(super) failures: Mutex<(u64, u32)>,
+    pub(super) failures: Mutex<Failures>,
+}
+
+/// The failures since the number of acks last changed.
+#[derive(Default)]
+pub(super) struct Failures {
+    acknowledged: u64,
+    count: u32,
+}
+
+/// Whether a message that moves to the tail has run.
+#[derive(Clone, Copy)]
+pub(super) enum Run {
+    NotStarted,
+    /// It has run without a crash, so it loses its crash count and its priority.
+    Ended,
 }
 
 impl Retries {
@@ -63,7 +78,7 @@ impl Retries {
         reason: &'a str,
         requested: Option<Duration>,
     ) -> BoxFuture<'a, Settlement> {
-        let (cx, Unsettled { token, received, .. }) = (delivery.cx(), delivery);
+        let (cx, received) = (delivery.cx(), delivery.received);
         let is_last = !self.copier.policy.retries(received.envelope.attempt(), received.age());
         // Recorded before the future runs, so that the next message already finds the circuit open.
         let breaker = self.breaker.as_ref();
@@ -74,13 +89,13 @@ impl Retries {
                     biased;
                     is_outage = is_outage => is_outage,
                     // Another message's success would rule out an outage, but none runs beside a suspect.
-                    () = async {}, if token.is_isolated => true,
+                    () = async {}, if delivery.is_alone() => true,
                     () = cx.interrupted() => true,
                 }
             {
-                return requeue_by_copy(delivery, true).await;
+                return requeue_by_copy(delivery, Run::Ended).await;
             }
-            match is_last.then(|| DeadLetter::after(delivery, verdict)).flatten() {
+            match is_last.then(|| DeadLetter::after(cx, received, verdict)).flatten() {
                 Some(letter) => self.copier.dead_letter(delivery, letter).await,
                 None => self.retry(delivery, reason, requested).await,
             }
@@ -137,17 +152,34 @@ impl Retries {
         self.copier.replace(delivery, copy, reason, Settlement::Snoozed).await
     }
 
-    /// Lets a message that has returned early from a delay queue wait for the rest.
-    pub(super) async fn wait_again(&self, delivery: Unsettled<'_>, waiting: Waiting<'_>) {
+    /// Lets a message that has returned early from a delay queue wait for the rest. Returns the inbox's verdict
+    /// if that ends the wait, as when a duplicate has been handled meanwhile.
+    pub(super) async fn wait_again(
+        &self,
+        delivery: Unsettled<'_>,
+        job: &Job<'_>,
+        waiting: Waiting<'_>,
+    ) -> Option<Verdict> {
+        let processor = &delivery.consumer.processor;
+        if processor.inbox().retention.is_some_and(|kept| waiting.outlasts(kept)) {
+            match processor.probe(job, delivery.token.delivered).await {
+                Verdict::Accepted | Verdict::InProgress => {}
+                verdict => return Some(verdict),
+            }
+        }
+        job.source.release_slot();
         let copy = self.wait_for_part(delivery, copies::raw, &waiting).await;
         self.copier.replace(delivery, copy, waiting.reason, Settlement::Retried).await;
+        None
     }
 
     /// Moves a message that is in progress elsewhere to the tail, after a wait.
     pub(super) async fn defer(&self, delivery: Unsettled<'_>) -> Settlement {
         let cx = delivery.cx();
         // A suspect cannot run until its lease expires, and must not hold up the client meanwhile.
-        delivery.token.release_isolation();
+        if let Admission::Alone(lock) = delivery.token.admission {
+            lock.lock().take();
+        }
         cx.sleep(cx.handling.in_progress_wait).await;
         let mut copy = copies::unchanged(delivery.received, &cx.queue);
         priority::demote(&mut copy.properties);
@@ -159,13 +191,13 @@ impl Retries {
     /// Waits after a failed attempt, or returns the delay queue that does. A suspect does not wait
     /// here, because no other message runs meanwhile.
     async fn wait(&self, delivery: Unsettled<'_>) -> Wait {
-        let Unsettled { consumer, token, received } = delivery;
+        let Unsettled { consumer, received, .. } = delivery;
         let Settings { client, queue, declares, .. } = &consumer.settings;
         let (policy, attempt) = (&self.copier.policy, received.envelope.attempt());
         let is_outage = self.count_failure(&consumer.cx) > OUTAGE;
         let wait = policy.wait(queue, attempt);
         let Wait::InConsumer(delay) = wait else { return wait };
-        if token.is_isolated || delay.is_zero() {
+        if delivery.is_alone() || delay.is_zero() {
             return Wait::InConsumer(Duration::ZERO);
         }
         let place = consumer.try_reserve_wait();
@@ -188,7 +220,7 @@ impl Retries {
     /// short one. Returns the rest of the delay.
     async fn slow_down(&self, delivery: Unsettled<'_>, delay: Duration) -> Duration {
         let cx = &delivery.consumer.cx;
-        let is_outage = !delivery.token.is_isolated && self.count_failure(cx) > OUTAGE;
+        let is_outage = !delivery.is_alone() && self.count_failure(cx) > OUTAGE;
         if is_outage && !self.copier.policy.waits_in_broker(delay) {
             return delay.saturating_sub(sleep(cx, delay.min(HOLD)).await);
         }
@@ -199,9 +231,9 @@ impl Retries {
     fn count_failure(&self, cx: &HandlerContext) -> u32 {
         let acknowledged = cx.counters.read().acknowledged;
         let mut failures = self.failures.lock();
-        let before = if failures.0 == acknowledged { failures.1 } else { 0 };
-        *failures = (acknowledged, before.saturating_add(1));
-        failures.1
+        let before = if failures.acknowledged == acknowledged { failures.count } else { 0 };
+        *failures = Failures { acknowledged, count: before.saturating_add(1) };
+        failures.count
     }
 
     /// Returns the copy for the next part of a requested delay. It waits for that part in a delay queue,
@@ -212,47 +244,47 @@ impl Retries {
         make: MakeCopy,
         waiting: &Waiting<'_>,
     ) -> Outgoing {
-        let Unsettled { consumer, token, .. } = delivery;
-        let retention = consumer.processor.retention().filter(|kept| waiting.outlasts(*kept));
+        let consumer = delivery.consumer;
+        let retention = consumer.processor.inbox().retention.filter(|kept| waiting.outlasts(*kept));
         let delay = retention.map_or(waiting.delay, |kept| waiting.delay.min(kept / 2));
         if delay.is_zero() {
             return copy_for(Wait::InConsumer(delay), delivery, make, waiting);
         }
         let (Settings { client, queue, declares, .. }, policy) =
             (&consumer.settings, &self.copier.policy);
-        let place = consumer.try_reserve_wait().filter(|_| !token.is_isolated);
+        let place = consumer.try_reserve_wait().filter(|_| !delivery.is_alone());
         let mut candidates = policy.queues_for_requests(queue, *declares);
-        if let Some(delay_queue) = choose(policy, &candidates, delay, place.is_some())
+        if let Some(delay_queue) = choose(policy, &candidates, delay, place.as_ref())
             && *declares
             && !policy.delay_queues(queue).contains(delay_queue)
             && !self.copier.on_demand.declare(client, queue, delay_queue).await
         {
             candidates = policy.queues_for_requests(queue, false);
         }
-        let wait = match choose(policy, &candidates, delay, place.is_some()) {
+        let wait = match choose(policy, &candidates, delay, place.as_ref()) {
             Some(delay_queue) => Wait::InBroker(delay_queue.clone()),
-            None if token.is_isolated => Wait::InConsumer(Duration::ZERO),
+            None if delivery.is_alone() => Wait::InConsumer(Duration::ZERO),
             None => Wait::InConsumer(sleep(&consumer.cx, delay.min(MAX_WAIT_IN_CONSUMER)).await),
         };
         copy_for(wait, delivery, make, waiting)
     }
 }
 
-/// The longest of the `sorted` queues that fits into `delay`. If none does, and the consumer has no room
+/// The longest of the `sorted` queues that fits into `delay`. If none does, and the consumer has no `place`
 /// for the message, the shortest makes it late instead of blocking others. A delay that the policy would
 /// wait in the consumer is made at most [`HOLD`] late, because its shortest queue can take hours.
 fn choose<'a>(
     policy: &RetryPolicy,
     sorted: &'a [DelayQueue],
     delay: Duration,
-    has_room: bool,
+    place: Option<&TaskTrackerToken>,
 ) -> Option<&'a DelayQueue> {
     // Each pass through a queue takes a moment longer than its delay. After four hours of five, a little less
     // than an hour is left, which would need a dozen shorter queues without this margin.
     let limit = delay + delay / 100;
     let fitting = sorted.iter().rfind(|delay_queue| delay_queue.wait <= limit);
     let may_be_late = |shortest: &&DelayQueue| {
-        !has_room && (shortest.wait <= delay + HOLD || policy.waits_in_broker(delay))
+        place.is_none() && (shortest.wait <= delay + HOLD || policy.waits_in_broker(delay))
     };
     fitting.or_else(|| sorted.first().filter(may_be_late))
 }
@@ -290,15 +322,14 @@ fn copy_for(
     copy
 }
 
-/// Moves the message to the tail of its queue without using an attempt or a delivery. One that `has_run`
-/// without a crash loses its crash count and its priority. Returns `false` if the copy failed.
-pub(super) async fn move_to_tail(delivery: Unsettled<'_>, has_run: bool) -> bool {
+/// Moves the message to the tail of its queue without using an attempt or a delivery. Returns
+/// `false` if the copy failed.
+pub(super) async fn move_to_tail(delivery: Unsettled<'_>, run: Run) -> bool {
     let (cx, received) = (delivery.cx(), delivery.received);
     let mut copy = copies::raw(received, &cx.queue);
-    if has_run {
-        priority::demote(&mut copy.properties);
-    } else {
-        copy = copies::with_crashes(received, copy);
+    match run {
+        Run::NotStarted => copy = copies::with_crashes(received, copy),
+        Run::Ended => priority::demote(&mut copy.properties),
     }
     if is_reported(received) {
         mark_reported(&mut copy, received);
@@ -312,17 +343,17 @@ pub(super) async fn move_to_tail(delivery: Unsettled<'_>, has_run: bool) -> bool
 }
 
 /// Like [`move_to_tail`], but nacks the message if the copy fails.
-pub(super) async fn requeue_by_copy(delivery: Unsettled<'_>, has_run: bool) -> Settlement {
-    if move_to_tail(delivery, has_run).await { Settlement::Returned } else { delivery.requeue() }
+pub(super) async fn requeue_by_copy(delivery: Unsettled<'_>, run: Run) -> Settlement {
+    if move_to_tail(delivery, run).await { Settlement::Returned } else { delivery.requeue() }
 }
 
 /// Moves deliveries that have not run, and returns those whose copy failed.
 pub(super) async fn move_all_to_tail(consumer: &Arc<Shared>, tasks: Vec<Task>) -> Vec<Task> {
     let try_move = async |task: Task| {
         let received = Arc::new(consumer.read(task.delivery.clone()));
-        let token = consumer.token(&task.settler, &received, &task.admission, None);
-        let is_moved =
-            move_to_tail(Unsettled { consumer, token: &token, received: &received }, false).await;
+        let token = consumer.token(&task.settler, &received, &task.admission);
+        let delivery = Unsettled { consumer, token: &token, received: &received };
+        let is_moved = move_to_tail(delivery, Run::NotStarted).await;
         drop(token);
         (!is_moved).then_some(task)
     };

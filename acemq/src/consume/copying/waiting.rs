@@ -80,8 +80,3 @@ impl<'a> Waiting<'a> {
         copies::put_reason(properties, RETRY_REASON, self.reason, frame_max);
     }
 }
-
-/// Whether the message has waited for a retry or a snooze.
-pub(super) fn has_waited(received: &Received) -> bool {
-    received.properties.headers.others().contains_key(RETRY_AT)
-}

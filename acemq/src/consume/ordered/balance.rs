@@ -41,7 +41,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{discipline::Ordered, redeliveries::Activity, replicas::Replicas};
 use crate::{
     connection::Client,
-    consume::run::{Consumer, Shared},
+    consume::run::Shared,
     envelope::Headers,
     error::Result,
     handler::ConsumerState,
@@ -58,14 +58,10 @@ const MAX_MOVES_PER_ROUND: usize = 32;
 
 /// Balances the consumers of all partitions until they close. The first round has ended when this
 /// returns, so that a missing queue or permission is reported at the start.
-pub(crate) async fn balance(marker: String, consumers: &[Consumer]) -> AbortOnDropHandle<()> {
-    let partitions = consumers.iter().filter_map(Partition::new).collect();
+pub(crate) async fn balance(marker: String, partitions: Vec<Partition>) -> AbortOnDropHandle<()> {
+    let closing = |it: &Partition| it.consumer.cx.lifecycle.closing.clone().cancelled_owned();
+    let closing = join_all(partitions.iter().map(closing));
     let mut balancer = Balancer { marker, partitions, ..Balancer::default() };
-    let closing = join_all(
-        consumers
-            .iter()
-            .map(|consumer| consumer.shared.cx.lifecycle.closing.clone().cancelled_owned()),
-    );
     let delay = balancer.round().await;
     AbortOnDropHandle::new(tokio::spawn(async move {
         tokio::select! {
@@ -251,7 +247,7 @@ impl Balancer {
     }
 }
 
-struct Partition {
+pub(crate) struct Partition {
     consumer: Arc<Shared>,
     ordered: Arc<Ordered>,
     /// Never reset, or partitions would keep moving whenever a backlog comes and goes.
@@ -260,9 +256,8 @@ struct Partition {
 }
 
 impl Partition {
-    fn new(Consumer { shared, .. }: &Consumer) -> Option<Self> {
-        let (consumer, ordered) = (Arc::clone(shared), shared.discipline_as()?);
-        Some(Self { consumer, ordered, had_backlog: false, is_first_move: true })
+    pub(crate) fn new(consumer: Arc<Shared>, ordered: Arc<Ordered>) -> Self {
+        Self { consumer, ordered, had_backlog: false, is_first_move: true }
     }
 
     fn is_running(&self) -> bool {

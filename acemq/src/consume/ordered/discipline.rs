@@ -16,15 +16,16 @@ use super::{
 use crate::{
     consume::{
         run::{
-            Admission, DesiredState, Discipline, Halt, InPlace, Intake, Shared, Subscribed, Task,
+            Decision, DesiredState, Discipline, Halt, Intake, Opening, Shared, Subscribed, Task,
             Unsettled, Watcher,
         },
-        settle::{Copier, end, held_condition, hold},
+        settle::{Copier, Held, Holding},
     },
+    envelope::Headers,
     error::Result,
-    handler::{OnFailure, Settle, Verdict},
+    handler::{Ended, Hold, OnFailure},
     runtime::{Condition, Report},
-    transport::{Link, Order},
+    transport::Order,
     util::{BoxFuture, sync::Mutex},
 };
 
@@ -68,18 +69,34 @@ impl Ordered {
         Self { settings, suspension, may_hand_over, redeliveries, activity }
     }
 
+    /// Ends the halt of a partition.
+    pub(crate) fn resume(&self, consumer: &Arc<Shared>) {
+        if self.settings.partition.is_none() {
+            return;
+        }
+        self.suspension.send_modify(|suspension| suspension.halted = None);
+        // The partition may not have closed its channel yet, which would have cleared these.
+        for halted in consumer.dispatcher.halted() {
+            consumer.resume_key(&halted.key);
+        }
+    }
+
+    /// Why the prefetch cannot change from `current` to `wanted`.
+    pub(crate) fn refuse_prefetch(&self, current: u16, wanted: u16) -> Option<&'static str> {
+        if self.settings.partition.is_some() {
+            return Some("a partition needs the same prefetch in every process");
+        }
+        (wanted < current).then_some(
+            "a smaller prefetch could reorder messages; drain the queue and start a new consumer",
+        )
+    }
+
     pub(super) fn has_handed_over(&self) -> bool {
         self.suspension.borrow().handover.is_some()
     }
 
     fn order(&self) -> Order {
         self.settings.partition.unwrap_or(Order::Required)
-    }
-
-    /// A message whose key cannot be read has no key to hold up, so it ends after one attempt.
-    fn policy(&self, admission: &Admission) -> OnFailure {
-        let is_held = admission.key().is_some() || self.settings.copier.is_none();
-        if is_held { self.settings.on_failure } else { OnFailure::skip() }
     }
 
     /// Dispatches deliveries by their keys, until the desired state changes or the partition has to move.
@@ -183,18 +200,12 @@ impl Ordered {
 }
 
 impl Discipline for Ordered {
-    fn subscribe<'a>(
-        &'a self,
-        consumer: &'a Shared,
-        link: &'a dyn Link,
-        prefetch: u16,
-        is_recovery: bool,
-    ) -> BoxFuture<'a, Result<Subscribed>> {
+    fn prepare<'a>(&'a self, opening: Opening<'a>) -> BoxFuture<'a, Result<Headers>> {
         Box::pin(async move {
             if let Some(copier) = &self.settings.copier {
-                copier.declare(consumer, link, is_recovery).await?;
+                copier.declare(opening).await?;
             }
-            Subscribed::open(&consumer.settings, link, prefetch, link.ordered_arguments()).await
+            Ok(opening.link.ordered_arguments())
         })
     }
 
@@ -242,46 +253,35 @@ impl Discipline for Ordered {
         })
     }
 
-    fn close<'a>(
+    fn drain<'a>(
         &'a self,
         consumer: &'a Arc<Shared>,
-        open: Option<Subscribed>,
-    ) -> BoxFuture<'a, ()> {
+        _: Option<&'a mut Subscribed>,
+    ) -> BoxFuture<'a, Order> {
         Box::pin(async move {
             self.forget_activity();
             consumer.drain().await;
-            consumer.close_channel(open, self.order()).await;
             // The handle may outlive the consumer, and the gauge of halted keys must not.
             self.suspension.send_replace(Suspension::default());
+            self.order()
         })
     }
 
-    fn in_place(&self, admission: &Admission) -> Option<InPlace> {
-        Some(InPlace { policy: self.policy(admission), keeps_slot: false })
-    }
-
-    fn settle<'a>(
-        &'a self,
-        delivery: Unsettled<'a>,
-        verdict: &'a Verdict,
-        attempts: u32,
-    ) -> Settle<'a> {
-        let policy = self.policy(delivery.token.admission);
-        hold(delivery, (verdict, attempts), policy, true)
-            .unwrap_or_else(|| end(delivery, verdict, self.settings.copier.as_deref()))
-    }
-
-    fn after_hold<'a>(&'a self, delivery: Unsettled<'a>, halt: Arc<Halt>) -> BoxFuture<'a, ()> {
-        let consumer = delivery.consumer;
-        Box::pin(async move {
-            if halt.hold.delay().is_none() && self.settings.partition.is_some() {
-                self.suspension.send_modify(|suspension| suspension.halted = Some(halt));
-            } else if let Some(backoff) = halt.into_backoff()
-                && consumer.cx.sleep(backoff.delay).await
-            {
-                consumer.end_backoff(&backoff);
-            }
-        })
+    fn decide<'a>(&'a self, delivery: Unsettled<'a>, ended: &'a Ended<'_>) -> Decision<'a> {
+        let OrderedSettings { on_failure, copier, partition, .. } = &self.settings;
+        // A message whose key cannot be read has no key to hold up, so it ends after one attempt.
+        let is_held = delivery.token.admission.key().is_some() || copier.is_none();
+        let policy = if is_held { *on_failure } else { OnFailure::skip() };
+        let holding = Holding { policy, is_ordered: true, copier: copier.as_deref() };
+        let decision = holding.decide(delivery, ended);
+        if let Decision::Hold { halt: Some(halt), .. } = &decision
+            && halt.hold == Hold::UntilResumed
+            && partition.is_some()
+            && delivery.token.is_open()
+        {
+            self.suspension.send_modify(|suspension| suspension.halted = Some(Arc::clone(halt)));
+        }
+        decision
     }
 
     /// Whatever has interrupted the message is about to close the channel, which requeues it in order.
@@ -302,26 +302,6 @@ impl Discipline for Ordered {
                 tracing::warn!(%queue, cause, "leaving the queue until the store responds");
             }
         })
-    }
-
-    fn resume(&self, consumer: &Arc<Shared>) {
-        if self.settings.partition.is_none() {
-            return;
-        }
-        self.suspension.send_modify(|suspension| suspension.halted = None);
-        // The partition may not have closed its channel yet, which would have cleared these.
-        for halted in consumer.dispatcher.halted() {
-            consumer.resume_key(&halted.key);
-        }
-    }
-
-    fn refuse_prefetch(&self, current: u16, wanted: u16) -> Option<&'static str> {
-        if self.settings.partition.is_some() {
-            return Some("a partition needs the same prefetch in every process");
-        }
-        (wanted < current).then_some(
-            "a smaller prefetch could reorder messages; drain the queue and start a new consumer",
-        )
     }
 
     fn report(&self, consumer: &Shared, report: &mut Report) {
@@ -346,6 +326,6 @@ impl Discipline for Ordered {
                 format!("{} keys have halted, including \"{}\"", halted.len(), first.key)
             }
         };
-        report.degrade(held_condition(consumer, halted.first(), &subject, is_full));
+        report.degrade(Held { halted: &halted, subject: &subject, is_full }.condition(consumer));
     }
 }

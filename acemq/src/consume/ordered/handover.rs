@@ -17,8 +17,7 @@ use tokio::sync::OnceCell;
 use super::redeliveries::Redeliveries;
 use crate::{
     consume::run::{Shared, Unsettled},
-    handler::{ConsumerState, DeliverySource, HAND_OVER_AFTER, Job, Received, Settle, Verdict},
-    interceptor::Settlement,
+    handler::{ConsumerState, DeliverySource, HAND_OVER_AFTER, Job, Received},
     topology::QueueFacts,
 };
 
@@ -69,20 +68,15 @@ impl Handover {
 
     /// Resolves once the stores of its message respond.
     pub(super) async fn probe(&self, Shared { cx, processor, .. }: &Shared) {
-        let job = Job { cx, source: &Probe, offset: None, in_place: None, attempts: 1 };
-        processor.probe(&job, &self.received).await;
+        processor.probe(&Job::new(cx, &Probe), &self.received).await;
     }
 }
 
-/// Stands in for the channel of the requeued message with which the stores are probed. It settles nothing.
+/// Stands in for the channel of the requeued message with which the stores are probed.
 struct Probe;
 
 impl DeliverySource for Probe {
     fn is_open(&self) -> bool {
         true
-    }
-
-    fn settle<'a>(&'a self, _: &'a Received, _: &'a Verdict, _: u32) -> Settle<'a> {
-        Settle::Done(Settlement::Returned)
     }
 }

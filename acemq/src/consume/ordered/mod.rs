@@ -17,4 +17,7 @@ mod redeliveries;
 mod replicas;
 
 pub(super) use self::discipline::{Ordered, OrderedSettings};
-pub(crate) use self::{balance::balance, key::OrderedBy};
+pub(crate) use self::{
+    balance::{Partition, balance},
+    key::OrderedBy,
+};

@@ -16,7 +16,7 @@ use tokio::{sync::oneshot, task::unconstrained, time::Instant};
 use tracing::Span;
 
 use crate::{
-    consume::run::ReaderBuffer,
+    consume::run::{AckToken, ReaderBuffer},
     handler::{Invoke, Job, Message, Received, Verdict, outlast_broker},
     runtime::Condition,
     transport::Settler,
@@ -28,17 +28,8 @@ const STALLED_AFTER: Duration = Duration::from_secs(60);
 
 /// What has happened to a buffered message.
 pub(super) enum Answer {
-    Acknowledged,
-    Failed {
-        verdict: Verdict,
-        precedes_shutdown: bool,
-    },
-    Requeued,
-    Dropped {
-        by_panic: bool,
-    },
-    /// While it was unread, the reader has used up the consumer timeout on its earlier delivery.
-    TimedOut,
+    Verdict { verdict: Verdict, precedes_shutdown: bool },
+    Dropped { by_panic: bool },
 }
 
 pub(super) struct Unread<T> {
@@ -48,7 +39,8 @@ pub(super) struct Unread<T> {
     pub(super) span: Span,
     read_at: Arc<OnceLock<Instant>>,
     settler: Arc<dyn Settler>,
-    is_isolated: bool,
+    /// Whether it was admitted to run alone.
+    is_alone: bool,
 }
 
 /// A delivery that a worker has, and that is not among the unread ones.
@@ -128,13 +120,13 @@ impl<T> Buffer<T> {
     }
 
     /// Returns `false` if a pause or the loss of its channel has come first.
-    fn add(&self, unread: Unread<T>, tag: u64) -> bool {
+    fn add(&self, mut unread: Unread<T>, tag: u64) -> bool {
         let mut state = self.state.lock();
-        if let Some(index) = state.position(&unread.settler, tag) {
-            if state.outside[index].is_withdrawn {
-                return false;
-            }
-            state.outside.remove(index);
+        match state.position(&unread.settler, tag) {
+            Some(index) if state.outside[index].is_withdrawn => return false,
+            Some(index) => drop(state.outside.remove(index)),
+            // `begin_decoding` has noted every other delivery.
+            None => unread.is_alone = true,
         }
         if state.intake != Intake::Open || !unread.settler.is_open() {
             return false;
@@ -143,8 +135,8 @@ impl<T> Buffer<T> {
             state.progressed_at = Instant::now();
         }
         state.unanswered += 1;
-        // It goes first, as in the dispatcher. Any crash while it waits would count against it.
-        if unread.is_isolated {
+        // It goes first, as in the dispatcher.
+        if unread.is_alone {
             state.unread.push_front(unread);
         } else {
             state.unread.push_back(unread);
@@ -166,14 +158,17 @@ impl<T: Send> ReaderBuffer for Buffer<T> {
         self.state.lock().set_intake(Intake::Open);
     }
 
-    fn begin_decoding(&self, settler: &Arc<dyn Settler>, tag: u64) {
-        let decoding = Outside { settler: Arc::clone(settler), tag, is_withdrawn: false };
-        self.state.lock().outside.push_back(decoding);
+    fn begin_decoding(&self, AckToken { settler, delivered, admission, .. }: &AckToken<'_>) {
+        // Only its discipline may requeue a delivery that runs alone.
+        if !admission.is_alone() {
+            let (settler, tag) = (Arc::clone(settler), delivered.tag);
+            self.state.lock().outside.push_back(Outside { settler, tag, is_withdrawn: false });
+        }
     }
 
-    fn take_withdrawn(&self, settler: &Arc<dyn Settler>, tag: u64) -> bool {
+    fn take_withdrawn(&self, token: &AckToken<'_>) -> bool {
         let mut state = self.state.lock();
-        let index = state.position(settler, tag);
+        let index = state.position(token.settler, token.delivered.tag);
         index.and_then(|index| state.outside.remove(index)).is_some_and(|it| it.is_withdrawn)
     }
 
@@ -181,8 +176,7 @@ impl<T: Send> ReaderBuffer for Buffer<T> {
         let mut state = self.state.lock();
         state.set_intake(Intake::Suspended);
         let unread = std::mem::take(&mut state.unread);
-        // An isolated delivery is left to its worker, whose discipline requeues it.
-        for Unread { message, settler, .. } in unread.iter().rev().filter(|it| !it.is_isolated) {
+        for Unread { message, settler, .. } in unread.iter().rev().filter(|it| !it.is_alone) {
             let (settler, tag) = (Arc::clone(settler), message.received().tag);
             state.outside.push_front(Outside { settler, tag, is_withdrawn: false });
         }
@@ -232,10 +226,15 @@ impl<T: Send> Invoke<T> for Arc<Buffer<T>> {
         let Some(settler) = source.settler() else { return Verdict::Interrupted };
         let received = message.received();
         let (answer, answered) = oneshot::channel();
-        let is_isolated = source.is_isolated();
         let (span, read_at) = (Span::current(), Arc::new(OnceLock::new()));
-        let unread =
-            Unread { message, answer, span, read_at: Arc::clone(&read_at), settler, is_isolated };
+        let unread = Unread {
+            message,
+            answer,
+            span,
+            read_at: Arc::clone(&read_at),
+            settler,
+            is_alone: false,
+        };
         if !self.add(unread, received.tag) {
             return Verdict::Interrupted;
         }
@@ -261,12 +260,10 @@ impl<T: Send> Invoke<T> for Arc<Buffer<T>> {
 impl Answer {
     fn into_verdict(self, job: &Job<'_>, received: &Received) -> Verdict {
         match self {
-            Self::Acknowledged => Verdict::Accepted,
-            Self::Failed { verdict, precedes_shutdown } => {
+            Self::Verdict { verdict, precedes_shutdown } => {
                 job.source.set_precedes_shutdown(precedes_shutdown);
                 verdict
             }
-            Self::Requeued => Verdict::RequeueRequested,
             // It is no failure, or one early `return` of the reader could dead-letter all that it holds.
             Self::Dropped { by_panic } => {
                 tracing::warn!(
@@ -275,14 +272,6 @@ impl Answer {
                      or `requeue`"
                 );
                 Verdict::Postponed { delay: Verdict::REDELIVERY_DELAY, may_crash: by_panic }
-            }
-            // Only a new run can continue the attempts that were made in place. That run fails at once.
-            Self::TimedOut if job.in_place.is_some() => {
-                Verdict::Postponed { delay: Duration::ZERO, may_crash: false }
-            }
-            Self::TimedOut => {
-                job.source.take_timed_out(received);
-                Verdict::broker_timeout()
             }
         }
     }

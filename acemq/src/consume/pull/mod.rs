@@ -11,6 +11,7 @@ use std::{
     pin::Pin,
     sync::{Arc, Weak},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use futures_util::Stream;
@@ -20,14 +21,15 @@ use tracing::Span;
 use self::buffer::{Answer, Buffer, Unread};
 use super::{
     build::ConsumerBuilder,
-    run::{Consumer, Feed, Shared},
+    consumer::Consumer,
+    run::{Feed, Shared},
 };
 #[cfg(doc)]
 use crate::error::ErrorKind;
 use crate::{
     codec::Decode,
     error::{HandlerError, Result},
-    handler::Message,
+    handler::{Message, Received, Verdict},
 };
 
 impl<T: Send + 'static, C: Decode<T>> ConsumerBuilder<T, C> {
@@ -144,20 +146,29 @@ impl<T> Stream for Deliveries<T> {
         while let Some(Unread { message, answer, span, .. }) =
             ready!(self.buffer.poll_take(context))
         {
-            let received = message.received();
-            let refusal = if shared.timed_out.includes(&received) {
-                Answer::TimedOut
-            } else if let Err(verdict) = received.check_expiry() {
-                Answer::Failed { verdict, precedes_shutdown: false }
-            } else {
+            let Err(verdict) = admit(shared, &message.received()) else {
                 let acker = Acker { answer: Some(answer), span, consumer: Arc::downgrade(shared) };
                 return Poll::Ready(Some((message, acker)));
             };
             // It fails only if the consumer has stopped, which has requeued the message.
-            let _ = answer.send(refusal);
+            let _ = answer.send(Answer::Verdict { verdict, precedes_shutdown: false });
         }
         Poll::Ready(None)
     }
+}
+
+/// Refuses a message that has expired while it was unread, or whose earlier delivery has used up the
+/// broker's consumer timeout meanwhile.
+fn admit(Shared { settings, timed_out, .. }: &Shared, received: &Received) -> Result<(), Verdict> {
+    if !timed_out.includes(received) {
+        return received.check_expiry();
+    }
+    // Only a new run can continue the attempts that were made in place. That run fails at once.
+    if settings.handling.retries_in_place {
+        return Err(Verdict::Postponed { delay: Duration::ZERO, may_crash: false });
+    }
+    timed_out.take(received);
+    Err(Verdict::broker_timeout())
 }
 
 impl<T> Drop for Deliveries<T> {
@@ -205,7 +216,7 @@ pub struct Acker {
 impl Acker {
     /// Acknowledges the message, like a handler that returns `Ok`.
     pub fn ack(mut self) {
-        self.send(Answer::Acknowledged);
+        self.send(Answer::Verdict { verdict: Verdict::Accepted, precedes_shutdown: false });
     }
 
     /// Fails the attempt, like a handler that returns this error. The message is retried,
@@ -217,7 +228,7 @@ impl Acker {
     pub fn fail(mut self, error: impl Into<HandlerError>) {
         let precedes_shutdown =
             self.consumer.upgrade().is_some_and(|consumer| !consumer.is_shutting_down());
-        self.send(Answer::Failed { verdict: error.into().into(), precedes_shutdown });
+        self.send(Answer::Verdict { verdict: error.into().into(), precedes_shutdown });
     }
 
     /// Returns the message to the broker, for any consumer of the queue. It uses no attempt.
@@ -231,7 +242,7 @@ impl Acker {
     /// dead-letter exchange discards it**. A classic queue has no limit.
     #[doc(alias = "nack")]
     pub fn requeue(mut self) {
-        self.send(Answer::Requeued);
+        self.send(Answer::Verdict { verdict: Verdict::RequeueRequested, precedes_shutdown: false });
     }
 
     /// The message's `consume` span. Instrument your work with it, so that its logs name the message

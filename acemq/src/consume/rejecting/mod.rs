@@ -13,18 +13,14 @@ use tokio::time::Instant;
 
 use super::{
     run::{
-        Admission, DesiredState, Discipline, Halt, InPlace, Intake, Shared, Subscribed, Task,
-        Unsettled, Watcher,
+        Admission, Decision, DesiredState, Discipline, Intake, Shared, Subscribed, Task, Unsettled,
+        Watcher,
     },
-    settle::{end, held_condition, hold},
+    settle::{Held, Holding},
 };
 use crate::{
-    envelope::Headers,
-    error::Result,
-    handler::{ConsumerState, OnFailure, Settle, Verdict},
-    interceptor::Settlement,
+    handler::{Ended, OnFailure, Verdict},
     runtime::Report,
-    transport::{Link, Order},
     util::{BoxFuture, counted},
 };
 
@@ -43,16 +39,6 @@ async fn give_back(consumer: &Shared, mut subscribed: Subscribed) -> Intake {
 }
 
 impl Discipline for Rejecting {
-    fn subscribe<'a>(
-        &'a self,
-        consumer: &'a Shared,
-        link: &'a dyn Link,
-        prefetch: u16,
-        _: bool,
-    ) -> BoxFuture<'a, Result<Subscribed>> {
-        Box::pin(Subscribed::open(&consumer.settings, link, prefetch, Headers::new()))
-    }
-
     fn apply<'a>(
         &'a self,
         consumer: &'a Arc<Shared>,
@@ -79,51 +65,15 @@ impl Discipline for Rejecting {
         })
     }
 
-    fn close<'a>(
-        &'a self,
-        consumer: &'a Arc<Shared>,
-        open: Option<Subscribed>,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            consumer.drain().await;
-            consumer.close_channel(open, Order::Preferred).await;
-        })
-    }
-
-    fn in_place(&self, _: &Admission) -> Option<InPlace> {
-        Some(InPlace { policy: self.0, keeps_slot: !self.0.is_forever() })
-    }
-
-    fn settle<'a>(
-        &'a self,
-        delivery: Unsettled<'a>,
-        verdict: &'a Verdict,
-        attempts: u32,
-    ) -> Settle<'a> {
+    fn decide<'a>(&'a self, delivery: Unsettled<'a>, ended: &'a Ended<'_>) -> Decision<'a> {
         // Only the delivery limit can end a message that its reader always requeues.
-        if matches!(verdict, Verdict::RequeueRequested)
-            && !delivery.consumer.cx.lifecycle.is_closing()
+        if matches!(ended.verdict, Verdict::RequeueRequested)
+            && !delivery.cx().lifecycle.is_closing()
         {
-            delivery.token.requeue_counted();
-            return Settle::Done(Settlement::Returned);
+            return Decision::RequeueCounted;
         }
-        hold(delivery, (verdict, attempts), self.0, false)
-            .unwrap_or_else(|| end(delivery, verdict, None))
-    }
-
-    fn after_hold<'a>(&'a self, delivery: Unsettled<'a>, halt: Arc<Halt>) -> BoxFuture<'a, ()> {
-        let consumer = delivery.consumer;
-        Box::pin(async move {
-            let Some(backoff) = halt.into_backoff() else { return };
-            let is_due = consumer.cx.sleep(backoff.delay).await;
-            if is_due && *consumer.cx.state.borrow() != ConsumerState::Paused {
-                return consumer.end_backoff(&backoff);
-            }
-            // A pause requeues the held messages. It has missed this one if its handler was still running.
-            if consumer.dispatcher.withdraw(&backoff.key) {
-                delivery.requeue();
-            }
-        })
+        let holding = Holding { policy: self.0, is_ordered: false, copier: None };
+        holding.decide(delivery, ended)
     }
 
     fn requeue(&self, delivery: Unsettled<'_>) {
@@ -134,6 +84,7 @@ impl Discipline for Rejecting {
         let halted = consumer.dispatcher.halted();
         let subject = format!("holding {}", counted(halted.len(), "failed message"));
         report.is_stopped = consumer.is_full_of_held();
-        report.degrade(held_condition(consumer, halted.first(), &subject, report.is_stopped));
+        let held = Held { halted: &halted, subject: &subject, is_full: report.is_stopped };
+        report.degrade(held.condition(consumer));
     }
 }

@@ -3,30 +3,30 @@
 //! A batch settles only the messages that have succeeded. The others return to the dispatcher and run
 //! alone, so that the failure of one message costs no other an attempt.
 
-use std::{
-    panic::AssertUnwindSafe,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
 };
+use tracing::Instrument as _;
 
 use super::{
     batch_size::MAX_SIZE,
     dispatch::{BatchStep, SpawnWorker, Task},
     settings::Feed,
+    settle::Slot,
     shared::{Shared, Unsettled},
     token::AckToken,
     worker::yield_to_queue,
 };
-use crate::handler::{BatchProcessor, DeliverySource, Job, Member, Received, Settle, Verdict};
+use crate::{
+    envelope::RETRY_AT,
+    handler::{
+        BatchEnd, BatchProcessor, DeliverySource, InFlight, Job, Member, MemberEnd, Received,
+    },
+};
 
 /// How long a message waits for others if a test's faults ask for a batch.
 const INJECTED_WAIT: Duration = Duration::from_millis(20);
@@ -46,9 +46,12 @@ impl Shared {
                 self.spawn(spawn);
                 yield_to_queue().await;
             }
-            let unsettled = self.run_batch(processor, tasks).await;
-            self.dispatcher.run_alone(unsettled);
+            let slot = Slot::new(self);
+            self.dispatcher.run_alone(self.run_batch(&slot, processor, tasks).await);
             self.spawn(self.dispatcher.reserve_worker());
+            if slot.is_released() {
+                return false;
+            }
             // The connection task may need this thread to write the acks.
             tokio::task::yield_now().await;
         }
@@ -93,6 +96,7 @@ impl Shared {
     /// Returns the tasks that have to run alone.
     async fn run_batch(
         self: &Arc<Self>,
+        slot: &Slot<'_>,
         processor: &dyn BatchProcessor,
         tasks: Vec<Task>,
     ) -> Vec<Task> {
@@ -103,32 +107,39 @@ impl Shared {
         let deliveries: Vec<_> = tasks.into_iter().map(read).collect();
         let sources: Vec<_> = (deliveries.iter())
             .map(|(received, settler, admission)| BatchSource {
-                shared: self,
-                token: self.token(settler, received, admission, None),
-                has_failed: AtomicBool::new(false),
+                consumer: self,
+                token: self.token(settler, received, admission),
             })
             .collect();
-        let members: Vec<_> = (sources.iter().filter(|source| self.may_batch(&source.token)))
-            .map(|source| Member {
-                job: Job { cx: &self.cx, source, offset: None, in_place: None, attempts: 1 },
-                received: Arc::clone(source.token.delivered),
-            })
-            .collect();
-        if members.len() > 1 {
-            let started = Instant::now();
-            match AssertUnwindSafe(processor.process(&members)).catch_unwind().await {
-                Ok(has_succeeded) => {
-                    self.batch_size.lock().record(members.len(), has_succeeded, started.elapsed());
-                }
-                Err(_) => tracing::error!(queue = %self.cx.queue, "a batch's settlement panicked"),
+        let (places, members): (Vec<usize>, Vec<_>) = (sources.iter().enumerate())
+            .filter_map(|(place, source)| Some((place, source.member()?)))
+            .unzip();
+        let mut has_failed = vec![false; sources.len()];
+        let run = async {
+            if members.len() < 2 {
+                return;
             }
+            let _in_flight = Vec::from_iter(members.iter().map(|_| InFlight::new(&self.cx)));
+            let started = Instant::now();
+            let BatchEnd { has_succeeded, members: ends } = processor.process(&members).await;
+            self.batch_size.lock().record(members.len(), has_succeeded, started.elapsed());
+            for (place, end) in places.into_iter().zip(ends) {
+                has_failed[place] = matches!(end, MemberEnd::Failed);
+                if let MemberEnd::Ended(ended) = end {
+                    let span = ended.attempt.span();
+                    slot.settle(&sources[place].token, ended).instrument(span).await;
+                }
+            }
+        };
+        if AssertUnwindSafe(run).catch_unwind().await.is_err() {
+            tracing::error!(queue = %self.cx.queue, "a batch's settlement panicked");
         }
         let mut unsettled = Vec::new();
-        for BatchSource { token, has_failed, .. } in &sources {
+        for (BatchSource { token, .. }, has_failed) in sources.iter().zip(has_failed) {
             if token.is_unsettled() {
-                let (delivery, settler) = (token.delivered.delivery(), Arc::clone(token.settler));
-                let mut task = Task::new(delivery, settler, token.admission.clone());
-                task.follows_failed_batch = has_failed.load(Ordering::Relaxed);
+                let (settler, admission) = (Arc::clone(token.settler), token.admission.clone());
+                let mut task = Task::new(token.delivered.delivery(), settler, admission);
+                task.follows_failed_batch = has_failed;
                 unsettled.push(task);
             } else {
                 self.dispatcher.done(token.admission);
@@ -136,26 +147,31 @@ impl Shared {
         }
         unsettled
     }
-
-    fn may_batch(&self, token: &AckToken<'_>) -> bool {
-        let received = token.delivered;
-        // A message that has failed before, or whose handler is slow, would probably fail the batch.
-        let is_risky = received.envelope.attempt() > 1
-            || self.timed_out.may_include(received)
-            || self.cx.slow_types.contains(received);
-        token.is_open()
-            && !is_risky
-            && self.discipline.may_batch(received)
-            && self.preset_verdict(received, token.admission).is_none()
-            && received.check_expiry().is_ok()
-    }
 }
 
-/// Settles one member of a batch.
+/// A delivery that was taken for a batch.
 struct BatchSource<'a> {
-    shared: &'a Arc<Shared>,
+    consumer: &'a Arc<Shared>,
     token: AckToken<'a>,
-    has_failed: AtomicBool,
+}
+
+impl BatchSource<'_> {
+    /// `None` if it has to run alone.
+    fn member(&self) -> Option<Member<'_>> {
+        let Self { consumer, token } = self;
+        let (received, job) = (token.delivered, Job::new(&consumer.cx, self));
+        // A message that has failed or waited before, or whose handler is slow, would probably fail the batch.
+        let is_risky = received.envelope.attempt() > 1
+            || received.properties.headers.others().contains_key(RETRY_AT)
+            || consumer.timed_out.may_include(received)
+            || consumer.cx.slow_types.contains(received);
+        let may_join = token.is_open()
+            && !is_risky
+            && consumer.discipline.divert(Unsettled { consumer, token, received }, &job).is_none()
+            && consumer.preset_verdict(received, token.admission).is_none()
+            && received.check_expiry().is_ok();
+        may_join.then(|| Member { job, received: Arc::clone(received) })
+    }
 }
 
 impl DeliverySource for BatchSource<'_> {
@@ -163,15 +179,7 @@ impl DeliverySource for BatchSource<'_> {
         self.token.is_unsettled()
     }
 
-    fn record_failed_batch(&self) {
-        self.has_failed.store(true, Ordering::Relaxed);
-    }
-
     fn timed_out(&self, _: &Received, _: u32) {
-        self.shared.timed_out.note();
-    }
-
-    fn settle<'a>(&'a self, received: &'a Received, verdict: &'a Verdict, _: u32) -> Settle<'a> {
-        Unsettled { consumer: self.shared, token: &self.token, received }.settle(verdict, 1)
+        self.consumer.timed_out.note();
     }
 }

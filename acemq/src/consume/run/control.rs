@@ -23,14 +23,13 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    pub(crate) fn new(prefetch: u16, paused: bool) -> Self {
-        let suspended = paused.then_some(ConsumerState::Paused);
+    pub(crate) fn new(prefetch: u16, suspended: Option<ConsumerState>) -> Self {
         let desired = watch::Sender::new(DesiredState { suspended, prefetch, version: 0 });
         Self { desired, applied: watch::Sender::new(0) }
     }
 
     /// The prefetch that the user has asked for.
-    pub(super) fn prefetch(&self) -> u16 {
+    pub(crate) fn prefetch(&self) -> u16 {
         self.desired.borrow().prefetch
     }
 
@@ -40,7 +39,7 @@ impl Control {
 
     /// Changes the desired state and waits until the consumer has applied it or ended. Dropping the
     /// future does not undo the change.
-    pub(super) async fn request(&self, change: impl FnOnce(&mut DesiredState)) {
+    pub(crate) async fn request(&self, change: impl FnOnce(&mut DesiredState)) {
         let mut version = 0;
         self.desired.send_modify(|desired| {
             change(desired);

@@ -17,10 +17,9 @@ use std::{
 
 use tokio::sync::Notify;
 
-use super::halt::{Backoff, Halt, HaltedKey};
+use super::halt::{Halt, HaltedKey};
 use crate::{
-    envelope::Envelope,
-    handler::Received,
+    handler::{Hold, Retry},
     transport::{Delivery, Settler},
     util::sync::{Mutex, TryLockGuard},
 };
@@ -34,11 +33,8 @@ pub(crate) struct Task {
     pub(crate) delivery: Delivery,
     pub(crate) settler: Arc<dyn Settler>,
     pub(crate) admission: Admission,
-    /// A lock that the discipline has taken for this delivery alone, until it is settled. Such a delivery
-    /// overtakes the waiting ones, and joins no batch.
-    pub(crate) isolation: Option<TryLockGuard>,
     /// Set if the delivery was held.
-    pub(crate) progress: Option<Box<Progress>>,
+    pub(super) retry: Option<Box<Retry>>,
     /// Whether a batch has left this delivery unsettled.
     left_batch: bool,
     /// Whether that batch had claimed this delivery, and then failed.
@@ -52,22 +48,15 @@ pub(crate) struct Task {
 }
 
 /// How the discipline lets a delivery run.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) enum Admission {
     Unordered,
     /// After the earlier deliveries with this ordering key.
     Key(Arc<str>),
+    /// Before the waiting deliveries, and in no batch. It keeps this lock of the discipline until it is settled.
+    Alone(Arc<Mutex<Option<TryLockGuard>>>),
     /// Not at all. It is dead-lettered with this reason.
     Refused(String),
-}
-
-/// What a held delivery keeps until its next run. Reading it again would reset the age of a
-/// message that has no time.
-pub(crate) struct Progress {
-    /// `None` if its attempts start again.
-    pub(crate) envelope: Option<Envelope>,
-    /// The attempts that it has failed in place.
-    pub(crate) failures: u32,
 }
 
 impl Task {
@@ -76,8 +65,7 @@ impl Task {
             delivery,
             settler,
             admission,
-            isolation: None,
-            progress: None,
+            retry: None,
             left_batch: false,
             follows_failed_batch: false,
             is_expected: false,
@@ -87,8 +75,8 @@ impl Task {
 
     /// A batch ends before such a task.
     fn runs_alone(&self) -> bool {
-        let is_retry = self.progress.as_ref().is_some_and(|progress| progress.envelope.is_some());
-        self.left_batch || self.isolation.is_some() || is_retry
+        let is_retry = self.retry.as_ref().is_some_and(|retry| retry.envelope.is_some());
+        self.left_batch || self.admission.is_alone() || is_retry
     }
 }
 
@@ -96,15 +84,9 @@ impl Admission {
     pub(crate) fn key(&self) -> Option<&Arc<str>> {
         if let Self::Key(key) = self { Some(key) } else { None }
     }
-}
 
-impl Progress {
-    /// Returns the number of failed attempts.
-    pub(super) fn restore(self, received: &mut Received) -> u32 {
-        if let Some(envelope) = self.envelope {
-            received.envelope = envelope;
-        }
-        self.failures
+    pub(crate) fn is_alone(&self) -> bool {
+        matches!(self, Self::Alone(_))
     }
 }
 
@@ -283,7 +265,7 @@ impl Dispatcher {
     }
 
     /// Halts a lane with `task` at its head. Returns `false` if the task will be redelivered anyway.
-    pub(crate) fn halt(&self, task: Task, halt: Arc<Halt>) -> bool {
+    pub(super) fn halt(&self, task: Task, halt: Arc<Halt>) -> bool {
         let Some(key) = task.admission.key() else { return false };
         let mut state = self.0.lock();
         if state.stopped || !task.settler.is_open() {
@@ -303,17 +285,16 @@ impl Dispatcher {
     }
 
     /// Resumes a lane, unless its halt has ended or another has replaced it.
-    pub(super) fn end_backoff(&self, Backoff { key, halt, .. }: &Backoff) -> Option<SpawnWorker> {
+    pub(super) fn end_backoff(&self, halt: &Halt) -> SpawnWorker {
         let mut state = self.0.lock();
-        let current = state.lanes.get(key)?.halted.as_ref()?;
-        if Arc::as_ptr(current) == halt.as_ptr() { state.resume(key) } else { None }
+        let resumed = state.is_halted_by(halt).then(|| state.resume(&halt.key));
+        resumed.flatten().unwrap_or(SpawnWorker::No)
     }
 
-    /// Removes the lane of a halted unordered delivery. Returns whether the caller has to settle it.
-    pub(crate) fn withdraw(&self, key: &str) -> bool {
+    /// Removes a lane instead of resuming it. Returns whether the caller has to settle its delivery.
+    pub(super) fn withdraw(&self, halt: &Halt) -> bool {
         let mut state = self.0.lock();
-        state.lanes.get(key).is_some_and(|lane| lane.halted.is_some())
-            && state.lanes.remove(key).is_some()
+        state.is_halted_by(halt) && state.lanes.remove(&halt.key).is_some()
     }
 
     pub(crate) fn halt_of(&self, key: &str) -> Option<Arc<Halt>> {
@@ -388,7 +369,7 @@ impl Lane {
     }
 
     fn failure(&self) -> Option<&Arc<Halt>> {
-        self.halt().filter(|halt| !halt.hold.is_snooze())
+        self.halt().filter(|halt| !matches!(halt.hold, Hold::Snooze(_)))
     }
 
     /// The number of deliveries that a halt holds up, including its own.
@@ -398,6 +379,11 @@ impl Lane {
 }
 
 impl State {
+    fn is_halted_by(&self, halt: &Halt) -> bool {
+        let current = self.lanes.get(&halt.key).and_then(|lane| lane.halted.as_deref());
+        current.is_some_and(|current| std::ptr::eq(current, halt))
+    }
+
     fn resume(&mut self, key: &str) -> Option<SpawnWorker> {
         let lane = self.lanes.get_mut(key)?;
         if self.is_closing {
@@ -418,7 +404,7 @@ impl State {
             }
             self.lanes.insert(Arc::clone(key), Lane::default());
         }
-        if task.isolation.is_some() {
+        if task.admission.is_alone() {
             self.ready.push_front(task)
         } else {
             self.ready.push_back(task)
@@ -474,7 +460,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::{consume::run::Hold, transport::Properties};
+    use crate::transport::Properties;
 
     #[derive(Debug)]
     struct Open(bool);
@@ -509,6 +495,7 @@ mod tests {
     fn halt() -> Arc<Halt> {
         Arc::new(Halt {
             key: "a".into(),
+            is_ordered: true,
             message_id: "id".to_owned(),
             attempts: 1,
             reason: "no".to_owned(),
@@ -534,8 +521,8 @@ mod tests {
             for tag in 0..2 {
                 let taken = take(&work).unwrap();
                 assert_eq!(
-                    (taken.delivery.tag, &taken.admission),
-                    (tag, &Admission::Key((*key).into()))
+                    (taken.delivery.tag, taken.admission.key()),
+                    (tag, Some(&(*key).into()))
                 );
                 work.done(&taken.admission);
             }

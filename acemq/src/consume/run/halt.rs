@@ -1,11 +1,13 @@
 //! The failure or snooze that holds up an ordering key or a partition, and how it is reported.
 
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::sync::Arc;
 
-use crate::{handler::ConsumerState, runtime::Condition, telemetry::Gauged, util::counted};
+use crate::{
+    handler::{ConsumerState, Hold},
+    runtime::Condition,
+    telemetry::Gauged,
+    util::counted,
+};
 
 /// An ordering key that halted after a failure. Returned by
 /// [`Consumer::halted`](crate::Consumer::halted).
@@ -28,6 +30,8 @@ pub struct HaltedKey {
 pub(crate) struct Halt {
     /// The key of its lane.
     pub(crate) key: Arc<str>,
+    /// Whether that is an ordering key. An unordered delivery gets a lane of its own.
+    pub(crate) is_ordered: bool,
     pub(crate) message_id: String,
     pub(crate) attempts: u32,
     pub(crate) reason: String,
@@ -38,41 +42,7 @@ pub(crate) struct Halt {
     pub(crate) _gauged: Option<Gauged>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hold {
-    UntilResumed,
-    Backoff(Duration),
-    Snooze(Duration),
-}
-
-impl Hold {
-    pub(crate) fn delay(self) -> Option<Duration> {
-        match self {
-            Self::UntilResumed => None,
-            Self::Backoff(delay) | Self::Snooze(delay) => Some(delay),
-        }
-    }
-
-    pub(crate) fn is_snooze(self) -> bool {
-        matches!(self, Self::Snooze(_))
-    }
-}
-
-/// The wait of a held delivery for its next run.
-pub(crate) struct Backoff {
-    pub(crate) key: Arc<str>,
-    pub(crate) delay: Duration,
-    /// Weak, so that the halt and its gauge end at once if the channel is lost or the key is resumed.
-    pub(super) halt: Weak<Halt>,
-}
-
 impl Halt {
-    /// `None` if it lasts until it is resumed.
-    pub(crate) fn into_backoff(self: Arc<Self>) -> Option<Backoff> {
-        let (key, delay) = (Arc::clone(&self.key), self.hold.delay()?);
-        Some(Backoff { key, delay, halt: Arc::downgrade(&self) })
-    }
-
     pub(crate) fn state(&self) -> ConsumerState {
         ConsumerState::Halted {
             message_id: self.message_id.clone(),
@@ -92,10 +62,10 @@ impl Halt {
         ))
     }
 
-    pub(crate) fn log(&self, queue: &str, is_ordered: bool) {
-        let Self { message_id, attempts, reason, .. } = self;
+    pub(super) fn log(&self, queue: &str) {
+        let Self { is_ordered, message_id, attempts, reason, .. } = self;
         let key = is_ordered.then_some(&*self.key);
-        let waiting = if is_ordered { "its key or partition" } else { "it" };
+        let waiting = if *is_ordered { "its key or partition" } else { "it" };
         let risk = self.delivery_limit_risk();
         match self.hold {
             Hold::Snooze(delay) => {
@@ -109,7 +79,7 @@ impl Halt {
                 %queue, key, message_id, reason,
                 "a message failed; {waiting} waits until a retry succeeds{risk}"
             ),
-            Hold::Backoff(delay) => tracing::info!(
+            Hold::Backoff(delay) | Hold::Deferral(delay) => tracing::info!(
                 %queue, key, message_id, attempts, reason, ?delay,
                 "a message failed; retrying in place"
             ),

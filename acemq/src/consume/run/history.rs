@@ -101,7 +101,7 @@ impl TimedOut {
     }
 
     /// The number of in-place attempts, if this is the redelivery of such a message.
-    pub(super) fn take(&self, received: &Received) -> Option<u32> {
+    pub(crate) fn take(&self, received: &Received) -> Option<u32> {
         if !received.redelivered || self.entries.lock().is_empty() {
             return None;
         }

@@ -7,13 +7,14 @@
 //! - The *dispatcher* queues the deliveries, and releases one for each ordering key at a time.
 //! - The *workers* take them through the stages of [`crate::handler`], alone or in batches.
 //!
-//! These parts acknowledge a success themselves. They leave every other decision to the consumer's
-//! [`Discipline`], and never ask which one it is. The list below is all that a discipline may use.
+//! After each attempt, the consumer's [`Discipline`] makes a [`Decision`], which [`settle`] carries out. These
+//! parts never ask which discipline it is. The list below is all that a discipline may use.
 
 mod batch;
 mod batch_size;
-mod consumer;
+mod component;
 mod control;
+mod decision;
 mod dispatch;
 mod failure_streak;
 mod halt;
@@ -22,6 +23,7 @@ mod overlap;
 mod rate;
 mod reader;
 mod settings;
+mod settle;
 mod shared;
 mod skip;
 mod subscription;
@@ -29,15 +31,17 @@ mod supervisor;
 mod token;
 mod worker;
 
-pub use self::{consumer::Consumer, halt::HaltedKey};
+pub use self::halt::HaltedKey;
 pub(super) use self::{
-    consumer::{NO_PREFETCH, shutdown},
+    component::shutdown,
     control::{Control, DesiredState},
-    dispatch::{Admission, Progress, Task},
+    decision::{DeadLetter, Decision},
+    dispatch::{Admission, Task},
     failure_streak::FailureStreak,
-    halt::{Halt, Hold},
+    halt::Halt,
     reader::ReaderBuffer,
     settings::{Feed, Settings, consumer_error},
-    shared::{Discipline, InPlace, Intake, Shared, Unsettled, Watcher},
+    shared::{Discipline, Diversion, Intake, Opening, Shared, Unsettled, Watcher},
     subscription::{Lost, Subscribed},
+    token::AckToken,
 };

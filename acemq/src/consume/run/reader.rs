@@ -1,6 +1,6 @@
 //! What the run loop needs for a consumer whose deliveries are pulled.
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::panic::AssertUnwindSafe;
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use tokio::{
@@ -8,8 +8,8 @@ use tokio::{
     time::Instant,
 };
 
-use super::dispatch::TIME_SLICE;
-use crate::{runtime::Condition, transport::Settler, util::BoxFuture};
+use super::{dispatch::TIME_SLICE, token::AckToken};
+use crate::{runtime::Condition, util::BoxFuture};
 
 /// The messages that wait for the reader of `deliveries()`, without the payload's type.
 pub(crate) trait ReaderBuffer: Send + Sync {
@@ -17,14 +17,14 @@ pub(crate) trait ReaderBuffer: Send + Sync {
     fn open(&self);
 
     /// Notes a delivery that is about to be decoded, so that a withdrawal requeues it in its place.
-    fn begin_decoding(&self, settler: &Arc<dyn Settler>, tag: u64);
+    fn begin_decoding(&self, token: &AckToken<'_>);
 
     /// Requeues the unread and undecoded messages in order, and accepts none until it is opened
     /// again. Returns whether there were any.
     fn withdraw(&self) -> bool;
 
     /// Forgets a delivery. Returns `true` if it was withdrawn, so that it must not be settled again.
-    fn take_withdrawn(&self, settler: &Arc<dyn Settler>, tag: u64) -> bool;
+    fn take_withdrawn(&self, token: &AckToken<'_>) -> bool;
 
     /// Ends the stream. The unread messages are left to the closing channel.
     fn end(&self);

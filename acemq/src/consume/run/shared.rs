@@ -1,7 +1,6 @@
 //! The state of one running consumer, and the questions that it asks its discipline.
 
 use std::{
-    any::Any,
     future::pending,
     sync::{
         Arc, OnceLock,
@@ -17,9 +16,9 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 use super::{
     batch_size::BatchSize,
     control::{Control, DesiredState},
+    decision::Decision,
     dispatch::{Admission, Dispatcher},
     failure_streak::FailureStreak,
-    halt::Halt,
     history::{Outcomes, TimedOut},
     reader::SingleTaskExecutor,
     settings::Settings,
@@ -28,18 +27,16 @@ use super::{
     token::AckToken,
 };
 use crate::{
+    envelope::Headers,
     error::{ErrorKind, Result},
     handler::{
-        ConsumerState, Counters, HandlerContext, OnFailure, OutputTurns, Processor, Received,
-        Settle, Verdict,
+        ConsumerState, Counters, Ended, HandlerContext, Job, OutputTurns, Processor, Received,
+        Verdict,
     },
     interceptor::Settlement,
     runtime::Report,
-    transport::{Link, Settler},
-    util::{
-        BoxFuture,
-        sync::{Mutex, TryLockGuard},
-    },
+    transport::{Link, Order, Settler},
+    util::{BoxFuture, sync::Mutex},
 };
 
 /// The state of one consumer, shared by its workers, supervisor and handle.
@@ -51,7 +48,7 @@ pub(crate) struct Shared {
     pub(crate) control: Control,
     pub(crate) timed_out: TimedOut,
     pub(crate) skip_list: SkipList,
-    pub(super) discipline: Arc<dyn Discipline>,
+    pub(crate) discipline: Arc<dyn Discipline>,
     /// Runs the workers if the deliveries are pulled.
     pub(super) executor: Option<SingleTaskExecutor>,
     pub(super) batch_size: Mutex<BatchSize>,
@@ -60,6 +57,8 @@ pub(crate) struct Shared {
     pub(super) is_group_member: bool,
     /// The prefetch in effect, which may be lower than the configured one.
     pub(super) prefetch: AtomicU16,
+    /// Whether it has started, so that any further subscription is a recovery.
+    pub(super) is_supervised: AtomicBool,
     /// Whether the consumer closed before the broker had taken its last acks.
     pub(super) flush_timed_out: AtomicBool,
     waiting: TaskTracker,
@@ -73,7 +72,8 @@ impl Shared {
         processor: Arc<dyn Processor>,
         discipline: Arc<dyn Discipline>,
         control: Control,
-        (streak, group): (Arc<FailureStreak>, Option<Arc<Counters>>),
+        streak: Arc<FailureStreak>,
+        group: Option<Arc<Counters>>,
     ) -> Self {
         let Settings { client, queue, handling, .. } = &settings;
         let mut cx = HandlerContext::new(client.clone(), Arc::clone(queue), handling.clone());
@@ -94,25 +94,11 @@ impl Shared {
             streak,
             is_group_member,
             prefetch: AtomicU16::new(0),
+            is_supervised: AtomicBool::new(false),
             flush_timed_out: AtomicBool::new(false),
             waiting: TaskTracker::new(),
             unreported_acks: client.memory_broker().map(|broker| broker.unreported_acks().clone()),
             settings,
-        }
-    }
-
-    /// The discipline, for its own tasks outside the run loop.
-    pub(crate) fn discipline_as<D: Discipline>(&self) -> Option<Arc<D>> {
-        let discipline: Arc<dyn Any + Send + Sync> = Arc::<dyn Discipline>::clone(&self.discipline);
-        discipline.downcast().ok()
-    }
-
-    pub(crate) fn watch(&self) -> Watcher<'_> {
-        Watcher {
-            consumer: self,
-            desired: self.control.subscribe(),
-            client_paused: self.cx.client.watch_paused(),
-            restriction_changed: Fuse::terminated(),
         }
     }
 
@@ -121,18 +107,30 @@ impl Shared {
         settler: &'a Arc<dyn Settler>,
         delivered: &'a Arc<Received>,
         admission: &'a Admission,
-        isolation: Option<TryLockGuard>,
     ) -> AckToken<'a> {
         AckToken {
             settler,
             delivered,
             admission,
-            is_isolated: isolation.is_some(),
-            halt: OnceLock::new(),
             precedes_shutdown: AtomicBool::new(false),
-            isolation: Mutex::new(isolation),
             used: AtomicBool::new(false),
             unreported: self.unreported_acks.as_ref().map(|acks| (acks, OnceLock::new())),
+        }
+    }
+
+    /// Whether a pause has nacked this delivery before its reader took it. Ask before settling it.
+    pub(super) fn take_withdrawn(&self, token: &AckToken<'_>) -> bool {
+        let is_withdrawn = self.settings.feed.reader().is_some_and(|it| it.take_withdrawn(token));
+        token.used.fetch_or(is_withdrawn, Relaxed);
+        is_withdrawn
+    }
+
+    pub(crate) fn watch(&self) -> Watcher<'_> {
+        Watcher {
+            consumer: self,
+            desired: self.control.subscribe(),
+            client_paused: self.cx.client.watch_paused(),
+            restriction_changed: Fuse::terminated(),
         }
     }
 
@@ -194,13 +192,12 @@ impl Watcher<'_> {
 /// discipline has closed the channel, and the supervisor subscribes again when it may.
 pub(crate) type Intake = Result<Option<Subscribed>, Lost>;
 
-/// How a message is retried without leaving the consumer.
+/// A subscription that the supervisor is about to open.
 #[derive(Clone, Copy)]
-pub(crate) struct InPlace {
-    pub(crate) policy: OnFailure,
-    /// Whether it waits for its retry in the handler's concurrency slot. Otherwise
-    /// [`settle`](Discipline::settle) gets each failure, and holds the message in the dispatcher.
-    pub(crate) keeps_slot: bool,
+pub(crate) struct Opening<'a> {
+    pub(crate) consumer: &'a Shared,
+    pub(crate) link: &'a dyn Link,
+    pub(crate) is_recovery: bool,
 }
 
 /// A delivery that a worker has taken, and that still has to be settled.
@@ -222,13 +219,13 @@ impl<'a> Unsettled<'a> {
         Settlement::Returned
     }
 
-    /// See [`Discipline::postpone`].
-    pub(crate) async fn postpone(self, wait: Duration, cause: Option<ErrorKind>) -> bool {
-        self.consumer.discipline.postpone(self, wait, cause).await
-    }
-
     pub(crate) fn cx(self) -> &'a HandlerContext {
         &self.consumer.cx
+    }
+
+    /// Whether no other message runs until this one is settled, so that it must not wait in the consumer.
+    pub(crate) fn is_alone(self) -> bool {
+        self.token.admission.is_alone()
     }
 
     /// Sleeps and returns `true`, unless a pause or shutdown comes first and requeues the message.
@@ -241,19 +238,17 @@ impl<'a> Unsettled<'a> {
     }
 }
 
+pub(crate) type Diversion<'a> = BoxFuture<'a, Option<Verdict>>;
+
 /// What a consumer does about failures, and all that follows from it for its subscription.
 ///
 /// The supervisor makes the first four calls, one at a time. Workers make the next ones concurrently,
-/// and the consumer's handle the last three.
-pub(crate) trait Discipline: Any + Send + Sync {
-    /// Declares the queues that failed messages need, and subscribes.
-    fn subscribe<'a>(
-        &'a self,
-        consumer: &'a Shared,
-        link: &'a dyn Link,
-        prefetch: u16,
-        is_recovery: bool,
-    ) -> BoxFuture<'a, Result<Subscribed>>;
+/// and the health check the last one.
+pub(crate) trait Discipline: Send + Sync {
+    /// Declares the queues that failed messages need, and returns the arguments of the subscription.
+    fn prepare<'a>(&'a self, _: Opening<'a>) -> BoxFuture<'a, Result<Headers>> {
+        Box::pin(async { Ok(Headers::new()) })
+    }
 
     /// May suspend the consumer or lower its prefetch. The future resolves when that may have changed.
     fn restrict<'a>(&'a self, _: &'a Shared, _: &mut DesiredState) -> BoxFuture<'a, ()> {
@@ -270,45 +265,23 @@ pub(crate) trait Discipline: Any + Send + Sync {
         changes: &'a mut Watcher<'_>,
     ) -> BoxFuture<'a, Intake>;
 
-    /// Waits for the running handlers, and closes the channel.
-    fn close<'a>(
+    /// Waits for the running handlers. Returns the order that the closing channel has to keep.
+    fn drain<'a>(
         &'a self,
         consumer: &'a Arc<Shared>,
-        open: Option<Subscribed>,
-    ) -> BoxFuture<'a, ()>;
+        _: Option<&'a mut Subscribed>,
+    ) -> BoxFuture<'a, Order> {
+        Box::pin(consumer.drain().map(|()| Order::Preferred))
+    }
 
-    /// Takes a delivery that must not run now. No handler, interceptor or counter sees it.
-    fn divert<'a>(&'a self, _: Unsettled<'a>) -> Option<BoxFuture<'a, ()>> {
+    /// Takes a delivery that must not run now. No handler, interceptor or counter sees it, unless the future
+    /// resolves to a verdict, which is then settled.
+    fn divert<'a>(&'a self, _: Unsettled<'a>, _: &'a Job<'a>) -> Option<Diversion<'a>> {
         None
     }
 
-    /// Whether a diverted message is in a wait that is longer than the inbox's `retention`.
-    fn outwaits(&self, _: &Received, _retention: Duration) -> bool {
-        false
-    }
-
-    /// Whether a message may join a batch.
-    fn may_batch(&self, _: &Received) -> bool {
-        true
-    }
-
-    /// `None` if a failed message leaves the consumer before its next attempt.
-    fn in_place(&self, admission: &Admission) -> Option<InPlace>;
-
-    fn record_success(&self, _: &Shared) {}
-
-    /// Settles or holds a message that is not simply acknowledged. `attempts` counts those made in place.
-    fn settle<'a>(
-        &'a self,
-        delivery: Unsettled<'a>,
-        verdict: &'a Verdict,
-        attempts: u32,
-    ) -> Settle<'a>;
-
-    /// Follows the report of an attempt after which `settle` has held the message.
-    fn after_hold<'a>(&'a self, _: Unsettled<'a>, _: Arc<Halt>) -> BoxFuture<'a, ()> {
-        Box::pin(async {})
-    }
+    /// Decides what follows an attempt.
+    fn decide<'a>(&'a self, delivery: Unsettled<'a>, ended: &'a Ended<'_>) -> Decision<'a>;
 
     /// Waits after a settlement has failed, or after a copy has failed with the error `cause`. Returns
     /// `true` if the caller still has the message, and has to try again.
@@ -327,14 +300,6 @@ pub(crate) trait Discipline: Any + Send + Sync {
     /// Leaves the queue to another replica if that helps, because this message cannot reach a store.
     fn hand_over<'a>(&'a self, _: Unsettled<'a>) -> BoxFuture<'a, ()> {
         Box::pin(async {})
-    }
-
-    /// Ends a suspension that only the user can end.
-    fn resume(&self, _: &Arc<Shared>) {}
-
-    /// Why the prefetch cannot change from `current` to `wanted`.
-    fn refuse_prefetch(&self, _current: u16, _wanted: u16) -> Option<&'static str> {
-        None
     }
 
     /// Adds what the discipline knows to the consumer's health.

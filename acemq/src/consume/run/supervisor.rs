@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     control::DesiredState,
     dispatch::{Admission, Task},
-    shared::{Shared, Watcher},
+    shared::{Opening, Shared, Watcher},
     subscription::{Lost, Subscribed},
 };
 use crate::{
@@ -33,14 +33,27 @@ use crate::{
 const MIN_ACK_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Shared {
-    pub(super) async fn supervise(self: Arc<Self>, mut open: Option<Subscribed>) {
+    /// Starts the supervisor.
+    pub(crate) fn spawn_supervisor(self: &Arc<Self>, open: Option<Subscribed>) {
+        self.is_supervised.store(true, Relaxed);
+        let ended = Arc::clone(self);
+        self.cx.lifecycle.spawn(Arc::clone(self).supervise(open), move || {
+            ended.cx.state.send_replace(ConsumerState::Closed);
+            ended.control.ended();
+            if let Some(reader) = ended.settings.feed.reader() {
+                reader.end();
+            }
+        });
+    }
+
+    async fn supervise(self: Arc<Self>, mut open: Option<Subscribed>) {
         let mut changes = self.watch();
         let mut last_loss = None;
         while !self.cx.lifecycle.is_closing() {
             let desired = changes.current();
             self.prefetch.store(desired.prefetch, Relaxed);
             if desired.suspended.is_none() {
-                self.interrupt_waits(false);
+                self.cx.unsubscribing.send_if_modified(std::mem::take);
             }
             let intake = match (open.take(), &desired.suspended) {
                 (Some(subscribed), _) => {
@@ -54,18 +67,20 @@ impl Shared {
                 Err(lost) => self.record_loss(last_loss.insert(lost)),
             }
             if let Some(state) = &desired.suspended {
-                self.interrupt_waits(self.cx.client.is_paused());
+                self.interrupt_waits_of_paused_client();
                 self.cx.state.send_replace(state.clone());
                 self.control.applied(&desired);
                 changes.changed().await;
             }
         }
-        self.discipline.close(&self, open).await;
+        let order = self.discipline.drain(&self, open.as_mut()).await;
+        self.close_channel(open, order).await;
         self.dispatcher.clear();
     }
 
     /// A paused client is about to stop, so its messages must not sit out their waits in the consumer.
-    fn interrupt_waits(&self, interrupts: bool) {
+    fn interrupt_waits_of_paused_client(&self) {
+        let interrupts = self.cx.client.is_paused();
         let set =
             |unsubscribing: &mut bool| std::mem::replace(unsubscribing, interrupts) != interrupts;
         self.cx.unsubscribing.send_if_modified(set);
@@ -153,7 +168,7 @@ impl Shared {
         let mut attempt = 1_u32;
         loop {
             let desired = self.watch().current();
-            let error = match self.subscribe(desired.prefetch, true).await {
+            let error = match self.subscribe(desired.prefetch).await {
                 Ok(subscribed) => {
                     tracing::info!(queue = %cx.queue, attempt, "consuming again");
                     return subscribed;
@@ -177,18 +192,21 @@ impl Shared {
         matches!(link.queue_type(&self.cx.queue).await, Ok(Some(QueueType::Quorum) | None))
     }
 
-    pub(crate) async fn subscribe(&self, prefetch: u16, is_recovery: bool) -> Result<Subscribed> {
+    pub(crate) async fn subscribe(&self, prefetch: u16) -> Result<Subscribed> {
         let client = &self.cx.client;
         let link = client.consuming_link().await?;
         // The broker deletes an exclusive or auto-delete queue with its last consumer.
         client.recorded_topology().restore(&*link, &self.cx.queue).await?;
+        let is_recovery = self.is_supervised.load(Relaxed);
         if is_recovery
             && self.settings.declares
             && let Some(failures) = &self.settings.reads_failures
         {
             failures.restore(client, &*link).await?;
         }
-        self.discipline.subscribe(self, &*link, prefetch, is_recovery).await
+        let opening = Opening { consumer: self, link: &*link, is_recovery };
+        let arguments = self.discipline.prepare(opening).await?;
+        Subscribed::open(&self.settings, &*link, prefetch, arguments).await
     }
 
     /// Starts no more handlers, and waits for the running ones until the shutdown's deadline.
@@ -204,7 +222,7 @@ impl Shared {
     }
 
     /// Closes the channel of a drained consumer, which requeues the unstarted deliveries in order.
-    pub(crate) async fn close_channel(&self, open: Option<Subscribed>, order: Order) {
+    async fn close_channel(&self, open: Option<Subscribed>, order: Order) {
         let Some(Subscribed { channel, .. }) = open else { return };
         match timeout_at(self.cx.lifecycle.cleanup_deadline(), channel.close_ordered(order)).await {
             Ok(Ok(())) => {}

@@ -10,26 +10,16 @@ use std::sync::{
 
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
-use super::{dispatch::Admission, halt::Halt};
-use crate::{
-    handler::Received,
-    interceptor::Settlement,
-    transport::Settler,
-    util::sync::{Mutex, TryLockGuard},
-};
+use super::dispatch::Admission;
+use crate::{handler::Received, interceptor::Settlement, transport::Settler};
 
 pub(crate) struct AckToken<'a> {
     pub(crate) settler: &'a Arc<dyn Settler>,
     /// The message before any interceptor has changed it.
     pub(crate) delivered: &'a Arc<Received>,
     pub(crate) admission: &'a Admission,
-    /// Whether its task had an [isolation lock](super::dispatch::Task::isolation).
-    pub(crate) is_isolated: bool,
-    /// Set if the discipline holds the delivery instead of settling it.
-    pub(crate) halt: OnceLock<Arc<Halt>>,
     /// Whether the failure is known to be older than any shutdown, which then cannot have caused it.
-    pub(crate) precedes_shutdown: AtomicBool,
-    pub(super) isolation: Mutex<Option<TryLockGuard>>,
+    pub(super) precedes_shutdown: AtomicBool,
     pub(super) used: AtomicBool,
     /// A memory broker is not idle until the counters, metrics and interceptors have seen each ack. So
     /// a token of its tracker is held from the ack until this is dropped.
@@ -37,10 +27,6 @@ pub(crate) struct AckToken<'a> {
 }
 
 impl AckToken<'_> {
-    pub(crate) fn release_isolation(&self) {
-        self.isolation.lock().take();
-    }
-
     /// `false` once the broker has taken the delivery back, so that it will be redelivered.
     pub(crate) fn is_open(&self) -> bool {
         self.settler.is_open()
@@ -57,28 +43,25 @@ impl AckToken<'_> {
     }
 
     /// Has the broker dead-letter or discard the message. Returns `false` if the channel has closed.
-    pub(crate) fn reject(&self) -> bool {
+    pub(super) fn reject(&self) -> bool {
         self.begin_final_settlement();
         self.settler.nack(self.delivered.tag, false)
     }
 
     pub(crate) fn requeue(&self) {
-        self.mark_used();
+        self.used.store(true, Relaxed);
         self.settler.nack(self.delivered.tag, true);
     }
 
     /// Requeues the message so that a delivery limit counts it on every RabbitMQ version.
-    pub(crate) fn requeue_counted(&self) {
-        self.mark_used();
-        self.settler.requeue_counted(self.delivered.tag);
-    }
-
-    pub(super) fn mark_used(&self) {
+    pub(super) fn requeue_counted(&self) -> Settlement {
         self.used.store(true, Relaxed);
+        self.settler.requeue_counted(self.delivered.tag);
+        Settlement::Returned
     }
 
     fn begin_final_settlement(&self) {
-        self.mark_used();
+        self.used.store(true, Relaxed);
         if let Some((acks, token)) = &self.unreported {
             token.get_or_init(|| acks.token());
         }

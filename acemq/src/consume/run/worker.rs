@@ -7,10 +7,7 @@ use std::{
     future::poll_fn,
     panic::AssertUnwindSafe,
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::Poll,
     time::{Duration, UNIX_EPOCH},
 };
@@ -18,18 +15,18 @@ use std::{
 use futures_util::FutureExt as _;
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
+use tracing::Instrument as _;
 
 use super::{
     dispatch::{Admission, SpawnWorker, TIME_SLICE, Task},
-    halt::Backoff,
     overlap::Overlap,
-    shared::{InPlace, Shared, Unsettled},
+    settle::{Rest, Slot},
+    shared::{Shared, Unsettled},
     token::AckToken,
 };
 use crate::{
     consume::failures_queue::reported_verdict,
-    handler::{self, DeliverySource, Job, NextTransaction, Received, Settle, Verdict, count},
-    interceptor::Settlement,
+    handler::{Attempt, DeliverySource, InFlight, Job, NextTransaction, Received, Verdict},
     transport::{Delivery, Settler},
     util::BoxFuture,
 };
@@ -40,11 +37,6 @@ const AFTER_PANIC: Duration = Duration::from_secs(5);
 impl Shared {
     pub(crate) fn dispatch(self: &Arc<Self>, task: Task) {
         self.spawn(self.dispatcher.add(task));
-    }
-
-    /// Runs a held delivery again, unless its lane was resumed or cleared meanwhile.
-    pub(crate) fn end_backoff(self: &Arc<Self>, backoff: &Backoff) {
-        self.spawn(self.dispatcher.end_backoff(backoff).unwrap_or(SpawnWorker::No));
     }
 
     /// Resumes a halted lane, and returns whether there was one.
@@ -98,7 +90,7 @@ impl Shared {
         let mut next_transaction = None;
         while let Some((task, spawn)) = self.next_task().await {
             let transaction = next_transaction.take().filter(|_| task.is_expected);
-            let Task { delivery, settler, admission, isolation, progress, .. } = task;
+            let Task { delivery, settler, admission, retry, follows_failed_batch, .. } = task;
             if spawn == SpawnWorker::Yes {
                 self.spawn(spawn);
                 yield_to_queue().await;
@@ -111,34 +103,26 @@ impl Shared {
             if task.is_expired {
                 received.expires_at = Some(UNIX_EPOCH);
             }
-            let failures = progress.map_or(0, |progress| progress.restore(&mut received));
+            let attempts = retry.as_ref().map_or(1, |retry| retry.attempts);
+            if let Some(envelope) = retry.and_then(|retry| retry.envelope) {
+                received.envelope = envelope;
+            }
             let received = Arc::new(received);
-            let mut slot = WorkerSlot {
-                shared: &self,
-                token: self.token(&settler, &received, &admission, isolation),
-                in_place: self.discipline.in_place(&admission),
-                follows_failed_batch: task.follows_failed_batch,
-                released: AtomicBool::new(false),
+            let running = Running {
+                slot: Slot::new(&self),
+                token: self.token(&settler, &received, &admission),
                 overlap: Overlap::new(&self.settings, transaction),
             };
-            slot.overlap.run(pin!(slot.process(failures.saturating_add(1)))).await;
-            match slot.token.halt.take() {
-                None => self.dispatcher.done(&admission),
-                Some(halt) => {
-                    if halt.hold.delay().is_some() {
-                        slot.release_slot();
-                    }
-                    self.discipline.after_hold(slot.unsettled(), halt).await;
-                }
-            }
-            if slot.released.into_inner() {
+            let job = Job { attempts, follows_failed_batch, ..Job::new(&self.cx, &running) };
+            running.overlap.run(pin!(running.process(job))).await;
+            if running.slot.is_released() {
                 // The key's next delivery is ready now, and no worker may be left to take it.
                 if admission.key().is_some() {
                     self.spawn(self.dispatcher.reserve_worker());
                 }
                 return;
             }
-            next_transaction = slot.overlap.into_next();
+            next_transaction = running.overlap.into_next();
             if slice.elapsed() >= TIME_SLICE {
                 tokio::task::yield_now().await;
                 slice = Instant::now();
@@ -161,128 +145,94 @@ impl Shared {
     }
 }
 
-impl<'a> Unsettled<'a> {
-    /// Acknowledges a message that has ended well, and leaves any other to the discipline.
-    pub(super) fn settle(self, verdict: &'a Verdict, attempts: u32) -> Settle<'a> {
-        let Self { consumer, token, received } = self;
-        let Shared { cx, discipline, outcomes, streak, .. } = &**consumer;
-        match verdict {
-            Verdict::Accepted => {
-                streak.record_success(cx, &received.envelope);
-                discipline.record_success(consumer);
-            }
-            Verdict::Duplicate => count(&cx.counters.duplicates),
-            Verdict::RequestExpired => {}
-            // The redelivery gets its own attempt, so there is nothing to wait for.
-            Verdict::Failed(..) | Verdict::Snoozed(..) if !token.is_open() => {
-                return Settle::Done(Settlement::Returned);
-            }
-            _ => return self.settle_by_discipline(verdict, attempts),
-        }
-        let settlement = token.ack(Settlement::Acknowledged);
-        outcomes.record(settlement);
-        Settle::Done(settlement)
-    }
-
-    fn settle_by_discipline(self, verdict: &'a Verdict, attempts: u32) -> Settle<'a> {
-        let Shared { cx, discipline, outcomes, streak, .. } = &**self.consumer;
-        let settle = discipline.settle(self, verdict, attempts);
-        // The discipline reports the health of a message that it holds.
-        match verdict {
-            _ if self.token.halt.get().is_some() => {}
-            Verdict::Failed(reason, delay) => {
-                streak.record_failure(cx, &self.received.envelope, reason, *delay);
-            }
-            Verdict::Mismatch(reason) => outcomes.record_mismatch(reason),
-            _ => {}
-        }
-        match settle {
-            Settle::Done(settlement) => Settle::Done(settlement),
-            Settle::Pending(settling) => {
-                Settle::Pending(Box::pin(settling.inspect(|it| outcomes.record(*it))))
-            }
-        }
-    }
-}
-
-/// A worker's concurrency slot while it handles one delivery.
-struct WorkerSlot<'a> {
-    shared: &'a Arc<Shared>,
+/// A delivery that a worker handles by itself.
+struct Running<'a> {
+    slot: Slot<'a>,
     token: AckToken<'a>,
-    in_place: Option<InPlace>,
-    follows_failed_batch: bool,
-    /// Whether another worker has the slot now, so that this one has to end.
-    released: AtomicBool,
     overlap: Overlap,
 }
 
-impl WorkerSlot<'_> {
+impl Running<'_> {
     fn unsettled(&self) -> Unsettled<'_> {
-        Unsettled { consumer: self.shared, token: &self.token, received: self.token.delivered }
+        let Self { slot, token, .. } = self;
+        Unsettled { consumer: slot.consumer, token, received: token.delivered }
     }
 
-    async fn process(&self, attempts: u32) {
-        let Shared { cx, processor, settings, discipline, .. } = &**self.shared;
-        let AckToken { settler, delivered, admission, is_isolated, .. } = self.token;
-        let mut from_inbox = None;
-        if let Some(diverting) = discipline.divert(self.unsettled()) {
-            from_inbox = Box::pin(self.ask_inbox(attempts)).await;
-            if from_inbox.is_none() {
-                self.release_slot();
-                return diverting.await;
+    /// Runs attempts until the delivery leaves this worker.
+    async fn process(&self, mut job: Job<'_>) {
+        let (consumer, token) = (self.slot.consumer, &self.token);
+        let mut from_discipline = None;
+        if let Some(diversion) = consumer.discipline.divert(self.unsettled(), &job) {
+            from_discipline = diversion.await;
+            if from_discipline.is_none() {
+                return consumer.dispatcher.done(token.admission);
             }
         }
-        // A pause nacks what waits for the reader. Only its discipline may requeue an isolated delivery.
-        if let Some(reader) = settings.feed.reader().filter(|_| !is_isolated) {
-            reader.begin_decoding(settler, delivered.tag);
-        }
-        loop {
-            let preset =
-                self.shared.preset_verdict(delivered, admission).or_else(|| from_inbox.take());
-            let in_place = self.in_place.map(|in_place| in_place.policy);
-            let job = Job { cx, source: self, offset: None, in_place, attempts };
-            let handle = handler::handle(&**processor, job, Arc::clone(delivered), preset);
-            if AssertUnwindSafe(handle).catch_unwind().await.is_ok() {
-                return;
-            }
-            // The stages catch a handler's panic, so this one is from elsewhere, such as a tracing layer.
-            // Neither the worker nor the delivery may be lost, so the handler may run twice.
-            tracing::error!(queue = %cx.queue, "a settlement panicked");
-            let is_ours = !self.is_withdrawn()
-                && self.token.is_unsettled()
-                && self.token.halt.get().is_none();
-            if !(is_ours && self.unsettled().postpone(AFTER_PANIC, None).await && self.is_open()) {
-                return;
-            }
-        }
-    }
-
-    /// The verdict that ends a long wait early, as when a duplicate has been handled meanwhile. The inbox
-    /// may have forgotten that by the end of the wait.
-    async fn ask_inbox(&self, attempts: u32) -> Option<Verdict> {
-        let Shared { cx, processor, discipline, .. } = &**self.shared;
-        processor.retention().filter(|kept| discipline.outwaits(self.token.delivered, *kept))?;
-        let job = Job { cx, source: self, offset: None, in_place: None, attempts };
-        match processor.probe(&job, self.token.delivered).await {
-            Verdict::Accepted | Verdict::InProgress => None,
-            verdict => Some(verdict),
+        let preset_verdict = || consumer.preset_verdict(token.delivered, token.admission);
+        let mut preset = preset_verdict().or(from_discipline);
+        let mut delivered = Arc::clone(token.delivered);
+        let in_flight = InFlight::new(job.cx);
+        let mut retrying = None;
+        let rest = loop {
+            let attempt = self.attempt(&mut job, &delivered, preset);
+            preset = match AssertUnwindSafe(attempt).catch_unwind().await {
+                Ok(Rest::InSlot(retry)) => {
+                    retrying.get_or_insert_with(|| job.cx.retrying.token());
+                    Box::pin(retry.wait(&mut job, &mut delivered)).await
+                }
+                Ok(rest) => break rest,
+                Err(_) if Box::pin(self.keeps_after_panic()).await => preset_verdict(),
+                Err(_) => break Rest::Nothing,
+            };
+        };
+        drop((in_flight, retrying));
+        match rest {
+            Rest::InLane(halt) => Box::pin(self.slot.wait_in_lane(token, halt)).await,
+            _ => consumer.dispatcher.done(token.admission),
         }
     }
 
-    /// Whether a pause has nacked this delivery before its reader took it. Ask before settling it.
-    fn is_withdrawn(&self) -> bool {
-        let AckToken { settler, delivered, .. } = self.token;
-        let reader = self.shared.settings.feed.reader();
-        let is_withdrawn =
-            reader.is_some_and(|reader| reader.take_withdrawn(settler, delivered.tag));
-        if is_withdrawn {
-            self.token.mark_used();
+    /// A `preset` verdict takes the place of the handler.
+    async fn attempt(
+        &self,
+        job: &mut Job<'_>,
+        delivered: &Arc<Received>,
+        mut preset: Option<Verdict>,
+    ) -> Rest {
+        let Shared { processor, settings, timed_out, .. } = &**self.slot.consumer;
+        if let Some(reader) = settings.feed.reader() {
+            reader.begin_decoding(&self.token);
         }
-        is_withdrawn
+        if preset.is_none()
+            && let Some(attempts) = timed_out.take(delivered)
+        {
+            (preset, job.attempts) = (Some(Verdict::broker_timeout()), attempts);
+        }
+        let mut attempt = Attempt::begin(job, delivered);
+        let span = attempt.span();
+        let run = async move {
+            let verdict = match preset {
+                Some(verdict) => verdict,
+                None => processor.attempt(&mut attempt).await,
+            };
+            self.slot.settle(&self.token, attempt.end(verdict)).await
+        };
+        run.instrument(span).await
+    }
+
+    /// The stages catch a handler's panic, so this one is from elsewhere, such as a tracing layer. Neither
+    /// the worker nor the delivery may be lost, so the handler may run twice.
+    async fn keeps_after_panic(&self) -> bool {
+        let delivery = self.unsettled();
+        tracing::error!(queue = %delivery.cx().queue, "a settlement panicked");
+        !delivery.consumer.take_withdrawn(&self.token)
+            && self.token.is_unsettled()
+            && delivery.consumer.discipline.postpone(delivery, AFTER_PANIC, None).await
+            && self.token.is_open()
     }
 }
 
-impl DeliverySource for WorkerSlot<'_> {
+impl DeliverySource for Running<'_> {
     fn is_open(&self) -> bool {
         self.token.is_open()
     }
@@ -291,43 +241,16 @@ impl DeliverySource for WorkerSlot<'_> {
         Some(Arc::clone(self.token.settler))
     }
 
-    fn is_isolated(&self) -> bool {
-        self.token.is_isolated
-    }
-
     fn set_precedes_shutdown(&self, precedes: bool) {
         self.token.precedes_shutdown.store(precedes, Relaxed);
     }
 
     fn release_slot(&self) {
-        if !self.released.swap(true, Relaxed) {
-            self.shared.spawn(self.shared.dispatcher.release_slot());
-        }
-    }
-
-    /// A snooze can last for hours, so it never keeps the slot.
-    fn holds(&self, verdict: &Verdict) -> bool {
-        self.in_place.is_some_and(|it| !it.keeps_slot) || matches!(verdict, Verdict::Snoozed(..))
+        self.slot.release();
     }
 
     fn try_reserve_wait(&self) -> Option<TaskTrackerToken> {
-        self.shared.try_reserve_wait()
-    }
-
-    fn settle<'a>(
-        &'a self,
-        received: &'a Received,
-        verdict: &'a Verdict,
-        attempts: u32,
-    ) -> Settle<'a> {
-        if self.is_withdrawn() {
-            return Settle::Done(Settlement::Returned);
-        }
-        let settle = Unsettled { received, ..self.unsettled() }.settle(verdict, attempts);
-        if matches!(settle, Settle::Pending(_)) {
-            self.release_slot();
-        }
-        settle
+        self.slot.consumer.try_reserve_wait()
     }
 
     fn take_transaction(&self) -> Option<NextTransaction> {
@@ -335,7 +258,7 @@ impl DeliverySource for WorkerSlot<'_> {
     }
 
     fn expects_next(&self) -> bool {
-        self.overlap.is_on() && self.shared.dispatcher.expect_next(self.token.admission)
+        self.overlap.is_on() && self.slot.consumer.dispatcher.expect_next(self.token.admission)
     }
 
     fn pass_on(&self, next: NextTransaction) {
@@ -343,19 +266,11 @@ impl DeliverySource for WorkerSlot<'_> {
     }
 
     fn hand_over(&self) -> BoxFuture<'_, ()> {
-        self.shared.discipline.hand_over(self.unsettled())
-    }
-
-    fn follows_failed_batch(&self) -> bool {
-        self.follows_failed_batch
+        self.slot.consumer.discipline.hand_over(self.unsettled())
     }
 
     fn timed_out(&self, received: &Received, attempts: u32) {
-        self.shared.timed_out.insert(received, attempts);
-    }
-
-    fn take_timed_out(&self, received: &Received) -> Option<u32> {
-        self.shared.timed_out.take(received)
+        self.slot.consumer.timed_out.insert(received, attempts);
     }
 }
 

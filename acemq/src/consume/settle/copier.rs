@@ -4,7 +4,7 @@
 //! between can duplicate the message, but cannot lose it. If the copy fails, a nack would bring the
 //! message straight back and use up a quorum queue's delivery limit, so the discipline postpones it.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 
@@ -12,10 +12,10 @@ use crate::{
     connection::ConnectionState,
     consume::{
         failures_queue::{FailuresQueue, is_reported, reported_copy},
-        run::{Settings, Shared, Unsettled, consumer_error},
+        run::{DeadLetter, Opening, Settings, Shared, Unsettled, consumer_error},
     },
     error::{ErrorKind, Result},
-    handler::{Destination, Received, Target, Verdict, copies},
+    handler::{Destination, Target, copies},
     interceptor::Settlement,
     retry::RetryPolicy,
     runtime::GRACE,
@@ -24,51 +24,11 @@ use crate::{
         Missing, OnDemandDelayQueues, classic_fallback, dead_letter_queue, parking_queue,
         provide_for_consumer,
     },
-    transport::{Link, Outgoing, properties_frame_len},
+    transport::{Outgoing, properties_frame_len},
 };
 
 /// Bounds a copy that replaces a requeue during an alarm, because a plain requeue is the fallback.
 const REQUEUE_COPY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The end of a message that gets no further attempt.
-pub(crate) struct DeadLetter<'a> {
-    pub(super) reason: Cow<'a, str>,
-    /// `Parked`, `Rejected` after a fatal error, or `DeadLettered` after the last attempt.
-    pub(super) settlement: Settlement,
-    /// Whether its copy keeps the headers as they arrived, instead of those of its envelope.
-    is_raw: bool,
-}
-
-impl<'a> DeadLetter<'a> {
-    /// The end that follows `verdict`, if a failure was the last attempt. `None` if the message is not
-    /// at fault, and has to be delivered again.
-    pub(crate) fn after(delivery: Unsettled<'_>, verdict: &'a Verdict) -> Option<Self> {
-        let exhausted = |reason: &str| {
-            let Unsettled { consumer, received, .. } = delivery;
-            Cow::Owned(match (consumer.cx.exceeded_age(received), received.envelope.attempt()) {
-                (Some(limit), _) => {
-                    format!("exceeded the maximum message age of {limit:?}: {reason}")
-                }
-                (None, 1) => format!("exhausted 1 attempt: {reason}"),
-                (None, attempts) => format!("exhausted {attempts} attempts: {reason}"),
-            })
-        };
-        let (reason, settlement, is_raw) = match verdict {
-            Verdict::Failed(why, _) => (exhausted(why), Settlement::DeadLettered, false),
-            Verdict::Mismatch(why) => (exhausted(why), Settlement::Parked, false),
-            Verdict::Fatal(why) | Verdict::Unanswered(why) => {
-                (why.into(), Settlement::Rejected, false)
-            }
-            Verdict::Invalid(why) => (why.into(), Settlement::Rejected, true),
-            Verdict::Parked(why) => (why.into(), Settlement::Parked, false),
-            Verdict::Undecodable(why) => (why.into(), Settlement::Parked, true),
-            _ => return None,
-        };
-        Some(Self { reason, settlement, is_raw })
-    }
-}
-
-type CountCrashes = dyn Fn(&Received) -> Option<u32> + Send + Sync;
 
 /// Publishes a consumer's copies, and declares the queues that they go to.
 pub(crate) struct Copier {
@@ -77,24 +37,20 @@ pub(crate) struct Copier {
     pub(crate) on_demand: OnDemandDelayQueues,
     /// It gets a copy of each dead letter first.
     failures: Option<Arc<FailuresQueue>>,
-    /// The count of crashes with which that copy starts.
-    pub(crate) crashes_of_report: Box<CountCrashes>,
+    /// See [`FailuresQueue::copy`].
+    pub(crate) max_reported_crashes: Option<u32>,
 }
 
 impl Copier {
     /// A copier without retries.
     pub(crate) fn new(failures: Option<Arc<FailuresQueue>>) -> Self {
         let (policy, on_demand) = (RetryPolicy::none(), OnDemandDelayQueues::default());
-        Self { policy, on_demand, failures, crashes_of_report: Box::new(|_| None) }
+        Self { policy, on_demand, failures, max_reported_crashes: None }
     }
 
     /// Declares the queues before the consumer subscribes, if it declares any.
-    pub(crate) async fn declare(
-        &self,
-        consumer: &Shared,
-        link: &dyn Link,
-        is_recovery: bool,
-    ) -> Result<()> {
+    pub(crate) async fn declare(&self, opening: Opening<'_>) -> Result<()> {
+        let Opening { consumer, link, is_recovery } = opening;
         let Settings { queue, declares, .. } = &consumer.settings;
         self.on_demand.forget().await;
         // Whoever restores a lost queue also declares its dead-letter queues, maybe with another type.
@@ -204,7 +160,6 @@ impl Copier {
             .record(&mut copy.properties, cx.client.frame_max());
         let mut copy = Arc::new(copy);
         let mut failures = self.failures.as_deref().filter(|_| !is_reported(received));
-        let crashes = (self.crashes_of_report)(received);
         let mut has_reported = false;
         loop {
             // Such a copy can never be published, so the message would be redelivered for ever.
@@ -226,7 +181,9 @@ impl Copier {
             }
             let report = failures
                 .filter(|_| matches!(settlement, Settlement::DeadLettered | Settlement::Rejected))
-                .and_then(|failures| failures.copy(received, &copy, crashes, cx.client.frame_max()))
+                .and_then(|failures| {
+                    failures.copy(received, &copy, self.max_reported_crashes, cx.client.frame_max())
+                })
                 .map(Arc::new);
             let next = report.as_ref().unwrap_or(&copy);
             let target = &*next.routing_key;
@@ -259,7 +216,7 @@ impl Copier {
                 let marked = reported_copy(received, &copy, &cx.queue);
                 !requeue_as(delivery, marked).await && delivery.keep_for(wait).await
             } else {
-                delivery.postpone(wait, Some(error.kind())).await
+                delivery.consumer.discipline.postpone(delivery, wait, Some(error.kind())).await
             };
             if !tries_again {
                 return Settlement::Returned;

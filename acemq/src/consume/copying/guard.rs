@@ -9,7 +9,7 @@
 //! would otherwise crash the process ten times while suspects run, and they would be blamed.
 
 use std::{
-    pin::pin,
+    future::pending,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -18,17 +18,22 @@ use std::{
 };
 
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
-use tokio_util::task::task_tracker::TaskTrackerToken;
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use super::{
-    crashes::{Crashes, Screening},
+    crashes::{History, Judgement, NEAR_DELIVERY_LIMIT, Screening, suspect_from},
     retry::move_all_to_tail,
 };
 use crate::{
-    consume::run::{Admission, DesiredState, Intake, Lost, Shared, Subscribed, Task, Watcher},
-    envelope::CRASHES,
+    connection::Client,
+    consume::run::{Admission, DesiredState, Lost, Shared, Subscribed, Task, Watcher},
+    envelope::{self, CRASHES, DEFERRED_AT, HeaderValue},
     transport::Delivery,
-    util::{BoxFuture, sync::Mutex},
+    util::{
+        BoxFuture,
+        clock::{Clock, from_epoch_millis},
+        sync::{Mutex, TryLock},
+    },
 };
 
 /// Intake resumes after this long even if the suspect is still running, because it may hang.
@@ -48,12 +53,29 @@ const PROBATION_DELIVERIES: u8 = 20;
 
 type Screened = (Screening, Delivery);
 
-pub(super) struct Isolation {
-    crashes: Arc<Crashes>,
+/// All that a consumer knows about suspects.
+pub(super) struct PoisonGuard {
+    /// `None` unless the user has set it.
+    limit: Option<u32>,
+    /// The lease of the idempotency store.
+    lease: Option<Duration>,
+    clock: Clock,
+    suspects: Arc<Suspects>,
+    has_requeued: AtomicBool,
     probation: Mutex<Option<Probation>>,
     /// Whether a prefetch of the current channel has been searched for suspects.
     is_screened: AtomicBool,
     started: OnceLock<Instant>,
+}
+
+/// What the guards of one client share.
+#[derive(Default)]
+struct Suspects {
+    /// Held for the one that runs.
+    lock: TryLock,
+    /// Has a token for each consumer that is moving suspects back to its queue.
+    moving: TaskTracker,
+    last_received: Mutex<Option<Instant>>,
 }
 
 struct Probation {
@@ -62,88 +84,126 @@ struct Probation {
     remaining: u8,
 }
 
-impl Isolation {
-    pub(super) fn new(crashes: Arc<Crashes>) -> Self {
-        let (probation, is_screened, started) = Default::default();
-        Self { crashes, probation, is_screened, started }
+/// On probation, a suspect can arrive as soon as the consumer subscribes.
+pub(super) struct Expecting {
+    /// Another consumer must not crash the process with its own suspect meanwhile, so it waits for this.
+    token: Option<TaskTrackerToken>,
+    /// Resolves when one is about to.
+    pub(super) other_suspect: BoxFuture<'static, ()>,
+}
+
+impl PoisonGuard {
+    pub(super) fn new(client: &Client, limit: Option<u32>, lease: Option<Duration>) -> Self {
+        let (clock, suspects) = (client.clock(), client.extension());
+        let (has_requeued, probation, is_screened, started) = Default::default();
+        Self { limit, lease, clock, suspects, has_requeued, probation, is_screened, started }
+    }
+
+    pub(super) fn is_suspect(&self, delivery: &Delivery) -> bool {
+        History::of(delivery).recorded >= suspect_from(self.limit)
+    }
+
+    /// Whether any consumer of the client runs a suspect, or is about to.
+    pub(super) fn is_running_suspect(&self) -> bool {
+        self.suspects.lock.try_lock().is_none()
+    }
+
+    /// Whether any consumer of the client has recently received a suspect.
+    fn has_suspects(&self) -> bool {
+        self.suspects.last_received.lock().is_some_and(|at| at.elapsed() < MAX_ISOLATION)
+    }
+
+    pub(super) fn record_requeue(&self) {
+        self.has_requeued.store(true, Relaxed);
+    }
+
+    /// A lost channel redelivers its messages, although nothing has crashed.
+    pub(super) fn record_loss(&self) {
+        self.record_requeue();
+        self.is_screened.store(false, Relaxed);
+    }
+
+    /// Judges a delivery, and updates the count in its headers.
+    fn screen(&self, delivery: &mut Delivery) -> Screening {
+        let headers = delivery.properties.headers.others();
+        if !delivery.redelivered && headers.is_empty() {
+            return Screening::Clear;
+        }
+        let deferred_at = envelope::integer(headers, DEFERRED_AT).and_then(from_epoch_millis);
+        let mut history = History::of(delivery);
+        history.may_be_own_requeue = self.has_requeued.load(Relaxed);
+        history.is_leased = self.lease.zip(deferred_at).is_some_and(|(lease, deferred_at)| {
+            self.clock.now().duration_since(deferred_at).is_ok_and(|since| since < lease / 2)
+        });
+        delivery.redelivered |= history.recorded > 0;
+        let Judgement { screening, count } = history.judge(self.limit);
+        if let Some(count) = count {
+            set_count(delivery, count);
+            delivery.properties.headers.remove(DEFERRED_AT);
+        }
+        screening
+    }
+
+    /// Returns the screening of a delivery that must not simply be dispatched.
+    pub(super) fn flag(&self, delivery: &mut Delivery) -> Option<Screening> {
+        match self.screen(delivery) {
+            Screening::Clear => None,
+            // The messages of a crash are redelivered first. If the first prefetch had no suspect, these
+            // were only requeued, and searching each prefetch would slow down a backlog.
+            Screening::Redelivered if self.is_screened.load(Relaxed) && !self.has_suspects() => {
+                None
+            }
+            flagged => Some(flagged),
+        }
     }
 
     /// Lowers the prefetch during a probation. The future resolves at its deadline.
-    pub(super) fn restrict(&self, desired: &mut DesiredState) -> Option<BoxFuture<'static, ()>> {
+    pub(super) fn restrict(&self, desired: &mut DesiredState) -> BoxFuture<'static, ()> {
         let mut probation = self.probation.lock();
         probation.take_if(|probation| Instant::now() >= probation.deadline);
-        let deadline = probation.as_ref()?.deadline;
+        let Some(Probation { deadline, .. }) = *probation else { return Box::pin(pending()) };
         desired.prefetch = 1;
-        Some(Box::pin(sleep_until(deadline)))
+        Box::pin(sleep_until(deadline))
     }
 
     /// Counts a delivery that is not a suspect. Returns whether that ends the probation.
-    fn count_clear(&self) -> bool {
+    pub(super) fn count_clear(&self, expecting: &Expecting) -> bool {
         let is_over = |probation: &mut Probation| {
             probation.remaining -= 1;
             probation.remaining == 0
         };
-        self.probation.lock().take_if(is_over).is_some()
+        expecting.token.is_some() && self.probation.lock().take_if(is_over).is_some()
     }
 
-    /// A lost channel redelivers its messages, although nothing has crashed.
-    pub(super) fn record_intake(&self, intake: &Intake) {
-        if intake.is_err() {
-            self.crashes.record_requeue();
-            self.is_screened.store(false, Relaxed);
+    /// Call it before the broker delivers.
+    pub(super) fn begin_intake(&self) -> Expecting {
+        self.started.get_or_init(Instant::now);
+        let Suspects { lock, moving, .. } = &*self.suspects;
+        match *self.probation.lock() {
+            Some(_) => {
+                Expecting { token: Some(moving.token()), other_suspect: Box::pin(lock.changed()) }
+            }
+            None => Expecting { token: None, other_suspect: Box::pin(pending()) },
         }
     }
 
-    /// Dispatches deliveries until the desired state changes, or until a suspect has run.
-    pub(super) async fn receive(
+    /// Isolates the prefetched suspects, and waits until the client's one suspect has run.
+    pub(super) async fn run_suspect(
         &self,
         consumer: &Arc<Shared>,
         subscribed: &mut Subscribed,
-        desired: &DesiredState,
         changes: &mut Watcher<'_>,
+        flagged: Option<Screened>,
+        expecting: Expecting,
     ) -> Result<(), Lost> {
-        let client = &consumer.cx.client;
-        self.started.get_or_init(Instant::now);
-        // On probation, a suspect can arrive as soon as this consumer subscribes. Another consumer must not
-        // crash the process with its own suspect meanwhile, so it waits for this token.
-        let is_on_probation = self.probation.lock().is_some();
-        let expecting = is_on_probation.then(|| client.moving_suspects().token());
-        let mut other_suspect = pin!(client.suspect_lock().changed());
-        subscribed.resume(desired.prefetch).await?;
-        consumer.report_receiving(desired);
-
-        let settler = subscribed.channel.settler();
-        let flagged = {
-            let mut changed = pin!(changes.changed());
-            loop {
-                let mut delivery = tokio::select! {
-                    biased;
-                    () = &mut changed => return Ok(()),
-                    () = &mut other_suspect, if is_on_probation => break None,
-                    delivery = subscribed.next() => delivery?,
-                };
-                match self.crashes.screen(&mut delivery, client.clock()) {
-                    Screening::Clear => {}
-                    // The messages of a crash are redelivered first. If the first prefetch had no suspect,
-                    // these were only requeued, and searching each prefetch would slow down a backlog.
-                    Screening::Redelivered
-                        if self.is_screened.load(Relaxed) && !has_suspects(consumer) => {}
-                    flagged => break Some((flagged, delivery)),
-                }
-                consumer.dispatch(Task::new(delivery, Arc::clone(&settler), Admission::Unordered));
-                if is_on_probation && self.count_clear() {
-                    return Ok(());
-                }
-            }
-        };
-
-        let token = expecting.unwrap_or_else(|| client.moving_suspects().token());
+        let is_on_probation = expecting.token.is_some();
+        let token = expecting.token.unwrap_or_else(|| self.suspects.moving.token());
         let isolate = self.isolate(consumer, subscribed, flagged, token);
         let Some(has_moved) = consumer.cx.lifecycle.until_deadline(isolate).await.transpose()?
         else {
             return Ok(());
         };
-        wait_for_suspect(consumer, subscribed, changes).await;
+        wait_for_suspect(consumer, subscribed, changes, &self.suspects.lock).await;
         if has_moved || is_on_probation {
             let deadline = Instant::now() + MAX_ISOLATION;
             *self.probation.lock() = Some(Probation { deadline, remaining: PROBATION_DELIVERIES });
@@ -169,26 +229,28 @@ impl Isolation {
         self.is_screened.store(true, Relaxed);
 
         let settler = subscribed.channel.settler();
-        let has_suspects = has_suspects(consumer);
-        let mut lock = cx.client.suspect_lock().try_lock();
+        let has_suspects = self.has_suspects();
+        let mut lock = self.suspects.lock.try_lock();
         let (mut ready, mut moved) = (Vec::new(), Vec::new());
         for (mut screening, mut delivery) in arrived {
-            if screening == Screening::Redelivered
-                && has_suspects
-                && self.crashes.promote(&mut delivery)
-            {
+            // With an explicit limit, it becomes a suspect by its next redelivery anyway.
+            if screening == Screening::Redelivered && has_suspects && self.limit.is_none() {
+                set_count(&mut delivery, NEAR_DELIVERY_LIMIT);
                 screening = Screening::Record;
             }
             let mut task = Task::new(delivery, Arc::clone(&settler), Admission::Unordered);
             match screening {
                 Screening::Clear | Screening::Redelivered => ready.push(task),
                 Screening::Suspect if lock.is_some() => {
-                    task.isolation = lock.take();
+                    task.admission = Admission::Alone(Arc::new(Mutex::new(lock.take())));
                     ready.push(task);
                 }
                 Screening::Suspect | Screening::Record => moved.push(task),
                 // At once: a shutdown during the waits below would requeue it, and forget its last crash.
-                Screening::DeadLetter(reason) => {
+                Screening::DeadLetter(crashes) => {
+                    let reason = format!(
+                        "the process crashed {crashes} times while this message was in flight"
+                    );
                     task.admission = Admission::Refused(reason);
                     consumer.dispatch(task);
                 }
@@ -212,12 +274,11 @@ impl Isolation {
 
         // A crash would also count against the suspects that the client's other consumers still hold.
         let others = async {
-            if ready.iter().any(|task| task.isolation.is_some()) {
+            if ready.iter().any(|task| task.admission.is_alone()) {
                 sleep_until(*self.started.get_or_init(Instant::now) + STARTUP).await;
             }
-            let moving = cx.client.moving_suspects();
-            moving.close();
-            moving.wait().await;
+            self.suspects.moving.close();
+            self.suspects.moving.wait().await;
         };
         let _ = timeout(bound, cx.lifecycle.unless_closing(others)).await;
         ready.into_iter().for_each(|task| consumer.dispatch(task));
@@ -234,12 +295,12 @@ impl Isolation {
         bound: Duration,
     ) -> Result<Vec<Screened>, Lost> {
         let note = |delivery: &Delivery| {
-            if self.crashes.is_suspect(delivery) {
-                *cx.client.last_suspect().lock() = Some(Instant::now());
+            if self.is_suspect(delivery) {
+                *self.suspects.last_received.lock() = Some(Instant::now());
             }
         };
         let screen = |mut delivery: Delivery| {
-            let screening = self.crashes.screen(&mut delivery, cx.client.clock());
+            let screening = self.screen(&mut delivery);
             note(&delivery);
             (screening, delivery)
         };
@@ -258,9 +319,8 @@ impl Isolation {
     }
 }
 
-/// Whether any consumer of the client has recently received a suspect.
-fn has_suspects(consumer: &Shared) -> bool {
-    consumer.cx.client.last_suspect().lock().is_some_and(|at| at.elapsed() < MAX_ISOLATION)
+fn set_count(delivery: &mut Delivery, count: u32) {
+    delivery.properties.headers.insert(CRASHES.to_owned(), HeaderValue::from(i64::from(count)));
 }
 
 /// Keeps intake stopped while any consumer of the client runs a suspect.
@@ -268,6 +328,7 @@ async fn wait_for_suspect(
     consumer: &Shared,
     subscribed: &mut Subscribed,
     changes: &mut Watcher<'_>,
+    lock: &TryLock,
 ) {
     let Shared { cx, control, .. } = consumer;
     let interrupted = async {
@@ -288,7 +349,7 @@ async fn wait_for_suspect(
         }
     };
     tokio::select! {
-        _ = timeout(MAX_ISOLATION, cx.client.suspect_lock().unlocked()) => {}
+        _ = timeout(MAX_ISOLATION, lock.unlocked()) => {}
         () = interrupted => {}
         () = lost => {}
     }
