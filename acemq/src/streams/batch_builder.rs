@@ -50,6 +50,9 @@ impl<T: Send + 'static, C: Decode<T>> StreamBatchBuilder<T, C> {
     /// themselves if the database is unavailable, the outcome of the commit is unknown, or another
     /// process with the same reader name has handled some of them.
     ///
+    /// After [`failed_items`](crate::failed_items), the messages between the named ones run again as batches,
+    /// and `on_failure` applies to each named one in its turn. A [`snooze`](crate::snooze) delays the batch.
+    ///
     /// An undecodable message fails by itself, after the messages before it have committed.
     ///
     /// Closing the consumer waits for the running call. A batch that is still filling, and the rest

@@ -237,8 +237,7 @@ impl Supervisor {
             progress.generation()
         };
         self.reader.cx.tasks.spawn(async move {
-            let position = Position::new(&reader, offset, generation);
-            position.process(position.job(), delivery).await;
+            Position::new(&reader, offset, generation).process(delivery).await;
             drop(slot);
         });
     }

@@ -72,8 +72,10 @@ impl<T, C, S, Q> ConsumerBuilder<T, C, Each<S>, Q> {
     /// that have already arrived. A batch is never empty. It has no undecodable messages, at most
     /// one message per ordering key and, if the consumer deduplicates, no duplicates.
     ///
-    /// If a batch fails, the handler is called again for each message by itself. Only a failure of
-    /// that call uses an attempt. Retries also run by themselves.
+    /// The handler can name the messages that failed with [`failed_items`](crate::failed_items). Its
+    /// [`snooze`](crate::snooze) or [`retry_after`](crate::retry_after) delays the whole batch, whose
+    /// messages then form batches again. After any other failure, it is called again for each message by
+    /// itself, and only a failure of that call uses an attempt. Retries also run by themselves.
     ///
     /// The [`concurrency`](Self::concurrency) and [`handler_timeout`](Self::handler_timeout) apply
     /// to batches, and the [`rate_limit`](Self::rate_limit) counts messages. The

@@ -4,7 +4,7 @@ use std::{any::Any, future::ready, marker::PhantomData, sync::Arc};
 
 use super::route::{InTransaction, Kind, Output, Plain, Route};
 use crate::{
-    error::HandlerError,
+    error::{FailedItems, HandlerError},
     handler::{Ack, BorrowingHandler, Message},
     itinerary::Itinerary,
 };
@@ -119,13 +119,23 @@ pub(crate) fn one_in_transaction<X: Send + 'static>() -> BorrowingHandler<Call<I
 /// Calls each handler once, with all its messages.
 pub(crate) async fn each(mut batch: Vec<Message<Call<Plain>>>) -> Result<Ack, HandlerError> {
     batch.iter().for_each(warn_about_routing_slip);
+    let mut places = Places::of(&batch);
+    let mut failed = FailedItems::default();
     while !batch.is_empty() {
-        let ack = call(batch.remove(0), &mut batch, ()).await?;
+        let result = call(batch.remove(0), &mut batch, ()).await;
+        let called = places.take_called(&batch);
+        let ack = match result {
+            Ok(ack) => ack,
+            Err(error) => {
+                failed.0.append(&mut in_whole_batch(error, &called)?.0);
+                continue;
+            }
+        };
         if !ack.is_accept() {
             return Ok(ack);
         }
     }
-    Ok(Ack::accept())
+    if failed.0.is_empty() { Ok(Ack::accept()) } else { Err(failed.into_error().into()) }
 }
 
 pub(crate) fn each_in_transaction<X: Send + 'static>()
@@ -134,8 +144,15 @@ pub(crate) fn each_in_transaction<X: Send + 'static>()
         let mut batch: Vec<_> = batch.into_payload();
         Box::pin(async move {
             batch.iter().for_each(warn_about_routing_slip);
+            let mut places = Places::of(&batch);
             while !batch.is_empty() {
-                call::<InTransaction<X>>(batch.remove(0), &mut batch, &mut *transaction).await?;
+                let first = batch.remove(0);
+                let result = call::<InTransaction<X>>(first, &mut batch, &mut *transaction).await;
+                let called = places.take_called(&batch);
+                // The transaction is rolled back, so the other handlers need not run.
+                if let Err(error) = result {
+                    return Err(in_whole_batch(error, &called)?.into_error().into());
+                }
             }
             Ok(())
         })
@@ -164,4 +181,28 @@ fn warn_about_routing_slip<T>(message: &Message<T>) {
              stop, or a pipeline step"
         );
     }
+}
+
+/// The index and delivery tag of each message of a batch that no handler has got yet.
+struct Places(Vec<(usize, u64)>);
+
+impl Places {
+    fn of<T>(batch: &[Message<T>]) -> Self {
+        Self(batch.iter().map(|message| message.received().tag).enumerate().collect())
+    }
+
+    /// The indexes of the messages that the last handler has taken, leaving `rest`.
+    fn take_called<T>(&mut self, rest: &[Message<T>]) -> Vec<usize> {
+        let mut rest = rest.iter().map(|message| message.received().tag).peekable();
+        let called = self.0.extract_if(.., |(_, tag)| rest.next_if_eq(tag).is_none());
+        called.map(|(index, _)| index).collect()
+    }
+}
+
+/// Converts the indexes that a handler has named among its `called` messages. Any other error fails the batch.
+fn in_whole_batch(mut error: HandlerError, called: &[usize]) -> Result<FailedItems, HandlerError> {
+    let Some(mut items) = error.items.take() else { return Err(error) };
+    items.check(called.len())?;
+    items.0.iter_mut().for_each(|(index, _)| *index = called[*index]);
+    Ok(items)
 }

@@ -1,32 +1,19 @@
-//! Collecting deliveries into batches and running them.
-//!
-//! A batch settles only the messages that have succeeded. The others return to the dispatcher and run
-//! alone, so that the failure of one message costs no other an attempt.
+//! Collecting deliveries into batches.
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use futures_util::FutureExt as _;
-use tokio::{
-    sync::Notify,
-    time::{Instant, timeout},
-};
-use tracing::Instrument as _;
+use tokio::{sync::Notify, time::timeout};
 
 use super::{
     batch_size::MAX_SIZE,
-    dispatch::{BatchStep, SpawnWorker, Task},
+    dispatch::{BatchStep, SpawnWorker},
+    members::run_batch,
     settings::Feed,
     settle::Slot,
-    shared::{Shared, Unsettled},
-    token::AckToken,
+    shared::Shared,
     worker::yield_to_queue,
 };
-use crate::{
-    envelope::RETRY_AT,
-    handler::{
-        BatchEnd, BatchProcessor, DeliverySource, InFlight, Job, Member, MemberEnd, Received,
-    },
-};
+use crate::handler::BatchProcessor;
 
 /// How long a message waits for others if a test's faults ask for a batch.
 const INJECTED_WAIT: Duration = Duration::from_millis(20);
@@ -41,13 +28,18 @@ impl Shared {
                 BatchStep::RunAlone => return true,
                 BatchStep::Retire => return false,
             };
-            let (tasks, spawn) = self.dispatcher.take_batch(size);
+            let (mut tasks, spawn) = self.dispatcher.take_batch(size);
             if spawn == SpawnWorker::Yes {
                 self.spawn(spawn);
                 yield_to_queue().await;
             }
             let slot = Slot::new(self);
-            self.dispatcher.run_alone(self.run_batch(&slot, processor, tasks).await);
+            if tasks.len() > 1 {
+                run_batch(&slot, processor, tasks).await;
+            } else {
+                tasks.iter_mut().for_each(|task| task.left_batch = true);
+                self.dispatcher.put_back(tasks);
+            }
             self.spawn(self.dispatcher.reserve_worker());
             if slot.is_released() {
                 return false;
@@ -91,95 +83,5 @@ impl Shared {
             return 0;
         }
         len
-    }
-
-    /// Returns the tasks that have to run alone.
-    async fn run_batch(
-        self: &Arc<Self>,
-        slot: &Slot<'_>,
-        processor: &dyn BatchProcessor,
-        tasks: Vec<Task>,
-    ) -> Vec<Task> {
-        if tasks.len() < 2 {
-            return tasks;
-        }
-        let read = |task: Task| (Arc::new(self.read(task.delivery)), task.settler, task.admission);
-        let deliveries: Vec<_> = tasks.into_iter().map(read).collect();
-        let sources: Vec<_> = (deliveries.iter())
-            .map(|(received, settler, admission)| BatchSource {
-                consumer: self,
-                token: self.token(settler, received, admission),
-            })
-            .collect();
-        let (places, members): (Vec<usize>, Vec<_>) = (sources.iter().enumerate())
-            .filter_map(|(place, source)| Some((place, source.member()?)))
-            .unzip();
-        let mut has_failed = vec![false; sources.len()];
-        let run = async {
-            if members.len() < 2 {
-                return;
-            }
-            let _in_flight = Vec::from_iter(members.iter().map(|_| InFlight::new(&self.cx)));
-            let started = Instant::now();
-            let BatchEnd { has_succeeded, members: ends } = processor.process(&members).await;
-            self.batch_size.lock().record(members.len(), has_succeeded, started.elapsed());
-            for (place, end) in places.into_iter().zip(ends) {
-                has_failed[place] = matches!(end, MemberEnd::Failed);
-                if let MemberEnd::Ended(ended) = end {
-                    let span = ended.attempt.span();
-                    slot.settle(&sources[place].token, ended).instrument(span).await;
-                }
-            }
-        };
-        if AssertUnwindSafe(run).catch_unwind().await.is_err() {
-            tracing::error!(queue = %self.cx.queue, "a batch's settlement panicked");
-        }
-        let mut unsettled = Vec::new();
-        for (BatchSource { token, .. }, has_failed) in sources.iter().zip(has_failed) {
-            if token.is_unsettled() {
-                let (settler, admission) = (Arc::clone(token.settler), token.admission.clone());
-                let mut task = Task::new(token.delivered.delivery(), settler, admission);
-                task.follows_failed_batch = has_failed;
-                unsettled.push(task);
-            } else {
-                self.dispatcher.done(token.admission);
-            }
-        }
-        unsettled
-    }
-}
-
-/// A delivery that was taken for a batch.
-struct BatchSource<'a> {
-    consumer: &'a Arc<Shared>,
-    token: AckToken<'a>,
-}
-
-impl BatchSource<'_> {
-    /// `None` if it has to run alone.
-    fn member(&self) -> Option<Member<'_>> {
-        let Self { consumer, token } = self;
-        let (received, job) = (token.delivered, Job::new(&consumer.cx, self));
-        // A message that has failed or waited before, or whose handler is slow, would probably fail the batch.
-        let is_risky = received.envelope.attempt() > 1
-            || received.properties.headers.others().contains_key(RETRY_AT)
-            || consumer.timed_out.may_include(received)
-            || consumer.cx.slow_types.contains(received);
-        let may_join = token.is_open()
-            && !is_risky
-            && consumer.discipline.divert(Unsettled { consumer, token, received }, &job).is_none()
-            && consumer.preset_verdict(received, token.admission).is_none()
-            && received.check_expiry().is_ok();
-        may_join.then(|| Member { job, received: Arc::clone(received) })
-    }
-}
-
-impl DeliverySource for BatchSource<'_> {
-    fn is_open(&self) -> bool {
-        self.token.is_unsettled()
-    }
-
-    fn timed_out(&self, _: &Received, _: u32) {
-        self.consumer.timed_out.note();
     }
 }

@@ -35,8 +35,8 @@ pub(crate) struct Task {
     pub(crate) admission: Admission,
     /// Set if the delivery was held.
     pub(super) retry: Option<Box<Retry>>,
-    /// Whether a batch has left this delivery unsettled.
-    left_batch: bool,
+    /// Whether a batch has left this delivery to run alone.
+    pub(super) left_batch: bool,
     /// Whether that batch had claimed this delivery, and then failed.
     pub(super) follows_failed_batch: bool,
     /// Whether it was already waiting when the previous delivery began to commit. Otherwise a transaction
@@ -75,7 +75,8 @@ impl Task {
 
     /// A batch ends before such a task.
     fn runs_alone(&self) -> bool {
-        let is_retry = self.retry.as_ref().is_some_and(|retry| retry.envelope.is_some());
+        let is_retry =
+            self.retry.as_ref().is_some_and(|retry| matches!(retry.hold, Hold::Backoff(_)));
         self.left_batch || self.admission.is_alone() || is_retry
     }
 }
@@ -239,14 +240,14 @@ impl Dispatcher {
         (tasks, state.reserve_worker())
     }
 
-    /// Returns the tasks that a batch left unsettled. They run next, in order and one per call.
-    pub(super) fn run_alone(&self, tasks: Vec<Task>) {
+    /// Returns the tasks that a batch left unsettled. They run next, in order.
+    pub(super) fn put_back(&self, tasks: Vec<Task>) {
         let mut state = self.0.lock();
         for task in tasks.into_iter().rev() {
             // Checked under the lock, so that no task of a lost channel is left after `clear`.
             if task.settler.is_open() {
                 state.set_taken(&task, false);
-                state.ready.push_front(Task { left_batch: true, ..task });
+                state.ready.push_front(task);
             } else if let Some(key) = task.admission.key() {
                 state.advance(key);
             }
@@ -281,14 +282,19 @@ impl Dispatcher {
 
     /// Resumes a halted lane. Returns `None` if it is not halted.
     pub(super) fn resume(&self, key: &str) -> Option<SpawnWorker> {
-        self.0.lock().resume(key)
+        let mut state = self.0.lock();
+        state.resume(key).then(|| state.reserve_worker())
     }
 
-    /// Resumes a lane, unless its halt has ended or another has replaced it.
-    pub(super) fn end_backoff(&self, halt: &Halt) -> SpawnWorker {
+    /// Resumes lanes at once, except those whose halt has ended or was replaced.
+    pub(super) fn end_backoffs(&self, halts: impl Iterator<Item = Arc<Halt>>) -> SpawnWorker {
         let mut state = self.0.lock();
-        let resumed = state.is_halted_by(halt).then(|| state.resume(&halt.key));
-        resumed.flatten().unwrap_or(SpawnWorker::No)
+        for halt in halts {
+            if state.is_halted_by(&halt) {
+                state.resume(&halt.key);
+            }
+        }
+        state.reserve_worker()
     }
 
     /// Removes a lane instead of resuming it. Returns whether the caller has to settle its delivery.
@@ -384,16 +390,17 @@ impl State {
         current.is_some_and(|current| std::ptr::eq(current, halt))
     }
 
-    fn resume(&mut self, key: &str) -> Option<SpawnWorker> {
-        let lane = self.lanes.get_mut(key)?;
+    /// Returns whether the lane was halted.
+    fn resume(&mut self, key: &str) -> bool {
+        let Some(lane) = self.lanes.get_mut(key) else { return false };
         if self.is_closing {
-            return lane.halted.is_some().then_some(SpawnWorker::No);
+            return lane.halted.is_some();
         }
-        let halt = lane.halted.take()?;
+        let Some(halt) = lane.halted.take() else { return false };
         lane.retrying = halt.hold.delay().is_some().then_some(halt);
         // At the back, so that keys that fail slowly cannot starve the others.
         self.ready.extend(lane.behind.pop_front());
-        Some(self.reserve_worker())
+        true
     }
 
     fn add(&mut self, task: Task) {

@@ -19,6 +19,7 @@ mod dispatch;
 mod failure_streak;
 mod halt;
 mod history;
+mod members;
 mod overlap;
 mod rate;
 mod reader;

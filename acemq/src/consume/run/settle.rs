@@ -103,19 +103,21 @@ impl<'a> Slot<'a> {
         rest
     }
 
-    /// Waits for a halt's delay without the slot, and then lets its delivery run again.
-    pub(super) async fn wait_in_lane(&self, token: &AckToken<'_>, halt: Weak<Halt>) {
+    /// Waits without the slot for halts that have the same delay, and then lets their deliveries run again.
+    pub(super) async fn wait_in_lanes(&self, held: &[(&AckToken<'_>, Weak<Halt>)]) {
         let consumer = self.consumer;
-        let Some(delay) = halt.upgrade().and_then(|halt| halt.hold.delay()) else { return };
+        let halts = || held.iter().filter_map(|(_, halt)| halt.upgrade());
+        let Some(delay) = halts().next().and_then(|halt| halt.hold.delay()) else { return };
         self.release();
         let is_due = consumer.cx.sleep(delay).await;
-        let Some(halt) = halt.upgrade() else { return };
         if is_due && *consumer.cx.state.borrow() != ConsumerState::Paused {
-            return consumer.spawn(consumer.dispatcher.end_backoff(&halt));
+            return consumer.spawn(consumer.dispatcher.end_backoffs(halts()));
         }
-        // A pause requeues the held messages. It has missed this one if its handler was still running.
-        if consumer.dispatcher.withdraw(&halt) {
-            Unsettled { consumer, token, received: token.delivered }.requeue();
+        // A pause requeues the held messages. It has missed these if their handler was still running.
+        for (token, halt) in held {
+            if halt.upgrade().is_some_and(|halt| consumer.dispatcher.withdraw(&halt)) {
+                Unsettled { consumer, token, received: token.delivered }.requeue();
+            }
         }
     }
 }

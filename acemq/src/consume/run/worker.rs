@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     consume::failures_queue::reported_verdict,
-    handler::{Attempt, DeliverySource, InFlight, Job, NextTransaction, Received, Verdict},
+    handler::{Attempt, DeliverySource, InFlight, Job, NextTransaction, Received, Retry, Verdict},
     transport::{Delivery, Settler},
     util::BoxFuture,
 };
@@ -66,6 +66,15 @@ impl Shared {
         received
     }
 
+    /// Reads a delivery that may have waited in place for a `retry`.
+    pub(super) fn read_again(&self, delivery: Delivery, retry: Option<&Retry>) -> Received {
+        let mut received = self.read(delivery);
+        if let Some(envelope) = retry.and_then(|retry| retry.envelope.as_ref()) {
+            received.envelope = envelope.clone();
+        }
+        received
+    }
+
     /// The verdict on a message that no handler is to get.
     pub(super) fn preset_verdict(
         &self,
@@ -99,14 +108,11 @@ impl Shared {
                 self.dispatcher.done(&admission);
                 continue;
             }
-            let mut received = self.read(delivery);
+            let mut received = self.read_again(delivery, retry.as_deref());
             if task.is_expired {
                 received.expires_at = Some(UNIX_EPOCH);
             }
-            let attempts = retry.as_ref().map_or(1, |retry| retry.attempts);
-            if let Some(envelope) = retry.and_then(|retry| retry.envelope) {
-                received.envelope = envelope;
-            }
+            let attempts = retry.map_or(1, |retry| retry.attempts);
             let received = Arc::new(received);
             let running = Running {
                 slot: Slot::new(&self),
@@ -187,7 +193,7 @@ impl Running<'_> {
         };
         drop((in_flight, retrying));
         match rest {
-            Rest::InLane(halt) => Box::pin(self.slot.wait_in_lane(token, halt)).await,
+            Rest::InLane(halt) => Box::pin(self.slot.wait_in_lanes(&[(token, halt)])).await,
             _ => consumer.dispatcher.done(token.admission),
         }
     }

@@ -3,6 +3,7 @@
 mod bad_deploy;
 mod batches;
 mod blocking;
+mod bulk;
 mod changes;
 mod failing_key;
 mod marked_errors;

@@ -7,7 +7,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use acemq::{
@@ -176,6 +176,50 @@ async fn poison_message_in_batch_is_retried_and_skipped_alone() {
     let counters = consumer.counters();
     assert_eq!((counters.handled, counters.retried, counters.skipped), (14, 1, 1));
     ledger.assert_reaches(15, 14).await;
+    ledger.end().await;
+}
+
+// promise: BX-8
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
+async fn named_message_fails_in_its_turn_between_batches() {
+    fn name_two(numbers: &[u64]) -> Handled {
+        let Some(index) = numbers.iter().position(|number| *number == 2) else { return Ok(()) };
+        Err(acemq::failed_items([(index, "two")]).into())
+    }
+    let ledger = Ledger::open().await;
+    ledger.write(0..7).await;
+    let (consumer, calls) = Calls::start(ledger.reader(), &ledger.store, name_two).await;
+    assert_eq!(failed_offset(&consumer).await, (2, 1));
+    calls.assert(&[0..5, 0..2]);
+    assert_eq!((ledger.effects().await, ledger.place().await), ((2, 2), Some(2)));
+
+    let reader = ledger.reader().on_failure(OnFailure::skip());
+    let (_consumer, calls) = Calls::start(reader, &ledger.store, name_two).await;
+    ledger.assert_reaches(7, 6).await;
+    calls.assert(&[2..7, 3..7]);
+    ledger.end().await;
+}
+
+#[database::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs RabbitMQ"]
+async fn snooze_delays_the_whole_batch() {
+    const DELAY: Duration = Duration::from_millis(500);
+    let ledger = Ledger::open().await;
+    ledger.write(0..5).await;
+    let calls = Arc::new(Mutex::new(Vec::new()));
+    let record = Arc::clone(&calls);
+    let handler = async move |batch: Vec<Message<u64>>, transaction: &mut Transaction| {
+        record.lock().unwrap().push((batch.len(), Instant::now()));
+        project_all(batch, transaction).await?;
+        let is_first = record.lock().unwrap().len() == 1;
+        if is_first { Handled::Err(acemq::snooze(DELAY).into()) } else { Ok(()) }
+    };
+    let reader = ledger.reader().batch(5, UNTIL_FULL);
+    let _consumer = reader.start_in_transaction(ledger.store.clone(), handler).await.unwrap();
+    ledger.assert_reaches(5, 5).await;
+    let calls = calls.lock().unwrap().clone();
+    assert!(matches!(calls[..], [(5, first), (5, second)] if first + DELAY <= second), "{calls:?}");
     ledger.end().await;
 }
 

@@ -84,6 +84,32 @@ async fn failed_batch_rolls_back_and_others_apply_once() {
     assert_eq!(consumer.counters().duplicates, 0);
 }
 
+// promise: BX-13, RT-9
+#[database::test]
+async fn named_message_rolls_back_and_the_others_commit_as_one_batch() {
+    let mut shop = Shop::open().await;
+    shop.queue.push_str(".named");
+    let reject = async |calls: Calls, batch: Vec<Message<String>>, open: &mut Transaction| {
+        let bad = batch.iter().position(|message| message.payload() == "bad");
+        handle(calls, batch, open).await?;
+        let named = |index| acemq::failed_items([(index, acemq::fatal("on purpose"))]);
+        bad.map_or(Ok(()), |index| Handled::Err(named(index).into()))
+    };
+    let calls = Calls::default();
+    let router = Router::with_state(Arc::clone(&calls)).on(&shop.queue, reject);
+    let subscribe = shop.mq.subscribe(&shop.queue, router).batch(3, SOON / 100);
+    let consumer = subscribe.in_transaction(shop.store.clone()).await.unwrap();
+    consumer.pause().await.unwrap();
+    for id in ["a", "bad", "b"] {
+        shop.send(id).await;
+    }
+    consumer.resume().await.unwrap();
+    eventually("one is dead-lettered", SOON, async || shop.ready(".dlq").await == 1).await;
+    eventually("two are handled", SOON, async || consumer.counters().acknowledged == 2).await;
+    assert_eq!(*calls.lock().unwrap(), ["a bad b", "a b"]);
+    assert_eq!((shop.effects().await, shop.confirmed().await), (2, 2));
+}
+
 // promise: BX-13
 #[database::test]
 async fn subscription_commits_a_batch_once_after_its_snooze_has_rolled_back() {
@@ -105,8 +131,8 @@ async fn subscription_commits_a_batch_once_after_its_snooze_has_rolled_back() {
     }
     consumer.resume().await.unwrap();
     eventually("both are handled", SOON, async || consumer.counters().acknowledged == 2).await;
-    assert_eq!(calls.lock().unwrap()[..3], ["a b", "a", "b"]);
-    assert_eq!((shop.effects().await, consumer.counters().snoozed), (2, 2));
+    assert_eq!(calls.lock().unwrap().iter().map(String::len).collect::<Vec<_>>(), [3; 4]);
+    assert_eq!((shop.effects().await, consumer.counters().snoozed), (2, 6));
 
     for id in ["a", "c", "d"] {
         shop.send(id).await;
