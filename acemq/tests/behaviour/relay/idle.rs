@@ -63,3 +63,41 @@ async fn single_slow_claim_does_not_delay_polling() {
     sleep(2 * POLL).await;
     assert_eq!(relay.published(), 1);
 }
+
+// promise: OB-27
+#[tokio::test(start_paused = true)]
+async fn relay_without_a_signal_is_fast_until_a_quiet_minute() {
+    let (outbox, mq) = (unlocked_outbox(), connected(&MemoryBroker::new()).await);
+    let relay = OutboxRelay::builder(&mq, outbox.clone()).start();
+    outbox.inner.add(&record("orders"));
+    sleep(MINUTE / 2).await;
+    for published in 2..=10 {
+        outbox.inner.add(&record("orders"));
+        sleep(POLL + POLL / 10).await;
+        assert_eq!(relay.published(), published);
+        sleep(MINUTE / 7).await;
+    }
+    sleep(MINUTE).await;
+    let before = outbox.count(Call::Claim);
+    sleep(MINUTE).await;
+    assert_eq!(outbox.count(Call::Claim) - before, 60);
+}
+
+#[tokio::test(start_paused = true)]
+async fn relay_keeps_its_interval_for_announced_records_or_a_set_poll() {
+    for is_announced in [true, false] {
+        let (mut outbox, signal) = (unlocked_outbox(), OutboxSignal::new());
+        outbox.signal = Some(signal.clone());
+        let mq = connected(&MemoryBroker::new()).await;
+        let relay = OutboxRelay::builder(&mq, outbox.clone());
+        let relay = if is_announced { relay } else { relay.poll(MINUTE / 60) }.start();
+        let record = record("orders");
+        outbox.inner.add(&record);
+        if is_announced {
+            signal.arm(record.id());
+        }
+        sleep(MINUTE / 2).await;
+        assert_eq!(relay.published(), 1);
+        assert!(outbox.count(Call::Claim) <= 33, "{}", outbox.count(Call::Claim));
+    }
+}
