@@ -72,8 +72,10 @@ impl<T, C, S, Q> ConsumerBuilder<T, C, Each<S>, Q> {
     /// that have already arrived. A batch is never empty. It has no undecodable messages, at most
     /// one message per ordering key and, if the consumer deduplicates, no duplicates.
     ///
-    /// If a batch fails, the handler is called again for each message by itself. Only a failure of
-    /// that call uses an attempt. Retries also run by themselves.
+    /// The handler can name the messages that failed with [`failed_items`](crate::failed_items). Its
+    /// [`snooze`](crate::snooze) or [`retry_after`](crate::retry_after) delays the whole batch, whose
+    /// messages then form batches again. After any other failure, it is called again for each message by
+    /// itself, and only a failure of that call uses an attempt. Retries also run by themselves.
     ///
     /// The [`concurrency`](Self::concurrency) and [`handler_timeout`](Self::handler_timeout) apply
     /// to batches, and the [`rate_limit`](Self::rate_limit) counts messages. The
@@ -348,7 +350,22 @@ impl<T: Send + 'static, C: Decode<T>, Q> ConsumerBuilder<T, C, Each, Q> {
     }
 
     fn plain<H: Invoke<T> + 'static>(mut self, handler: H) -> Typed<T, C, PlainStages<T, H>, Q> {
-        self.options.set_plain_inbox(self.store.is_some(), self.key.make.is_some());
+        let (options, has_key) = (&mut self.options, self.key.make.is_some());
+        options.handling.identity.needs_ids |= self.store.is_some() && !has_key;
+        options.fault = match (&options.feed, &self.store) {
+            (Feed::Pull(_), Some(_)) => Some(
+                "`deliveries` cannot be combined with `idempotent`, because a crash would leave every \
+                 prefetched message leased; use a handler",
+            ),
+            (Feed::Pull(_), None) if has_key => Some(
+                "`deliveries` cannot be combined with `idempotency_key`, which needs an idempotent \
+                 consumer; use a handler",
+            ),
+            (_, None) if has_key => {
+                Some("`idempotency_key` is set but there is no idempotency store; add `idempotent`")
+            }
+            _ => options.fault,
+        };
         self.erase(|key, store| PlainStages::new(handler, key, store))
     }
 
@@ -389,24 +406,5 @@ impl Options {
             store.set_handler_timeout(timeout.saturating_mul(spans));
         }
         Arc::new(store)
-    }
-
-    fn set_plain_inbox(&mut self, has_store: bool, has_key: bool) {
-        self.handling.identity.needs_ids |= has_store && !has_key;
-        let fault = match (&self.feed, has_store, has_key) {
-            (Feed::Pull(_), true, _) => {
-                "`deliveries` cannot be combined with `idempotent`, because a crash would leave every \
-                 prefetched message leased; use a handler"
-            }
-            (Feed::Pull(_), false, true) => {
-                "`deliveries` cannot be combined with `idempotency_key`, which needs an idempotent \
-                 consumer; use a handler"
-            }
-            (_, false, true) => {
-                "`idempotency_key` is set but there is no idempotency store; add `idempotent`"
-            }
-            _ => return,
-        };
-        self.fault = Some(fault);
     }
 }
