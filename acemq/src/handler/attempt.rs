@@ -148,6 +148,9 @@ impl Ended<'_> {
             outcome,
             attempt.started.elapsed(),
         );
+        if outcome == ConsumeOutcome::Acked {
+            cx.meter.handled(|| attempt.received.age());
+        }
         let returned = (settlement == Settlement::Returned)
             .then_some("the message was not acknowledged and will be redelivered");
         attempt.span.end(outcome, verdict.reason().or(returned).map(Cause::Reason));

@@ -238,6 +238,10 @@ impl Discipline for Copying {
         delivery.token.requeue();
     }
 
+    fn retry_policy(&self) -> Option<&RetryPolicy> {
+        Some(&self.retries.copier.policy)
+    }
+
     fn report(&self, _: &Shared, report: &mut Report) {
         report.degrade(self.retries.breaker.as_deref().and_then(Breaker::condition));
     }

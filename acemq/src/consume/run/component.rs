@@ -9,6 +9,7 @@ use super::shared::Shared;
 use crate::{
     error::{Error, ErrorKind, Result},
     handler::{ConsumerState, HandlerContext},
+    retry::RetryPolicy,
     runtime::{Component, ComponentKind, Consuming, Report},
     util::BoxFuture,
 };
@@ -66,6 +67,10 @@ impl Component for Shared {
 
     fn is_handling(&self) -> bool {
         !self.cx.tasks.is_empty()
+    }
+
+    fn retry_policy(&self) -> Option<&RetryPolicy> {
+        self.discipline.retry_policy()
     }
 
     fn queue(&self) -> Option<(Arc<str>, Consuming)> {

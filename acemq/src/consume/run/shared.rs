@@ -34,6 +34,7 @@ use crate::{
         Verdict,
     },
     interceptor::Settlement,
+    retry::RetryPolicy,
     runtime::Report,
     transport::{Link, Order, Settler},
     util::{BoxFuture, sync::Mutex},
@@ -300,6 +301,11 @@ pub(crate) trait Discipline: Send + Sync {
     /// Leaves the queue to another replica if that helps, because this message cannot reach a store.
     fn hand_over<'a>(&'a self, _: Unsettled<'a>) -> BoxFuture<'a, ()> {
         Box::pin(async {})
+    }
+
+    /// `None` if it uses no delay queues.
+    fn retry_policy(&self) -> Option<&RetryPolicy> {
+        None
     }
 
     /// Adds what the discipline knows to the consumer's health.

@@ -27,6 +27,7 @@ use super::{
 use crate::{
     consume::failures_queue::reported_verdict,
     handler::{Attempt, DeliverySource, InFlight, Job, NextTransaction, Received, Retry, Verdict},
+    topology::RETRY_EXCHANGE,
     transport::{Delivery, Settler},
     util::BoxFuture,
 };
@@ -36,6 +37,9 @@ const AFTER_PANIC: Duration = Duration::from_secs(5);
 
 impl Shared {
     pub(crate) fn dispatch(self: &Arc<Self>, task: Task) {
+        if task.delivery.exchange == *RETRY_EXCHANGE {
+            self.cx.meter.returned();
+        }
         self.spawn(self.dispatcher.add(task));
     }
 

@@ -262,8 +262,11 @@ impl Copier {
             && is_delayed
             && let Some(classic) = classic_fallback(&copy.routing_key)
         {
-            let copy = Outgoing { routing_key: classic.into(), ..Outgoing::clone(copy) };
-            sent = cx.client.publish(Arc::new(copy)).await.or(sent);
+            let copy = Outgoing { routing_key: (&*classic).into(), ..Outgoing::clone(copy) };
+            let fallback = cx.client.publish(Arc::new(copy)).await;
+            sent = fallback.inspect(|()| cx.meter.delayed(&cx.queue, &classic)).or(sent);
+        } else if is_delayed && sent.is_ok() {
+            cx.meter.delayed(&cx.queue, &copy.routing_key);
         }
         sent.map(|()| true)
     }
