@@ -93,6 +93,7 @@ async fn consume_metrics_use_shared_names_and_outcomes() {
         }
     }
     for (name, count) in [
+        ("acemq.consume.age", 2.0),
         ("acemq.consume.attempts", deliveries),
         ("acemq.consume.in.flight", 0.0),
         ("acemq.messages.retried.total", 1.0),

@@ -144,7 +144,8 @@ async fn pending_counts_every_location_with_few_permissions_and_logs_no_error() 
     let mut replicas = Vec::new();
     for limit in [limit.clone(), limit] {
         let mq = acemq::connect(broker.url()).await.unwrap();
-        replicas.push(subscribe(&mq).consumer(move |it| it.rate_limit(limit)).await.unwrap());
+        let replica = subscribe(&mq).consumer(move |it| it.rate_limit(limit).declare(false));
+        replicas.push(replica.await.unwrap());
     }
     let errors = || broker.log().matches("[error]").count();
     let before = errors();
