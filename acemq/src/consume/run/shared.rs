@@ -244,7 +244,7 @@ pub(crate) type Diversion<'a> = BoxFuture<'a, Option<Verdict>>;
 /// What a consumer does about failures, and all that follows from it for its subscription.
 ///
 /// The supervisor makes the first four calls, one at a time. Workers make the next ones concurrently,
-/// and the health check the last one.
+/// and the health check and the metrics the last two.
 pub(crate) trait Discipline: Send + Sync {
     /// Declares the queues that failed messages need, and returns the arguments of the subscription.
     fn prepare<'a>(&'a self, _: Opening<'a>) -> BoxFuture<'a, Result<Headers>> {
