@@ -55,6 +55,7 @@ fn client() {
         management::Management { bindings_of(""), exchange_bindings_of(""), bindings_from("") }
         management::Management { is_stalled("", any()), routes_of("", "", any()) }
         management::Management { lacks_live_consumer("", any()), queue_bindings_from("") }
+        management::Management { keeps_dead_letters("", any()) }
     }
 }
 
@@ -121,7 +122,10 @@ fn stores<C: portable::Connection, D: driver::Driver>() {
         portable::PortableOutbox<C> { create_table_if_absent(), add(any(), any()) }
         portable::Tx<C> { execute("", any()), query("", any()), call(async |_| Ok(())) }
         portable::Transaction<C> { commit(), rollback() }
-        PostgresIdempotency { create_table_if_absent(), purge_expired_with(drop), counts() }
+        PostgresIdempotency {
+            create_table_if_absent(), purge_expired_with(drop), counts(), waiting_limits(),
+            resume_limit("")
+        }
         PostgresOutbox {
             create_table_if_absent(), add(tx(), any()), add_all(tx(), any()), statement(any()),
             statements(any()), entries(any()), inspect(None), upgrade_keys_table(),
