@@ -1,6 +1,6 @@
 //! SQL statements and their parameters.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{fmt, sync::Arc, time::SystemTime};
 
 /// The encoding of parameters on one database.
 pub trait Parameters {
@@ -86,6 +86,32 @@ impl Statement {
     pub(crate) fn value(mut self, value: Value) -> Self {
         self.values.push(value);
         self
+    }
+}
+
+/// SQL with one part that is known only when it runs.
+pub(crate) struct PartialSql {
+    /// Stands for the part in the snapshots.
+    example: &'static str,
+    complete: Box<dyn Fn(&str) -> String + Send + Sync>,
+}
+
+impl PartialSql {
+    pub(crate) fn new(
+        example: &'static str,
+        complete: impl Fn(&str) -> String + Send + Sync + 'static,
+    ) -> Self {
+        Self { example, complete: Box::new(complete) }
+    }
+
+    pub(crate) fn with(&self, part: &str) -> String {
+        (self.complete)(part)
+    }
+}
+
+impl fmt::Debug for PartialSql {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.with(self.example).fmt(f)
     }
 }
 

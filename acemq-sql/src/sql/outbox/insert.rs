@@ -1,32 +1,27 @@
 //! Builds the `INSERT` statements for outbox records.
 
-use std::{
-    ops::Range,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{ops::Range, sync::Arc, time::SystemTime};
 
-use acemq::{Error, ErrorKind, OutboxRecord, Result, outbox::store::Due};
+use acemq::{Error, ErrorKind, OutboxRecord, Result};
 use uuid::Uuid;
 
 use super::{
+    new_row::{NewRow, When},
     rows::{KnownColumns, SettingColumns},
-    stamps::{StampedInsert, Stamping, stamped_by},
+    stamps::{KEY, Stamping},
     template::{Template, with_values},
 };
 use crate::sql::{
-    body,
     layout::{ColumnKind, Layout},
     statement::{Parameters, Statement},
     syntax::Syntax,
-    time::{MAX_DURATION, micros, not_before},
 };
 
 /// Keeps an insert far below the databases' parameter limits.
 const MAX_ROWS: usize = 1_000;
 /// The size limit of an insert's rows. A larger record is inserted alone.
 const MAX_BYTES: u64 = 1 << 20;
-/// An upper bound on the size of a statement without its rows, or of one row's with its key and stamp.
+/// An upper bound on the size of a statement without its rows, or of one row's with its key and times.
 const STATEMENT_OVERHEAD: u64 = 4_096;
 /// An upper bound on what a key adds to a statement that lists it three times, in hexadecimal.
 const KEY_BYTES: u64 = 1_600;
@@ -50,8 +45,8 @@ pub struct Insert {
     /// If a known id fails the statement: the clause that ignores it instead, for other clients.
     ignore_duplicates: Option<&'static str>,
     has_uuids: bool,
-    /// The columns with a size limit.
-    limited: Vec<LimitedColumn>,
+    body_limit: Option<ColumnLimit>,
+    headers_limit: Option<ColumnLimit>,
     /// The database's statement size limit, in bytes.
     max_statement: Option<u64>,
     /// Whether different ids can collide under the table's collation.
@@ -72,48 +67,16 @@ pub(crate) const DELAYED_COLUMNS: &str = "(id, exchange_name, routing_key, body,
 pub(crate) const IS_DELAYED: &str =
     "locked_by IS NULL AND attempts = 0 AND locked_until IS NOT NULL";
 
-/// A record's id, exchange, routing key, body, body encoding, content type, headers and explicit
-/// time, which may be empty.
-///
-/// Instead of that time, a delayed record has a time and a delay in microseconds for each of its two
-/// columns. It is due when both have passed.
-pub(crate) type Values = Vec<String>;
-const BODY: usize = 3;
-const HEADERS: usize = 6;
-const TIME: usize = 7;
-const SECOND_TIME: usize = 9;
-
-/// The values of a record that the table can hold.
-pub(crate) struct Row {
-    values: Values,
-    /// Their size on the wire.
-    bytes: u64,
-}
-
-impl Row {
-    /// Gives the record a reserved time, unless it has its own. A delayed record is not due before its
-    /// key's stamp.
-    pub(crate) fn stamp<P: Parameters>(&mut self, record: &OutboxRecord, stamp: SystemTime) {
-        let times = match record.due() {
-            None if record.explicit_time().is_none() => vec![P::time(stamp)],
-            Some(due) if record.ordering_key().is_some() => {
-                let (time, delay) = time_and_delay(due);
-                let time = P::time(time.max(stamp));
-                // Without a delay, the insert's own time must not move it behind later records.
-                let delay = if delay == 0 { -micros(MAX_DURATION) } else { delay }.to_string();
-                vec![time.clone(), delay.clone(), time, delay]
-            }
-            _ => return,
-        };
-        self.bytes += times.iter().map(|time| P::sent_bytes(time)).sum::<u64>();
-        self.values.splice(TIME.., times);
-    }
+/// One insert of consecutive records.
+pub(crate) struct InsertBatch {
+    pub(crate) positions: Range<usize>,
+    pub(crate) statement: Statement,
+    /// How many rows it affects at least, if every record is new.
+    pub(crate) rows_if_new: u64,
 }
 
 #[derive(Debug)]
-struct LimitedColumn {
-    name: &'static str,
-    value: usize,
+struct ColumnLimit {
     bytes: u64,
     declared: String,
 }
@@ -135,12 +98,10 @@ impl Insert {
         let table = syntax.table_by_id();
         let in_list = syntax.id_in_list();
         let find = format!("SELECT {known} FROM {table} WHERE {in_list}");
-        let limited =
-            [("body", BODY), ("headers", HEADERS)].into_iter().filter_map(|(name, value)| {
-                let column = layout.column(name)?;
-                let declared = column.declared.clone();
-                Some(LimitedColumn { name, value, bytes: column.bytes?, declared })
-            });
+        let limit = |name| {
+            let column = layout.column(name)?;
+            Some(ColumnLimit { bytes: column.bytes?, declared: column.declared.clone() })
+        };
         let delete = syntax.delete_by_id();
         let id_is = syntax.id_is();
         let unpublished = syntax.unindexed("published_at IS NULL");
@@ -161,7 +122,8 @@ impl Insert {
             fired: format!("{find} AND NOT ({waiting}){latest}").into(),
             ignore_duplicates: None,
             has_uuids: layout.is("id", ColumnKind::Uuid),
-            limited: limited.collect(),
+            body_limit: limit("body"),
+            headers_limit: limit("headers"),
             max_statement: layout.max_statement_bytes,
             has_loose_ids: layout.column("id").is_some_and(|id| id.loose.is_some()),
             known: format!("{find}{}", S::LATEST).into(),
@@ -186,28 +148,17 @@ impl Insert {
     pub(crate) fn for_client<P: Parameters>(
         &self,
         record: &OutboxRecord,
-    ) -> Result<Vec<(String, Values)>> {
+    ) -> Result<Vec<(String, Vec<String>)>> {
         let row = self.row::<P>(record)?;
-        let ignore = self.ignore_duplicates.unwrap_or_default();
-        let Some(key) = stamped_by(record) else {
-            return Ok(vec![(format!("{}{ignore}", self.template(record).one), row.values)]);
+        let upsert = match (row.when, &self.stamping.one.upsert) {
+            (When::Stamped { key, .. }, Some(upsert)) => {
+                Some((upsert.with("$1"), vec![key.to_owned()]))
+            }
+            _ => None,
         };
-        let upsert = self.stamping.one.upsert.as_ref();
-        let upsert = upsert.map(|sql| (sql.replace("$8", "$1"), vec![key.to_owned()]));
-        let (insert, values) = with_key(&self.stamping.one, record, row, key);
-        Ok(upsert.into_iter().chain([(format!("{insert}{ignore}"), values)]).collect())
-    }
-
-    /// Raises the stamp of `key` and inserts one record with it, in one round trip. Also returns how
-    /// many rows that affects at least, if the record is new.
-    pub(crate) fn stamped(&self, record: &OutboxRecord, row: Row, key: &str) -> (Statement, u64) {
-        let stamped = &self.stamping.one;
-        let (insert, values) = with_key(stamped, record, row, key);
-        let (sql, rows) = match &stamped.upsert {
-            Some(upsert) => (format!("{upsert}; {insert}").into(), 2),
-            None => (Arc::clone(insert), 1),
-        };
-        (with_values(Statement::new(&sql), vec![values]), rows)
+        let insert =
+            format!("{}{}", self.one(row.when), self.ignore_duplicates.unwrap_or_default());
+        Ok(upsert.into_iter().chain([(insert, row.into_values::<P>())]).collect())
     }
 
     /// See [`Stamping::raise`] and [`Stamping::raise_to`].
@@ -231,43 +182,60 @@ impl Insert {
         usize::try_from(self.max_bytes() / KEY_BYTES).unwrap_or_default().max(1)
     }
 
-    /// Groups the `rows` of `records` into inserts, each with the positions of its records.
-    pub(crate) fn batches(
-        &self,
-        records: &[OutboxRecord],
-        rows: Vec<Row>,
-    ) -> Vec<(Range<usize>, Statement)> {
+    /// Groups rows into inserts. If there are several, they must have been [stamped](NewRow::stamp).
+    pub(crate) fn batches<P: Parameters>(&self, rows: Vec<NewRow<'_>>) -> Vec<InsertBatch> {
         let mut batches = Vec::new();
-        let limit = self.max_bytes();
-        let mut first = 0;
-        let mut values = Vec::new();
-        let mut bytes = 0;
-        for (n, (record, row)) in records.iter().zip(rows).enumerate() {
-            let more = row.bytes + self.template(record).bytes_per_row();
-            let is_alike = record.due().is_some() == records[first].due().is_some();
-            if values.len() == MAX_ROWS || (bytes + more > limit && n > first) || !is_alike {
-                let template = self.template(&records[first]);
-                batches.push((first..n, template.statement(std::mem::take(&mut values))));
-                (first, bytes) = (n, 0);
+        let mut rows = rows.into_iter().peekable();
+        let mut position = 0;
+        while let Some(first) = rows.next() {
+            let is_delayed = first.when.is_delayed();
+            let template = self.template(first.when);
+            let size = |row: &NewRow<'_>| {
+                let times =
+                    row.when.values::<P>().iter().map(|time| P::sent_bytes(time)).sum::<u64>();
+                row.bytes + times + template.bytes_per_row()
+            };
+            let mut bytes = size(&first);
+            let mut batch = vec![first];
+            while batch.len() < MAX_ROWS
+                && let Some(row) = rows.next_if(|row| {
+                    bytes += size(row);
+                    bytes <= self.max_bytes() && row.when.is_delayed() == is_delayed
+                })
+            {
+                batch.push(row);
             }
-            values.push(row.values);
-            bytes += more;
-        }
-        if !values.is_empty() {
-            batches.push((first..records.len(), self.template(&records[first]).statement(values)));
+            let positions = position..position + batch.len();
+            position = positions.end;
+            batches.push(match <[_; 1]>::try_from(batch) {
+                Ok([row]) => self.single::<P>(positions.start, row),
+                Err(rows) => InsertBatch {
+                    positions,
+                    rows_if_new: rows.len() as u64,
+                    statement: template.statement::<P>(rows),
+                },
+            });
         }
         batches
     }
 
-    /// The insert of one row as it is.
-    pub(crate) fn single(&self, record: &OutboxRecord, row: Row) -> Statement {
-        self.template(record).statement(vec![row.values])
+    /// The insert of one row. It raises the row's stamp in the same round trip, if that is left to do.
+    pub(crate) fn single<P: Parameters>(&self, position: usize, row: NewRow<'_>) -> InsertBatch {
+        let insert = self.one(row.when);
+        let (sql, rows_if_new) = match (row.when, &self.stamping.one.upsert) {
+            (When::Stamped { .. }, Some(upsert)) => {
+                (format!("{}; {insert}", upsert.with(KEY)).into(), 2)
+            }
+            _ => (Arc::clone(insert), 1),
+        };
+        let statement = with_values::<P>(Statement::new(&sql), [row]);
+        InsertBatch { positions: position..position + 1, statement, rows_if_new }
     }
 
     /// Validates a record.
-    pub(crate) fn row<P: Parameters>(&self, record: &OutboxRecord) -> Result<Row> {
-        let values = values::<P>(record);
-        Ok(Row { bytes: self.check::<P>(record, &values)?, values })
+    pub(crate) fn row<'r, P: Parameters>(&self, record: &'r OutboxRecord) -> Result<NewRow<'r>> {
+        let row = NewRow::new::<P>(record);
+        self.check(record, &row).map(|()| row)
     }
 
     /// What the rows of one statement may take.
@@ -280,13 +248,22 @@ impl Insert {
         !self.has_uuids || Uuid::try_parse(id).is_ok_and(|uuid| uuid.to_string() == id)
     }
 
-    fn template(&self, record: &OutboxRecord) -> &Template {
-        if record.due().is_some() { &self.delayed } else { &self.immediate }
+    fn template(&self, when: When<'_>) -> &Template {
+        if when.is_delayed() { &self.delayed } else { &self.immediate }
     }
 
-    /// Returns the record's size on the wire, or rejects it if it exceeds a limit. The database
-    /// might otherwise truncate it, abort the transaction or close the connection.
-    fn check<P: Parameters>(&self, record: &OutboxRecord, values: &[String]) -> Result<u64> {
+    /// The `INSERT` of one row.
+    fn one(&self, when: When<'_>) -> &Arc<str> {
+        match when {
+            When::Stamped { due: None, .. } => &self.stamping.one.immediate,
+            When::Stamped { due: Some(_), .. } => &self.stamping.one.delayed,
+            _ => &self.template(when).one,
+        }
+    }
+
+    /// Rejects a record that exceeds a limit. The database might otherwise truncate it, abort the
+    /// transaction or close the connection.
+    fn check(&self, record: &OutboxRecord, row: &NewRow<'_>) -> Result<()> {
         let too_large = |fault: String| {
             let context = format!("cannot add record {} to the outbox", record.id());
             Error::new(ErrorKind::TooLarge, format!("{context}: {fault}"))
@@ -308,16 +285,20 @@ impl Insert {
             );
             return Err(Error::new(ErrorKind::Unsupported, text));
         }
-        for LimitedColumn { name, value, bytes, declared } in &self.limited {
-            let length = values[*value].len() as u64;
-            if length > *bytes {
+        let limited =
+            [("body", &row.body, &self.body_limit), ("headers", &row.headers, &self.headers_limit)];
+        for (name, value, limit) in limited {
+            let length = value.len() as u64;
+            if let Some(ColumnLimit { bytes, declared }) = limit
+                && length > *bytes
+            {
                 return Err(too_large(format!(
                     "column {name} needs {length} bytes, but its type {declared} holds {bytes}; \
                      enlarge the column or send a smaller message"
                 )));
             }
         }
-        let sent = values.iter().map(|value| P::sent_bytes(value)).sum::<u64>();
+        let sent = row.bytes;
         match self.max_statement {
             Some(max_statement) if sent + STATEMENT_OVERHEAD > max_statement => {
                 Err(too_large(format!(
@@ -325,53 +306,7 @@ impl Insert {
                      {max_statement}; raise max_allowed_packet or send a smaller message"
                 )))
             }
-            _ => Ok(sent),
+            _ => Ok(()),
         }
     }
-}
-
-/// The insert for this record, and its values.
-fn with_key<'s>(
-    stamped: &'s StampedInsert,
-    record: &OutboxRecord,
-    row: Row,
-    key: &str,
-) -> (&'s Arc<str>, Values) {
-    let mut values = row.values;
-    if record.due().is_none() {
-        values[TIME] = key.to_owned();
-        return (&stamped.immediate, values);
-    }
-    values.insert(SECOND_TIME, key.to_owned());
-    values.insert(TIME, key.to_owned());
-    (&stamped.delayed, values)
-}
-
-fn values<P: Parameters>(record: &OutboxRecord) -> Values {
-    let (body, encoding) = body::write(record.body());
-    let mut values = vec![
-        record.id().to_owned(),
-        record.exchange().to_owned(),
-        record.routing_key().to_owned(),
-        body,
-        encoding.to_owned(),
-        record.content_type().to_owned(),
-        record.headers_json(),
-        record.explicit_time().map(P::time).unwrap_or_default(),
-    ];
-    if let Some(due) = record.due() {
-        let (time, delay) = time_and_delay(due);
-        let (time, delay) = (P::time(time), delay.to_string());
-        values.splice(TIME.., [time.clone(), delay.clone(), time, delay]);
-    }
-    values
-}
-
-/// The delay is in microseconds.
-fn time_and_delay(due: Due) -> (SystemTime, i64) {
-    let (time, delay) = match due {
-        Due::At(time) => (time, Duration::ZERO),
-        Due::After(delay) => (UNIX_EPOCH, delay),
-    };
-    (not_before(time), micros(delay))
 }

@@ -12,6 +12,7 @@ use super::rows::{LatestColumns, StampColumns};
 use crate::sql::{
     layout::Layout,
     shape::{Access, Shape, text, time},
+    statement::PartialSql,
     syntax::Syntax,
 };
 
@@ -21,6 +22,9 @@ pub(crate) const KEYS: &str = "_keys";
 /// On PostgreSQL, the stamp rounded to a second. An index on the stamp itself would rule out heap-only
 /// updates, so each add would visit every version of its row that an open snapshot keeps.
 pub(crate) const SECOND: &str = "stamp_second";
+
+/// The key's parameter in a [`StampedInsert`].
+pub(crate) const KEY: &str = "$8";
 
 /// The longest ordering key of an envelope.
 const MAX_KEY_BYTES: usize = 255;
@@ -47,9 +51,9 @@ pub(crate) fn stamped_by(record: &OutboxRecord) -> Option<&str> {
 /// The statements that add one record with its key's stamp.
 #[derive(Debug)]
 pub(crate) struct StampedInsert {
-    /// `$8` key. Precedes the insert, if a statement cannot write to both tables.
-    pub(crate) upsert: Option<String>,
-    /// The key `$8` replaces the explicit time.
+    /// Takes the key's parameter. Precedes the insert, if a statement cannot write to both tables.
+    pub(crate) upsert: Option<PartialSql>,
+    /// [`KEY`] takes the place of the explicit time.
     pub(crate) immediate: Arc<str>,
     /// For a delayed record. The key precedes each of its two times.
     pub(crate) delayed: Arc<str>,

@@ -2,9 +2,14 @@
 
 use std::{fmt::Write as _, sync::Arc};
 
-use crate::sql::statement::Statement;
+use super::new_row::NewRow;
+use crate::sql::statement::{Parameters, Statement};
 
-/// An insert of any number of rows. The text of a row has `?` for each value and `#` for its position.
+/// The text of the row at a position, with `?` for each value.
+#[cfg(any(feature = "_mysql", feature = "sqlite"))]
+type RowSql = fn(position: usize) -> String;
+
+/// An insert of any number of rows.
 ///
 /// Unless its time is explicit, a row gets the statement's time plus its position in microseconds.
 /// Inserting a row takes longer than that, so the next statement starts later.
@@ -18,13 +23,13 @@ pub(crate) struct Template {
 /// How a statement takes the values of several rows.
 #[derive(Debug)]
 enum Many {
-    /// A list of rows, whose values the dialect inlines. A row is `untimed` if its last value, the
-    /// explicit time, is empty. With one text for both, the server would convert each time to text and back.
+    /// A list of rows, whose values the dialect inlines. A row is `untimed` if it takes the database's
+    /// time. With one text for both, the server would convert each time to text and back.
     #[cfg(feature = "_mysql")]
-    Inlined { head: String, timed: String, untimed: String },
+    Inlined { head: String, timed: RowSql, untimed: RowSql, row_bytes: u64 },
     /// A list of rows with anonymous parameters. SQLite finds each numbered one by a linear search.
     #[cfg(feature = "sqlite")]
-    Anonymous { head: String, row: String, tail: String },
+    Anonymous { head: String, row: RowSql, tail: String },
     /// One array for each column, so that one prepared statement serves any number of rows.
     #[cfg(feature = "_postgres")]
     Arrays(Arc<str>),
@@ -33,24 +38,26 @@ enum Many {
 impl Template {
     /// `head`, then `row` for a single record, or `timed` or `untimed` for each of several.
     #[cfg(feature = "_mysql")]
-    pub(crate) fn inlined(head: String, row: &str, timed: String, untimed: String) -> Self {
-        let one = format!("{head}{}", first_row(row)).into();
-        Self { one, many: Many::Inlined { head, timed, untimed } }
+    pub(crate) fn inlined(head: String, row: &str, timed: RowSql, untimed: RowSql) -> Self {
+        let one = format!("{head}{}", single_row(row)).into();
+        let row_bytes = timed(0).len().max(untimed(0).len()) as u64;
+        Self { one, many: Many::Inlined { head, timed, untimed, row_bytes } }
     }
 
     /// `head`, then `row` for each record, then `tail`.
     #[cfg(feature = "sqlite")]
-    pub(crate) fn anonymous(head: String, row: &str, tail: &str) -> Self {
-        let one = format!("{head}{}{tail}", first_row(row)).into();
-        Self { one, many: Many::Anonymous { head, row: row.to_owned(), tail: tail.to_owned() } }
+    pub(crate) fn anonymous(head: String, row: RowSql, tail: &str) -> Self {
+        let one = format!("{head}{}{tail}", single_row(&row(0))).into();
+        Self { one, many: Many::Anonymous { head, row, tail: tail.to_owned() } }
     }
 
-    /// `head`, then the `columns` of each record, then `tail`.
+    /// `head`, then the `columns` of the record at each position, then `tail`.
     #[cfg(feature = "_postgres")]
-    pub(crate) fn arrays(head: &str, columns: &str, tail: &str) -> Self {
-        let one = first_row(columns);
-        let each = numbered(&columns.replace('#', "(position - 1)"), "value", 1);
-        let list = vec!["?"; columns.matches('?').count()].join(", ");
+    pub(crate) fn arrays(head: &str, columns: impl Fn(&str) -> String, tail: &str) -> Self {
+        let first = columns("0");
+        let one = single_row(&first);
+        let each = numbered(&columns("(position - 1)"), "value", 1);
+        let list = vec!["?"; first.matches('?').count()].join(", ");
         let (arrays, names) = (numbered(&list, "$", 1), numbered(&list, "value", 1));
         let many = format!(
             "{head} SELECT {each} FROM unnest({arrays}) WITH ORDINALITY AS records ({names}, position) \
@@ -64,7 +71,7 @@ impl Template {
         match &self.many {
             // The values are counted by themselves, so their `?` make up for a position and a comma.
             #[cfg(feature = "_mysql")]
-            Many::Inlined { timed, untimed, .. } => timed.len().max(untimed.len()) as u64,
+            Many::Inlined { row_bytes, .. } => *row_bytes,
             #[cfg(feature = "sqlite")]
             Many::Anonymous { .. } => 0,
             #[cfg(feature = "_postgres")]
@@ -72,39 +79,32 @@ impl Template {
         }
     }
 
-    /// `rows` has the values of at least one row.
-    pub(super) fn statement(&self, rows: Vec<Vec<String>>) -> Statement {
-        if rows.len() == 1 {
-            return with_values(Statement::new(&self.one), rows);
-        }
+    /// The insert of several rows.
+    pub(super) fn statement<P: Parameters>(&self, rows: Vec<NewRow<'_>>) -> Statement {
         match &self.many {
             #[cfg(feature = "_mysql")]
-            Many::Inlined { head, timed, untimed } => {
-                let at = |(position, values): (usize, &Vec<String>)| {
-                    let row =
-                        if values.last().is_some_and(String::is_empty) { untimed } else { timed };
-                    numbered(
-                        &row.replace('#', &position.to_string()),
-                        "$",
-                        position * values.len() + 1,
-                    )
+            Many::Inlined { head, timed, untimed, .. } => {
+                let text = |(position, row): (usize, &NewRow<'_>)| match row.when {
+                    super::new_row::When::Now => untimed(position),
+                    _ => timed(position),
                 };
-                let list: Vec<String> = rows.iter().enumerate().map(at).collect();
-                with_values(Statement::new(&format!("{head}{}", list.join(", ")).into()), rows)
+                let list: Vec<String> = rows.iter().enumerate().map(text).collect();
+                let sql = format!("{head}{}", numbered(&list.join(", "), "$", 1)).into();
+                with_values::<P>(Statement::new(&sql), rows)
             }
             #[cfg(feature = "sqlite")]
             Many::Anonymous { head, row, tail } => {
-                let at = |position: usize| row.replace('#', &position.to_string());
-                let list: Vec<String> = (0..rows.len()).map(at).collect();
+                let list: Vec<String> = (0..rows.len()).map(row).collect();
                 let sql = format!("{head}{}{tail}", list.join(", ")).into();
                 // The text varies with the number of rows, so it would only evict other statements.
-                with_values(Statement::new(&sql).uncached(), rows)
+                with_values::<P>(Statement::new(&sql).uncached(), rows)
             }
             #[cfg(feature = "_postgres")]
             Many::Arrays(sql) => {
-                let mut columns = vec![Vec::new(); rows.first().map_or(0, Vec::len)];
-                for row in rows {
-                    columns.iter_mut().zip(row).for_each(|(column, value)| column.push(value));
+                let mut columns = Vec::new();
+                for values in rows.into_iter().map(NewRow::into_values::<P>) {
+                    columns.resize_with(values.len(), Vec::new);
+                    columns.iter_mut().zip(values).for_each(|(column, value)| column.push(value));
                 }
                 columns.into_iter().fold(Statement::new(sql), Statement::list)
             }
@@ -112,12 +112,16 @@ impl Template {
     }
 }
 
-pub(super) fn with_values(statement: Statement, rows: Vec<Vec<String>>) -> Statement {
-    rows.into_iter().flatten().fold(statement, Statement::text)
+pub(super) fn with_values<'r, P: Parameters>(
+    statement: Statement,
+    rows: impl IntoIterator<Item = NewRow<'r>>,
+) -> Statement {
+    rows.into_iter().flat_map(NewRow::into_values::<P>).fold(statement, Statement::text)
 }
 
-fn first_row(row: &str) -> String {
-    numbered(&row.replace('#', "0"), "$", 1)
+/// Numbers the values of a statement's only row.
+pub(crate) fn single_row(row: &str) -> String {
+    numbered(row, "$", 1)
 }
 
 /// Replaces each `?` with `prefix` and a number, counting from `first`.
