@@ -84,10 +84,9 @@ impl<D: Driver> Owned<D> {
         let state = Arc::clone(&self.pool.state);
         // The rollback leaves a new transaction, without the snapshot and setting of these queries.
         let settings = limits::settings(&state, &mut self.link(), Some(ROLLBACK)).await?;
-        match sql(settings).strip_prefix("; ") {
-            Some(sql) => self.link().script(sql).await,
-            None => Ok(()),
-        }
+        let sql = sql(settings);
+        // It starts with a semicolon, and PostgreSQL skips the empty statement.
+        if sql.is_empty() { Ok(()) } else { self.link().script(&sql).await }
     }
 
     /// Returns whether the connection can be reused. The client would not learn that its savepoints

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use self::{
     rate_limit::{IS_KEY, RateLimitSql},
-    tags::TAG,
+    tags::{TAG, Tags},
 };
 use super::{
     columns::columns,
     layout::Layout,
     shape::{Access, Shape, text, time},
-    statement::Batch,
+    statement::{Batch, PartialSql},
     syntax::Syntax,
 };
 
@@ -80,17 +80,17 @@ pub(crate) struct IdempotencySql {
     pub(crate) take_over: Arc<str>,
     /// `$1` key, `$2` retention, `$3` tag or empty. Inserts the row if it is missing.
     pub(crate) confirm: Arc<str>,
-    /// `$1` keys, `$2` retention, [`TAG`]. Skips keys that have no row.
-    pub(crate) confirm_batch: Arc<str>,
-    /// `$1` keys, on MySQL `$2` the database of their claim, [`TAG`]. Changes only confirmations.
-    pub(crate) set_tags: Arc<str>,
+    /// `$1` keys, `$2` retention. Takes the tag. Skips keys that have no row.
+    pub(crate) confirm_batch: PartialSql,
+    /// `$1` keys, on MySQL `$2` the database of their claim. Takes the tag. Changes only confirmations.
+    pub(crate) set_tags: PartialSql,
     /// `$1` key, `$2` token.
     pub(crate) release: Arc<str>,
     /// `$1` key, `$2` token, `$3` lease.
     pub(crate) renew: Arc<str>,
     pub(crate) purge: Batch,
-    /// Whether `message_id` is in the list `$1`.
-    pub(crate) is_listed: String,
+    /// Whether `message_id` is in a list. Takes the list's parameter.
+    pub(crate) is_listed: PartialSql,
     pub(crate) size: Arc<str>,
     /// Leases several keys, outside a transaction.
     pub(crate) claim_batch: BatchClaimSql,
@@ -115,6 +115,8 @@ impl IdempotencySql {
         );
         let expired = syntax.is_until("expires_at", syntax.now());
         let fenced = "message_id = $1 AND claimed_by = $2 AND state = 'CLAIMED'";
+        let is_in: fn(&str, &str) -> String = S::is_in;
+        let is_listed = PartialSql::new("$1", move |list| is_in("message_id", list));
         let key = KeyColumns {
             state: &syntax.text("state"),
             is_expired: &syntax.flag(&expired),
@@ -138,23 +140,28 @@ impl IdempotencySql {
                 syntax.or_confirm()
             )
             .into(),
-            confirm_batch: format!(
-                "{isolation}UPDATE {} SET state = 'CONFIRMED', claimed_by = {TAG}, \
-                 recorded_at = {now}, expires_at = {retention} WHERE {}",
-                syntax.table_by_primary_key(),
-                syntax.in_list("message_id")
-            )
-            .into(),
-            set_tags: format!(
-                "UPDATE {} SET claimed_by = {TAG} WHERE state = 'CONFIRMED' AND {}",
-                syntax.table_after_handler(),
-                syntax.in_list("message_id")
-            )
-            .into(),
+            confirm_batch: PartialSql::new(TAG, {
+                let (t, now, listed) =
+                    (syntax.table_by_primary_key(), now.to_owned(), is_listed.with("$1"));
+                move |tag| {
+                    format!(
+                        "{isolation}UPDATE {t} SET state = 'CONFIRMED', claimed_by = {tag}, \
+                         recorded_at = {now}, expires_at = {retention} WHERE {listed}"
+                    )
+                }
+            }),
+            set_tags: PartialSql::new(TAG, {
+                let (t, listed) = (syntax.table_after_handler(), is_listed.with("$1"));
+                move |tag| {
+                    format!(
+                        "UPDATE {t} SET claimed_by = {tag} WHERE state = 'CONFIRMED' AND {listed}"
+                    )
+                }
+            }),
             release: format!("{isolation}DELETE FROM {t} WHERE {fenced}").into(),
             renew: format!("{isolation}UPDATE {t} SET expires_at = {lease} WHERE {fenced}").into(),
             purge: syntax.delete_batch("message_id", &expired, " ORDER BY expires_at"),
-            is_listed: syntax.in_list("message_id"),
+            is_listed,
             size: format!("SELECT count(*) FROM {t} WHERE {IS_KEY}").into(),
             claim_batch: syntax.claim_batch(),
             in_transaction: syntax.claim_in_transaction(),
@@ -184,8 +191,8 @@ pub struct ClaimSql {
 /// The statements that claim several keys.
 #[derive(Debug)]
 pub struct BatchClaimSql {
-    /// Bound by `TransactionDialect::claim_rows`. Returns the new keys, and on MySQL the database.
-    pub(crate) insert: Arc<str>,
+    /// Completed by `TransactionDialect::claim_rows`. Returns the new keys, and on MySQL the database.
+    pub(crate) insert: PartialSql,
     /// `$1` keys. Returns the [`ConfirmedColumns`] of those that are confirmed and have not expired.
     pub(crate) confirmed: Arc<str>,
 }
@@ -198,4 +205,9 @@ pub struct NewRows<'a> {
     pub(crate) token: &'a str,
     /// How long until they expire, in microseconds.
     pub(crate) span: i64,
+    #[cfg_attr(
+        not(any(feature = "_postgres", feature = "sqlite")),
+        expect(dead_code, reason = "MySQL writes the tags with the commit")
+    )]
+    pub(crate) tags: Tags<'a>,
 }

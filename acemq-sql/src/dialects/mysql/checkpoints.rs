@@ -40,13 +40,13 @@ impl CheckpointsSyntax for MySqlSyntax<'_> {
             "UPDATE {t} SET last_offset = $3, saved_at = {NOW} \
              WHERE {ROW} AND last_offset < $5{fence}"
         );
-        with_lock_timeout(self.layout, "$4", &update)
+        with_lock_timeout(self.layout.is_mariadb, "$4", &update)
     }
 
     fn create_checkpoint(&self) -> String {
         let t = self.table();
         let or_ignore = self.or_ignore(KEY, "last_offset");
         let insert = format!("INSERT INTO {t} {COLUMNS} VALUES ($1, $2, $3, {NOW}) {or_ignore}");
-        with_lock_timeout(self.layout, "$4", &insert)
+        with_lock_timeout(self.layout.is_mariadb, "$4", &insert)
     }
 }

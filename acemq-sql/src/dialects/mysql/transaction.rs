@@ -16,13 +16,10 @@ use crate::{
         checkpoints::CheckpointsSql,
         idempotency::{BatchClaimSql, ClaimSql, ConfirmedColumns, KeyColumns, NewRows},
         layout::Layout,
-        statement::Statement,
+        statement::{PartialSql, Statement},
         table::Table,
     },
 };
-
-/// A placeholder for the variable number of rows in a batch insert.
-const ROWS: &str = "<rows>";
 
 impl TransactionDialect<MySql> for MySqlDialect {
     // See `with_lock_timeout`.
@@ -47,7 +44,7 @@ impl TransactionDialect<MySql> for MySqlDialect {
     fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement {
         let row = |key| format!("(${key}, $5, $4, {NOW}, {NOW} + INTERVAL $3 MICROSECOND)");
         let values: Vec<String> = (6..).take(rows.keys.len()).map(row).collect();
-        let sql = sql.insert.replacen(ROWS, &values.join(", "), 1).into();
+        let sql = sql.insert.with(&values.join(", ")).into();
         let statement = Statement::new(&sql).list(rows.keys.clone()).integer(seconds(wait));
         let statement = statement.integer(rows.span).text(rows.token).text(rows.state);
         rows.keys.into_iter().fold(statement, Statement::text)
@@ -118,8 +115,8 @@ impl TransactionDialect<MySql> for MySqlDialect {
 }
 
 /// A statement that waits at most `seconds` for locks. The handler's statements do not inherit that.
-pub(super) fn with_lock_timeout(layout: &Layout, seconds: &str, statement: &str) -> String {
-    if layout.is_mariadb {
+pub(super) fn with_lock_timeout(is_mariadb: bool, seconds: &str, statement: &str) -> String {
+    if is_mariadb {
         return format!("SET STATEMENT innodb_lock_wait_timeout = {seconds} FOR {statement}");
     }
     // MySQL sets it per session only. If the statement fails, `AFTER_FAILURE` restores it.
@@ -143,7 +140,7 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
         tag: &cast("claimed_by"),
     };
     let select = format!("SELECT {key} FROM {t} WHERE message_id = $1 FOR UPDATE");
-    let insert = with_lock_timeout(layout, "$4", &insert);
+    let insert = with_lock_timeout(layout.is_mariadb, "$4", &insert);
     // Only the token identifies a new row, because sqlx counts matched rows. The commit replaces it
     // with the tag.
     let result = "claimed_by <=> $2, DATABASE()";
@@ -155,7 +152,7 @@ pub(super) fn claim_sql(table: &Table, layout: &Layout) -> ClaimSql {
             false => format!("{insert}; SELECT {result} FROM {t} WHERE message_id = $1 FOR UPDATE"),
         }
         .into(),
-        select: with_lock_timeout(layout, "$2", &select).into(),
+        select: with_lock_timeout(layout.is_mariadb, "$2", &select).into(),
         confirm: format!(
             "UPDATE {t} SET state = 'CONFIRMED', claimed_by = NULLIF($3, ''), recorded_at = {NOW}, \
              expires_at = {} WHERE message_id = $1",
@@ -173,24 +170,23 @@ pub(super) fn batch_claim_sql(
     in_transaction: bool,
 ) -> BatchClaimSql {
     let t = table.quoted('`');
-    let insert = format!(
-        "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
-         VALUES {ROWS} ON DUPLICATE KEY UPDATE message_id = message_id"
-    );
-    let insert = with_lock_timeout(layout, "$2", &insert);
     let by_key = format!("{t} FORCE INDEX (PRIMARY)");
     let columns = ConfirmedColumns { key: &cast("message_id"), tag: &cast("claimed_by") };
     let listed = format!("FROM {by_key} WHERE message_id IN ($1)");
     let owned = format!("SELECT {}, DATABASE() {listed} AND claimed_by = $4", cast("message_id"));
     let confirmed =
         format!("SELECT {columns} {listed} AND state = 'CONFIRMED' AND expires_at > {NOW}");
-    if !in_transaction {
-        let insert = format!("{READ_COMMITTED}{insert}; {owned}");
-        return BatchClaimSql { insert: insert.into(), confirmed: confirmed.into() };
-    }
+    let (isolation, lock) = if in_transaction { ("", " FOR UPDATE") } else { (READ_COMMITTED, "") };
+    let is_mariadb = layout.is_mariadb;
     BatchClaimSql {
-        insert: format!("{insert}; {owned} FOR UPDATE").into(),
-        confirmed: format!("{confirmed} FOR UPDATE").into(),
+        insert: PartialSql::new("<rows>", move |rows| {
+            let insert = format!(
+                "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
+                 VALUES {rows} ON DUPLICATE KEY UPDATE message_id = message_id"
+            );
+            format!("{isolation}{}; {owned}{lock}", with_lock_timeout(is_mariadb, "$2", &insert))
+        }),
+        confirmed: format!("{confirmed}{lock}").into(),
     }
 }
 

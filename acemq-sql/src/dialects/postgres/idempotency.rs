@@ -10,6 +10,7 @@ use crate::sql::{
         rate_limit::{self, RateLimitSql},
         tags::TAG,
     },
+    statement::PartialSql,
     syntax::Syntax,
 };
 
@@ -34,16 +35,19 @@ impl IdempotencySyntax for PostgresSyntax<'_> {
         let t = self.table();
         let now = written(self.layout.times);
         let seen = compared(self.layout.times);
-        let insert = format!(
-            "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
-             SELECT message_id, $5::text, \
-             CASE WHEN $5::text = 'CLAIMED' THEN $4::text ELSE {TAG} END, {now}, \
-             {now} + $3 * INTERVAL '1 microsecond' FROM lock_wait, unnest($1) AS message_id \
-             ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
-        );
+        let into =
+            format!("INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at)");
         BatchClaimSql {
-            // Without a row, `lock_timeout` is not restored. The transaction then ends unused.
-            insert: with_lock_timeout(&insert, "unnest(array_agg(message_id))", "").into(),
+            insert: PartialSql::new(TAG, move |tag| {
+                let insert = format!(
+                    "{into} SELECT message_id, $5::text, \
+                     CASE WHEN $5::text = 'CLAIMED' THEN $4::text ELSE {tag} END, {now}, \
+                     {now} + $3 * INTERVAL '1 microsecond' FROM lock_wait, unnest($1) AS message_id \
+                     ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
+                );
+                // Without a row, `lock_timeout` is not restored. The transaction then ends unused.
+                with_lock_timeout(&insert, "unnest(array_agg(message_id))", "")
+            }),
             confirmed: format!(
                 "SELECT {} FROM {t} \
                  WHERE message_id = ANY($1) AND state = 'CONFIRMED' AND expires_at > {seen}",

@@ -100,8 +100,8 @@ impl Syntax for PostgresSyntax<'_> {
         format!("SET LOCAL lock_timeout = '1s'; SET LOCAL statement_timeout = '5s'; {statement}")
     }
 
-    fn in_list(&self, column: &str) -> String {
-        format!("{column} = ANY($1)")
+    fn is_in(column: &str, list: &str) -> String {
+        format!("{column} = ANY({list})")
     }
 
     fn delete_batch(&self, key: &str, condition: &str, order_by: &str) -> Batch {

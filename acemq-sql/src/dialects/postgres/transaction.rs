@@ -14,7 +14,7 @@ use crate::{
     sql::{
         checkpoints::CheckpointsSql,
         idempotency::{BatchClaimSql, ClaimSql, NewRows},
-        statement::Statement,
+        statement::{Statement, Value},
     },
 };
 
@@ -34,8 +34,14 @@ impl TransactionDialect<Postgres> for PostgresDialect {
     }
 
     fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, wait: Duration) -> Statement {
-        let statement = Statement::new(&sql.insert).list(rows.keys).integer(milliseconds(wait));
-        statement.integer(rows.span).text(rows.token).text(rows.state)
+        let values = vec![
+            Value::List(rows.keys),
+            Value::Integer(milliseconds(wait)),
+            Value::Integer(rows.span),
+            Value::Text(rows.token.to_owned()),
+            Value::Text(rows.state.to_owned()),
+        ];
+        rows.tags.statement(&sql.insert, values)
     }
 
     fn lock_row(sql: &ClaimSql, key: &str, wait: Duration) -> Statement {

@@ -7,6 +7,7 @@ use crate::sql::{
         rate_limit::{self, RateLimitSql},
         tags::TAG,
     },
+    statement::PartialSql,
     syntax::Syntax,
 };
 
@@ -33,18 +34,21 @@ impl IdempotencySyntax for SqliteSyntax<'_> {
     fn claim_batch(&self) -> BatchClaimSql {
         let t = self.table();
         let expiry = later("$2");
+        let into =
+            format!("INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at)");
         BatchClaimSql {
             // Without a `WHERE`, SQLite would parse `ON CONFLICT` as the start of a join condition.
-            insert: format!(
-                "INSERT INTO {t} (message_id, state, claimed_by, recorded_at, expires_at) \
-                 SELECT message_id, $4, CASE WHEN $4 = 'CLAIMED' THEN $3 ELSE {TAG} END, {NOW}, {expiry} \
-                 FROM (SELECT value AS message_id FROM json_each($1)) WHERE true \
-                 ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
-            )
-            .into(),
+            insert: PartialSql::new(TAG, move |tag| {
+                format!(
+                    "{into} SELECT message_id, $4, CASE WHEN $4 = 'CLAIMED' THEN $3 ELSE {tag} END, \
+                     {NOW}, {expiry} FROM (SELECT value AS message_id FROM json_each($1)) WHERE true \
+                     ON CONFLICT (message_id) DO NOTHING RETURNING message_id"
+                )
+            }),
             confirmed: format!(
                 "SELECT {} FROM {t} WHERE message_id IN (SELECT value FROM json_each($1)) \
-                 AND CAST(state AS TEXT) = 'CONFIRMED' AND expires_at > {NOW}", ConfirmedColumns { key: "message_id", tag: "CAST(claimed_by AS TEXT)" }
+                 AND CAST(state AS TEXT) = 'CONFIRMED' AND expires_at > {NOW}",
+                ConfirmedColumns { key: "message_id", tag: "CAST(claimed_by AS TEXT)" }
             )
             .into(),
         }

@@ -38,8 +38,8 @@ impl Syntax for SqliteSyntax<'_> {
         statement.to_owned()
     }
 
-    fn in_list(&self, column: &str) -> String {
-        format!("{column} IN (SELECT value FROM json_each($1))")
+    fn is_in(column: &str, list: &str) -> String {
+        format!("{column} IN (SELECT value FROM json_each({list}))")
     }
 
     fn delete_batch(&self, key: &str, condition: &str, order_by: &str) -> Batch {

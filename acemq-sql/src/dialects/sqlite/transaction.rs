@@ -12,7 +12,7 @@ use crate::{
     sql::{
         checkpoints::CheckpointsSql,
         idempotency::{BatchClaimSql, ClaimSql, NewRows},
-        statement::Statement,
+        statement::{Statement, Value},
     },
 };
 
@@ -34,8 +34,13 @@ impl TransactionDialect<Sqlite> for SqliteDialect {
     }
 
     fn claim_rows(sql: &BatchClaimSql, rows: NewRows<'_>, _: Duration) -> Statement {
-        let statement = Statement::new(&sql.insert).list(rows.keys);
-        statement.integer(rows.span).text(rows.token).text(rows.state)
+        let values = vec![
+            Value::List(rows.keys),
+            Value::Integer(rows.span),
+            Value::Text(rows.token.to_owned()),
+            Value::Text(rows.state.to_owned()),
+        ];
+        rows.tags.statement(&sql.insert, values)
     }
 
     fn lock_row(sql: &ClaimSql, key: &str, _: Duration) -> Statement {

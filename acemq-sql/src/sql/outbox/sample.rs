@@ -10,13 +10,12 @@ pub(super) fn statement<S: Syntax>(
     max_attempts: u32,
     has_millis: bool,
 ) -> String {
-    let Terms { unpublished, horizon, scheduled, .. } = terms;
+    let Terms { unpublished, horizon, scheduled, by_time, .. } = terms;
     // Both scans use the index of all unpublished rows. On the partial index of those with attempts
     // left, PostgreSQL would read past the horizon.
     let first_rows = |columns: &str, range: &str| {
         let t = syntax.table();
-        let order = terms.oldest_first.trim_end_matches(", id");
-        format!("(SELECT {columns} FROM {t} WHERE {unpublished}{range} {order} LIMIT $1)")
+        format!("(SELECT {columns} FROM {t} WHERE {unpublished}{range} {by_time} LIMIT $1)")
     };
     let has_attempts = format!("attempts < {max_attempts} AND is_scheduled = 0");
     let oldest = |condition: &str| format!("min(CASE WHEN {condition} THEN created_at END)");

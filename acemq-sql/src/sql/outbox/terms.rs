@@ -2,7 +2,7 @@
 
 use super::{
     insert::IS_DELAYED,
-    rows::{EntryColumns, RecordColumns},
+    rows::{EntryColumns, EnvelopeColumns, RecordColumns},
     variant::{Leasing, Published, Variant},
 };
 use crate::sql::{
@@ -26,10 +26,12 @@ pub struct Terms {
     pub(crate) horizon: String,
     /// The opposite condition, if the table can have scheduled rows.
     pub(crate) past_horizon: Option<String>,
+    /// Like `oldest_first`, but leaves the order of equal times open.
+    pub(crate) by_time: String,
     pub(crate) oldest_first: String,
     /// The body's length in bytes.
     pub(crate) size: String,
-    /// The [`RecordColumns`], without the last ones if the table lacks them.
+    /// The [`RecordColumns`], or the [`EnvelopeColumns`] if the table has them.
     pub(crate) record: String,
     /// The [`EntryColumns`].
     pub(crate) entry: String,
@@ -40,12 +42,15 @@ pub struct Terms {
 impl Terms {
     pub(crate) fn new<S: Syntax>(syntax: &S, layout: &Layout, max_attempts: u32) -> Self {
         let variant = Variant::of(layout);
-        let (unpublished, leading) = match variant.published {
-            Published::Time => ("published_at IS NULL", "published_at, "),
-            Published::Flag => ("published = 0", "published, "),
-            Published::Deleted => ("TRUE", ""),
+        let (unpublished, indexed) = match variant.published {
+            Published::Time => ("published_at IS NULL", Some("published_at")),
+            Published::Flag => ("published = 0", Some("published")),
+            Published::Deleted => ("TRUE", None),
         };
-        let leading = if S::ORDERS_BY_WHOLE_INDEX { leading } else { "" };
+        let by_time = |direction: &str| match indexed.filter(|_| S::ORDERS_BY_WHOLE_INDEX) {
+            Some(leading) => format!("ORDER BY {leading}{direction}, created_at{direction}"),
+            None => format!("ORDER BY created_at{direction}"),
+        };
         let expired = |until: &str| format!("({until} IS NULL OR {until} <= {})", syntax.now());
         let t = syntax.table();
         let now = syntax.now();
@@ -61,8 +66,8 @@ impl Terms {
         let end = (is_own && has_times).then(|| {
             format!(
                 "(SELECT CASE WHEN {scheduled} THEN {now} ELSE created_at END AS horizon \
-                 FROM {t} WHERE {unpublished} ORDER BY {}created_at DESC LIMIT 1)",
-                leading.replace(',', " DESC,")
+                 FROM {t} WHERE {unpublished} {} LIMIT 1)",
+                by_time(" DESC")
             )
         });
         // After a step of the clock, a key's records are also ahead of it, and due at once. MariaDB
@@ -76,6 +81,7 @@ impl Terms {
         let without_body = record(syntax, variant, layout, (&syntax.text("''"), encoding));
         let record = record(syntax, variant, layout, (&body, encoding));
         let entry = |record: &str| {
+            let record = &with_envelope(syntax, variant, record);
             EntryColumns { record, last_error: &syntax.text("last_error") }.to_string()
         };
         Self {
@@ -90,9 +96,13 @@ impl Terms {
                 Leasing::Anonymous => expired("leased_until"),
                 Leasing::None => "TRUE".to_owned(),
             },
-            oldest_first: format!("ORDER BY {leading}created_at, id"),
+            by_time: by_time(""),
+            oldest_first: format!("{}, id", by_time("")),
             size: format!("COALESCE(octet_length({}), 0)", variant.body),
-            record: record.trim_end_matches(", NULL").to_owned(),
+            record: match variant.message_type {
+                Some(_) => with_envelope(syntax, variant, &record),
+                None => record.clone(),
+            },
             entry: entry(&record),
             entry_without_body: entry(&without_body),
         }
@@ -101,15 +111,18 @@ impl Terms {
     /// The assignments that set the lease, each after a comma.
     pub(super) fn and_lease(&self, token: &str, until: &str) -> String {
         match self.lease {
-            Leasing::Fenced => format!(", locked_by = {token}, locked_until = {until}"),
-            Leasing::Anonymous => format!(", leased_until = {until}"),
+            Leasing::Fenced | Leasing::Anonymous => format!(", {}", self.set_lease(token, until)),
             Leasing::None => String::new(),
         }
     }
 
     /// The assignments that set the lease.
     pub(crate) fn set_lease(&self, token: &str, until: &str) -> String {
-        self.and_lease(token, until).trim_start_matches(", ").to_owned()
+        match self.lease {
+            Leasing::Fenced => format!("locked_by = {token}, locked_until = {until}"),
+            Leasing::Anonymous => format!("leased_until = {until}"),
+            Leasing::None => String::new(),
+        }
     }
 
     /// The assignments that count a failure and delay the next attempt.
@@ -142,8 +155,6 @@ fn record(
     let text = |column: &str| syntax.text(column);
     let encoding =
         variant.language.map_or_else(|| "body_encoding".to_owned(), |_| format!("'{encoding}'"));
-    let envelope =
-        |column| variant.message_type.map_or_else(|| "NULL".to_owned(), |_| text(column));
     let columns = RecordColumns {
         id: &text("id"),
         exchange: &text(variant.exchange),
@@ -155,6 +166,16 @@ fn record(
         headers: &text(if layout.has("headers") { "headers" } else { "NULL" }),
         created_at: &created_at(syntax, layout),
         attempts: &syntax.integer("attempts"),
+    };
+    columns.to_string()
+}
+
+/// The columns of a table that lacks them are null.
+fn with_envelope(syntax: &impl Syntax, variant: &Variant, record: &str) -> String {
+    let envelope =
+        |column| variant.message_type.map_or_else(|| "NULL".to_owned(), |_| syntax.text(column));
+    let columns = EnvelopeColumns {
+        record,
         message_type: &envelope(variant.message_type.unwrap_or_default()),
         correlation_id: &envelope("correlation_id"),
         causation_id: &envelope("causation_id"),

@@ -16,11 +16,8 @@ use crate::{
     connection::{rows::Rows, session::Session},
     database::{DialectOf, SqlDatabase, limits::TransactionLimits as _},
     sql::{
-        idempotency::{
-            IdempotencySql,
-            tags::{TAG, with_tags},
-        },
-        statement::Statement,
+        idempotency::{IdempotencySql, tags::Tags},
+        statement::{Statement, Value},
     },
     transaction::{owned::OwnedTransaction as _, source::TransactionSource},
 };
@@ -58,8 +55,9 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
         if !DialectOf::<DB>::COMMITS_IMPLICITLY || keys.is_empty() {
             return keys;
         }
-        let finish = Statement::new(&sql.set_tags).list(keys).text(database.unwrap_or_default());
-        connection.send_with_commit(with_tags(finish, &sql.is_listed, owned.iter().copied()));
+        let values = vec![Value::List(keys), Value::Text(database.unwrap_or_default())];
+        let tags = Tags::new(&sql.is_listed, owned.iter().copied());
+        connection.send_with_commit(tags.statement(&sql.set_tags, values));
         Vec::new()
     }
 
@@ -86,7 +84,7 @@ impl<DB: SqlDatabase, D: TransactionSource<DB>> SqlIdempotency<DB, D> {
     /// After the handler's own rollback, this statement finds no row.
     fn mark(&self, keys: &[String]) -> Option<Statement> {
         let sql = self.table.cached_sql().filter(|_| !keys.is_empty())?;
-        let mark = Statement::new(&sql.set_tags.replace(TAG, "$2").into()).inlined();
+        let mark = Statement::new(&sql.set_tags.with("$2").into()).inlined();
         Some(mark.list(keys.to_vec()).text(UNFINISHED))
     }
 

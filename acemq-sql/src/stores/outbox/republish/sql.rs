@@ -9,7 +9,7 @@ use crate::{
         layout::Layout,
         outbox::{OutboxOptions, OutboxSql, variant::Variant},
         shape::Shape,
-        statement::Statement,
+        statement::{PartialSql, Statement},
         syntax::Syntax,
         table::Table,
     },
@@ -43,12 +43,12 @@ pub(super) struct Position {
     pub(super) id: String,
 }
 
-/// Each query has `{selected}` in place of its condition.
+/// Each query takes its condition.
 pub(super) struct RepublishSql {
     pub(super) language: Option<&'static str>,
-    preview: String,
-    windows: String,
-    batch: String,
+    preview: PartialSql,
+    windows: PartialSql,
+    batch: PartialSql,
     /// `$1` ids.
     pub(super) mark_unpublished: Arc<str>,
 }
@@ -70,17 +70,23 @@ impl RepublishSql {
         };
         let position =
             PositionColumns { created_at: &syntax.text("created_at"), id: &syntax.text("id") };
+        let query = |select: String, rest: String| {
+            let select = format!("{prelude}{select} FROM {t}");
+            PartialSql::new("TRUE", move |selected| format!("{select} WHERE {selected}{rest}"))
+        };
         Self {
             language: Variant::of(layout).language,
-            preview: format!("{prelude}SELECT {preview} FROM {t} WHERE {{selected}}"),
-            windows: format!(
-                "{prelude}SELECT {window} FROM (SELECT published_at, created_at, \
-                 rank() OVER (ORDER BY created_at) - 1 AS place FROM {t} WHERE {{selected}}) \
-                 AS ranked GROUP BY place - place % {BATCH_ROWS} ORDER BY min(place)"
+            preview: query(format!("SELECT {preview}"), String::new()),
+            windows: query(
+                format!(
+                    "SELECT {window} FROM (SELECT published_at, created_at, \
+                     rank() OVER (ORDER BY created_at) - 1 AS place"
+                ),
+                format!(") AS ranked GROUP BY place - place % {BATCH_ROWS} ORDER BY min(place)"),
             ),
-            batch: format!(
-                "{prelude}SELECT {position} FROM {t} WHERE {{selected}} ORDER BY created_at, id \
-                 LIMIT {BATCH_ROWS}"
+            batch: query(
+                format!("SELECT {position}"),
+                format!(" ORDER BY created_at, id LIMIT {BATCH_ROWS}"),
             ),
             mark_unpublished: format!(
                 "{prelude}{}UPDATE {} SET published_at = NULL, attempts = 0, last_error = NULL, \
@@ -112,11 +118,15 @@ impl RepublishSql {
     ) -> Statement {
         let [first_published, last_published] = &window.published;
         let mut condition = Condition::of(filter, first_published);
-        condition.and("published_at <= ?", [last_published]);
-        condition.and("created_at BETWEEN ? AND ?", window.created.each_ref());
+        let [first_created, last_created] = &window.created;
+        condition.and("published_at <=", last_published);
+        condition.and("created_at >=", first_created);
+        condition.and("created_at <=", last_created);
         if let Some(Position { created_at, id }) = after {
-            let is_later = "(created_at > ? OR (created_at = ? AND id > ?))";
-            condition.and(is_later, [created_at, created_at, id]);
+            let [later, same, id] = [created_at, created_at, id].map(|value| condition.bind(value));
+            condition
+                .terms
+                .push(format!("(created_at > {later} OR (created_at = {same} AND id > {id}))"));
         }
         condition.in_query(&self.batch)
     }
@@ -133,31 +143,33 @@ impl Condition {
     fn of(filter: &Filter, since: &String) -> Self {
         let mut condition = Self::default();
         let terms = [
-            ("published_at >= ?", Some(since)),
-            ("created_at < ?", filter.until.as_ref()),
-            ("exchange_name = ?", filter.exchange.as_ref()),
-            ("routing_key = ?", filter.routing_key.as_ref()),
+            ("published_at >=", Some(since)),
+            ("created_at <", filter.until.as_ref()),
+            ("exchange_name =", filter.exchange.as_ref()),
+            ("routing_key =", filter.routing_key.as_ref()),
         ];
-        for (term, value) in terms {
+        for (comparison, value) in terms {
             if let Some(value) = value {
-                condition.and(term, [value]);
+                condition.and(comparison, value);
             }
         }
         condition
     }
 
-    /// Adds a term that has a `?` for each value.
-    fn and<const N: usize>(&mut self, term: &str, values: [&String; N]) {
-        let mut term = term.to_owned();
-        for value in values {
-            self.values.push(value.clone());
-            term = term.replacen('?', &format!("${}", self.values.len()), 1);
-        }
-        self.terms.push(term);
+    /// `comparison` is a column and an operator.
+    fn and(&mut self, comparison: &str, value: &str) {
+        let parameter = self.bind(value);
+        self.terms.push(format!("{comparison} {parameter}"));
     }
 
-    fn in_query(self, query: &str) -> Statement {
-        let sql = query.replace("{selected}", &self.terms.join(" AND ")).into();
+    /// Returns the value's parameter.
+    fn bind(&mut self, value: &str) -> String {
+        self.values.push(value.to_owned());
+        format!("${}", self.values.len())
+    }
+
+    fn in_query(self, query: &PartialSql) -> Statement {
+        let sql = query.with(&self.terms.join(" AND ")).into();
         self.values.into_iter().fold(Statement::new(&sql).inlined(), Statement::text)
     }
 }
