@@ -11,8 +11,8 @@ type ModulePath = Vec<String>;
 type Graph = BTreeMap<ModulePath, Vec<ModulePath>>;
 
 /// The modules of `acemq` whose files must not import each other in a cycle.
-const ACYCLIC: [&str; 7] =
-    ["transport::amqp", "portable", "handler", "consume", "streams", "outbox", "saga"];
+const ACYCLIC: [&str; 8] =
+    ["transport::amqp", "portable", "handler", "consume", "streams", "outbox", "saga", "replay"];
 
 /// The layers within `transport::amqp`, lowest first.
 const DRIVER_LAYERS: [&str; 10] = [

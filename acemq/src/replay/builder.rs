@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::{
     QueuedMessage, Replay, ReplayOutcome,
-    handle::{Filter, Observer, Settings},
     safety::Safety,
+    settings::{Filter, Observer, Settings},
 };
 #[cfg(feature = "_management")]
 use crate::management::Management;

@@ -1,6 +1,6 @@
 //! The copy that a replay publishes.
 
-use super::handle::Core;
+use super::state::Core;
 use crate::{
     codec::remove_compression_header,
     envelope::{self, EXPIRES_AT, ReadContext},

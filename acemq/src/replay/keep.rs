@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{coverage::incomplete, handle::Settings, safety::Source};
+use super::{coverage::incomplete, safety::Source, settings::Settings};
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},

@@ -49,6 +49,8 @@ mod pull;
 mod queued;
 mod safety;
 mod save;
+mod settings;
+mod state;
 
 pub use self::{
     builder::ReplayBuilder,

@@ -6,9 +6,10 @@ use tokio::sync::mpsc;
 
 use super::{
     PeekHazard, QueuedMessage,
-    handle::{Settings, spawn_peek},
+    handle::spawn_peek,
     pull::inspect,
     safety::{Access, Safety},
+    settings::Settings,
 };
 #[cfg(feature = "_management")]
 use crate::management::Management;

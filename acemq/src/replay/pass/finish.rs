@@ -3,7 +3,7 @@
 use super::{EarlyEnd, Pass};
 use crate::{
     error::{Error, ErrorKind, Result},
-    replay::{ReplayProgress, handle::Core, keep::Keep},
+    replay::{ReplayProgress, keep::Keep, state::Core},
     util::counted,
 };
 

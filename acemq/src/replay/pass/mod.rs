@@ -22,10 +22,11 @@ use super::{
     QueuedMessage, ReplayReason,
     copy::replayed,
     coverage::{Coverage, incomplete, other_reader},
-    handle::{Core, Settings},
     keep::{Keep, Mark},
     pull::{Pull, WINDOW, inspect},
     safety::{Source, reorders},
+    settings::Settings,
+    state::Core,
 };
 use crate::{
     connection::{PendingConfirm, WaitBudget},

@@ -11,10 +11,10 @@ use crate::{
     rate_limit::RateLimit,
     replay::{
         coverage::{Coverage, other_reader},
-        handle::Core,
         keep::{Keep, Mark},
         pull::{Pull, PullOptions, WINDOW, inspect},
         safety::Access,
+        state::Core,
     },
     topology::{holds_failures, names::delay_of},
 };

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use super::{Mode, Pass, Target};
 use crate::{
     error::{Error, ErrorKind, Result},
-    replay::{handle::Core, keep, save},
+    replay::{keep, save, state::Core},
     transport::Delivery,
 };
 
