@@ -16,6 +16,8 @@ mod mariadb {
     mod missing;
     #[path = "setup.rs"]
     mod setup;
+    #[path = "suite.rs"]
+    mod suite;
 }
 
 #[cfg(feature = "_postgres")]
@@ -29,6 +31,8 @@ mod postgres {
     mod missing_index;
     #[path = "setup.rs"]
     mod setup;
+    #[path = "suite.rs"]
+    mod suite;
 }
 
 #[path = "."]
@@ -41,4 +45,6 @@ mod sqlite {
     mod missing_index;
     #[path = "setup.rs"]
     mod setup;
+    #[path = "suite.rs"]
+    mod suite;
 }

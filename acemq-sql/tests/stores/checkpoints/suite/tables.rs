@@ -1,39 +1,9 @@
-//! Creating and checking the checkpoint table.
+//! Checking the checkpoint table.
 
 use acemq::{ErrorKind, streams::StreamCheckpointStore};
 
 use super::{Checkpoints, Database, database};
 use crate::support::changed;
-
-// promise: SU-1
-#[database::test]
-async fn missing_checkpoint_table_error_has_working_ddl() {
-    let database = Database::create().await;
-    let store = Checkpoints::new(database.pool.clone()).table("shop_places").unwrap();
-    let error = store.load("s", "r").await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
-    for statement in store.schema_statements() {
-        assert!(error.to_string().contains(&statement), "{error}");
-        database.execute(&statement).await;
-    }
-    store.save("s", "r", 1).await.unwrap();
-    store.create_table_if_absent().await.unwrap();
-    assert_eq!(store.load("s", "r").await.unwrap(), Some(1));
-}
-
-// promise: SU-1
-#[database::test]
-async fn created_checkpoint_table_matches_printed_ddl() {
-    let database = Database::create().await;
-    let [made, printed] = ["made_places", "printed_places"]
-        .map(|table| Checkpoints::new(database.pool.clone()).table(table).unwrap());
-    made.create_table_if_absent().await.unwrap();
-    for statement in printed.schema_statements() {
-        database.execute(&statement).await;
-    }
-    let made = database.describe("made_places").await;
-    assert_eq!(made, database.describe("printed_places").await);
-}
 
 #[database::test]
 async fn mismatched_checkpoint_table_is_rejected() {
@@ -63,22 +33,4 @@ async fn mismatched_checkpoint_table_is_rejected() {
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
         assert!(error.to_string().contains(fault), "{error}");
     }
-}
-
-#[database::test]
-async fn stores_are_isolated_by_table_and_schema() {
-    let database = Database::create().await;
-    let first = database.checkpoints().await;
-    let second = Checkpoints::new(database.pool.clone()).table(&"n".repeat(50)).unwrap();
-    second.create_table_if_absent().await.unwrap();
-    let (schema, pool) = database.another_schema().await;
-    let third = Checkpoints::new(pool).schema(&schema).unwrap();
-    assert_eq!(third.load("s", "r").await.unwrap_err().kind(), ErrorKind::NotFound);
-    third.create_table_if_absent().await.unwrap();
-    for (n, store) in (0..).zip([&first, &second, &third]) {
-        store.save("s", "r", n).await.unwrap();
-        assert_eq!(store.load("s", "r").await.unwrap(), Some(n));
-    }
-    let too_long = Checkpoints::new(database.pool.clone()).table(&"n".repeat(51)).unwrap_err();
-    assert_eq!(too_long.kind(), ErrorKind::Config);
 }

@@ -5,27 +5,8 @@ use acemq::{
     idempotency::{Claim, IdempotencyStore},
 };
 
-use super::{
-    database::{self, Database, Idempotency, KEY, LENGTHS_COUNT},
-    own,
-};
+use super::database::{self, Database, Idempotency, KEY, LENGTHS_COUNT};
 use crate::support::changed;
-
-// promise: SU-1
-#[database::test]
-async fn missing_table_error_has_working_ddl() {
-    let database = Database::create().await;
-    let store = Idempotency::new(database.pool.clone()).table("shop_handled").unwrap();
-    let error = store.try_claim("k").await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::NotFound);
-    for statement in store.schema_statements() {
-        assert!(error.to_string().contains(&statement), "{error}");
-        database.execute(&statement).await;
-    }
-    own(&store, "k").await;
-    store.create_table_if_absent().await.unwrap();
-    assert_eq!(store.size().await.unwrap(), 1);
-}
 
 #[database::test]
 async fn foreign_table_is_rejected_naming_columns() {
@@ -70,50 +51,4 @@ async fn unsuitable_key_table_is_rejected_with_reason() {
         assert_eq!(error.kind(), ErrorKind::Config, "{error}");
         assert!(error.to_string().contains(fault), "{error}");
     }
-}
-
-#[database::test]
-async fn stores_are_isolated_by_table_and_schema() {
-    let database = Database::create().await;
-    let first = database.idempotency().await;
-    let longest = "n".repeat(50);
-    let second = Idempotency::new(database.pool.clone()).table(&longest).unwrap();
-    second.create_table_if_absent().await.unwrap();
-    let (schema, pool) = database.another_schema().await;
-    let third = Idempotency::new(pool).schema(&schema).unwrap();
-    assert_eq!(third.try_claim("k").await.unwrap_err().kind(), ErrorKind::NotFound);
-    third.create_table_if_absent().await.unwrap();
-    for store in [&first, &second, &third] {
-        let lease = own(store, "k").await;
-        store.confirm(&lease).await.unwrap();
-        assert_eq!(store.size().await.unwrap(), 1);
-        assert_eq!(store.purge_expired().await.unwrap(), 0);
-    }
-    let too_long = Idempotency::new(database.pool.clone()).table(&"n".repeat(51)).unwrap_err();
-    assert_eq!(too_long.kind(), ErrorKind::Config);
-}
-
-// promise: SU-1
-#[database::test]
-async fn created_table_matches_printed_ddl() {
-    let database = Database::create().await;
-    let [made, printed] = ["made_handled", "printed_handled"]
-        .map(|table| Idempotency::new(database.pool.clone()).table(table).unwrap());
-    made.create_table_if_absent().await.unwrap();
-    for statement in printed.schema_statements() {
-        database.execute(&statement).await;
-    }
-    let made = database.describe("made_handled").await;
-    assert_eq!(made, database.describe("printed_handled").await);
-    assert!(made.contains("expires_at") && made.contains("TABLE_expiry"), "{made}");
-}
-
-// promise: ID-14
-#[database::test]
-async fn store_rejects_non_identifier_table_or_schema() {
-    let database = Database::create().await;
-    let store = || Idempotency::new(database.pool.clone());
-    let name = "handled\"; DROP TABLE orders; --";
-    assert_eq!(store().table(name).unwrap_err().kind(), ErrorKind::Config);
-    assert_eq!(store().schema(name).unwrap_err().kind(), ErrorKind::Config);
 }

@@ -4,10 +4,7 @@ use acemq::{ErrorKind, outbox::OutboxStore};
 
 use super::{
     LEASE, add,
-    database::{
-        self, Checkpoints, Database, Idempotency, LENGTHS_COUNT, Outbox, PAST, RAILS, RAILS_FUTURE,
-        RAILS_PAST, Sagas, Schemas,
-    },
+    database::{self, Database, LENGTHS_COUNT, Outbox, PAST, RAILS, RAILS_FUTURE, RAILS_PAST},
     failure,
 };
 use crate::support::{self, claim, ids, record};
@@ -186,51 +183,7 @@ fn changed(table: &str, ours: &str, other: &str) -> String {
 }
 
 #[database::test]
-async fn two_outbox_tables_are_isolated() {
-    let database = Database::create().await;
-    let orders = database.outbox().await;
-    // The longest name, whose indexes have longer ones.
-    let longest = "n".repeat(50);
-    let invoices = Outbox::new(database.pool.clone()).table(&longest).unwrap();
-    invoices.create_table_if_absent().await.unwrap();
-    add(&database, &orders, &[record("a"), record("b")]).await;
-    add(&database, &invoices, &[record("a")]).await;
-    let claimed = claim(&orders, 10).await;
-    assert_eq!(ids(&claimed), ["a", "b"]);
-    orders.mark_published(&[claimed[0].claim().clone()]).await.unwrap();
-    assert_eq!(invoices.pending_count().await.unwrap(), 1);
-    assert_eq!(ids(&claim(&invoices, 10).await), ["a"]);
-
-    let too_long = Outbox::new(database.pool.clone()).table(&"n".repeat(51)).unwrap_err();
-    assert_eq!(too_long.kind(), ErrorKind::Config);
-}
-
-#[database::test]
-async fn schema_option_selects_table() {
-    let database = Database::create().await;
-    let (schema, pool) = database.another_schema().await;
-    let outbox = Outbox::new(pool.clone()).schema(&schema).unwrap();
-    assert_eq!(outbox.pending_count().await.unwrap_err().kind(), ErrorKind::NotFound);
-    // A table with the same name in the default schema must not be used.
-    database.outbox().await;
-    assert_eq!(outbox.pending_count().await.unwrap_err().kind(), ErrorKind::NotFound);
-
-    outbox.create_table_if_absent().await.unwrap();
-    let mut transaction = pool.begin().await.unwrap();
-    outbox.add_all(&mut transaction, &[record("a"), record("b")]).await.unwrap();
-    transaction.commit().await.unwrap();
-    let claimed = claim(&outbox, 1).await;
-    outbox.mark_published(&[claimed[0].claim().clone()]).await.unwrap();
-    let claimed = claim(&outbox, 1).await;
-    outbox.mark_failed(&[failure(claimed[0].claim(), "no queue", LEASE)]).await.unwrap();
-    assert_eq!(outbox.pending_count().await.unwrap(), 1);
-    assert_eq!(outbox.purge_published(Duration::ZERO).await.unwrap(), 1);
-    assert_eq!(database.count("acemq_outbox").await, 0);
-}
-
-// promise: SU-1
-#[database::test]
-async fn missing_table_error_has_working_ddl() {
+async fn add_without_table_keeps_transaction_usable() {
     let database = Database::create().await;
     database.execute("CREATE TABLE orders (id INTEGER)").await;
     let outbox = Outbox::new(database.pool.clone()).table("shop_outbox").unwrap();
@@ -240,47 +193,7 @@ async fn missing_table_error_has_working_ddl() {
     testkit::said_once(&error);
     let statements = outbox.schema_statements();
     assert!(statements.iter().all(|statement| error.to_string().contains(statement)), "{error}");
-    // The refusal does not abort the caller's transaction.
     sqlx::query("INSERT INTO orders VALUES (1)").execute(&mut *transaction).await.unwrap();
     transaction.commit().await.unwrap();
     assert_eq!(database.count("orders").await, 1);
-
-    for statement in &statements {
-        database.execute(statement).await;
-    }
-    add(&database, &outbox, &[record("a")]).await;
-    outbox.create_table_if_absent().await.unwrap();
-    assert_eq!(ids(&claim(&outbox, 1).await), ["a"]);
-}
-
-// promise: SU-1
-#[database::test]
-async fn created_table_matches_printed_ddl() {
-    let database = Database::create().await;
-    let [made, printed] = ["made_outbox", "printed_outbox"]
-        .map(|table| Outbox::new(database.pool.clone()).table(table).unwrap().max_attempts(7));
-    made.create_table_if_absent().await.unwrap();
-    for statement in printed.schema_statements() {
-        database.execute(&statement).await;
-    }
-    let made = database.describe("made_outbox").await;
-    assert_eq!(made, database.describe("printed_outbox").await);
-    assert!(made.contains("locked_until") && made.contains("TABLE_due"), "{made}");
-}
-
-#[database::test]
-async fn concurrent_create_table_succeeds_for_every_store() {
-    let database = Database::create().await;
-    for round in 0..5 {
-        let create = async || {
-            let (pool, name) = (|| database.pool.clone(), |store| format!("{store}_{round}"));
-            let outbox = Outbox::new(pool()).table(&name("outbox"))?;
-            outbox.create_table_if_absent().await?;
-            Idempotency::new(pool()).table(&name("keys"))?.create_table_if_absent().await?;
-            Sagas::new(pool()).table(&name("sagas"))?.create_table_if_absent().await?;
-            Checkpoints::new(pool()).table(&name("offsets"))?.create_table_if_absent().await?;
-            Schemas::new(pool()).table(&name("schemas"))?.create_table_if_absent().await
-        };
-        tokio::try_join!(create(), create(), create(), create()).unwrap();
-    }
 }
