@@ -36,7 +36,7 @@
 //! - If the broker rejects a record, Ruby's `sweep` raises, whereas `drain_once` continues and counts it
 //!   as failed.
 //!
-//! On a shared outbox, their relays and those of older acemq releases keep no order, and retry an
+//! On a shared outbox, their relays keep no order, and retry an
 //! unroutable record even if it has `allow_unroutable`. A writer that stamps records with its own clock
 //! also breaks the order.
 

@@ -43,22 +43,21 @@ async fn search_path_from_after_connect_gives_each_table_one_leader() {
 
 // promise: BX-5
 #[database::test]
-async fn leader_and_leader_of_0_1_5_exclude_each_other() {
-    const LOCK_OF_0_1_5: &str = r#"SELECT pg_try_advisory_xact_lock((x'6163656d'::bigint << 32)
-        + COALESCE(to_regclass('"acemq_outbox"')::oid::bigint, hashtext('"acemq_outbox"')))"#;
+async fn leader_and_leader_of_previous_release_exclude_each_other() {
+    const LOCK: &str = "SELECT pg_try_advisory_xact_lock((x'6163656c'::bigint << 32) \
+        + (SELECT oid::bigint FROM pg_class WHERE relname = 'acemq_outbox'))";
     for setting in ["SET search_path = public", "SET search_path = shop"] {
         let database = Database::create().await;
         database.execute("CREATE SCHEMA shop").await;
         let outbox = outbox_after(&database, setting).await;
         let mut earlier = database.pool.begin().await.unwrap();
-        let mut earlier_leads = async || -> bool {
-            sqlx::query_scalar(LOCK_OF_0_1_5).fetch_one(&mut *earlier).await.unwrap()
-        };
+        let mut earlier_leads =
+            async || -> bool { sqlx::query_scalar(LOCK).fetch_one(&mut *earlier).await.unwrap() };
 
         let lock = outbox.lead(NOW).await.unwrap().unwrap();
         assert!(!earlier_leads().await);
         lock.release().await;
-        eventually("0.1.5 takes over", SOON, earlier_leads).await;
+        eventually("the previous release takes over", SOON, earlier_leads).await;
         assert!(outbox.lead(NOW).await.unwrap().is_none());
         earlier.rollback().await.unwrap();
         assert!(outbox.lead(SOON).await.unwrap().is_some());

@@ -80,28 +80,6 @@ async fn stored_work_finishes_in_portable_tables() -> Result<()> {
     portable::finish_properties(database.url(), "").await
 }
 
-/// The rollback tests run only the previous release, but a service may also upgrade from 0.1.3.
-#[tokio::test]
-async fn journal_lets_0_1_3_cancel_hook_but_not_pivot() -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let url = format!("sqlite:{}/shop.db?mode=rwc", directory.path().display());
-    let pool = Pool::<Sqlite>::connect(&url).await?;
-    SqlSagaStore::new(pool.clone()).create_table_if_absent().await?;
-    parcels::leave(&pool, "").await?;
-
-    // 0.1.3 cannot read a journal without `steps`. Only these two instances have no pivot.
-    let select = "SELECT instance FROM acemq_saga WHERE state -> 'steps' IS NOT NULL ORDER BY 1";
-    let readable: Vec<String> = sqlx::query_scalar(select).fetch_all(&pool).await?;
-    anyhow::ensure!(readable == ["parcel/cancelled", "parcel/earlier"], "{readable:?}");
-
-    // When it cancels, it drops the fields that it does not know. The hook must run without them.
-    let update = "UPDATE acemq_saga \
-                  SET state = json_remove(state, '$.cause', '$.steps[0].effect', '$.steps[1].effect') \
-                  WHERE instance = 'parcel/cancelled'";
-    sqlx::query(update).execute(&pool).await?;
-    parcels::finish(&pool, "").await
-}
-
 async fn run_script<DB: SqlDatabase>(url: &str, sql: String) -> Result<()>
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,

@@ -35,7 +35,6 @@ impl<In, Cur, N, S: SagaStore, State> DurableStepBuilder<In, Cur, N, S, State> {
     /// pivot.
     ///
     /// The mark changes the list of steps: see [`with_earlier`](DurableSagaBuilder::with_earlier).
-    /// acemq 0.1.3 cannot read such an instance, so upgrade every replica and the CLI first.
     ///
     /// ```
     /// use acemq::{Saga, saga::{MemorySagaStore, StepContext}};

@@ -51,8 +51,8 @@ impl<In, Out, S: SagaStore> DurableSaga<In, Out, S> {
     /// # Errors
     /// - [`ErrorKind::InDoubt`] while the [pivot](crate::saga::DurableStepBuilder::pivot) may have happened.
     ///   Nothing is changed. Try again later.
-    /// - A transient [`ErrorKind::Conflict`] if acemq 0.1.3 is running one of the instance's steps, and
-    ///   this process lacks that list of steps.
+    /// - A transient [`ErrorKind::Conflict`] if the instance is in a step whose kind it has not recorded,
+    ///   and this process lacks its list of steps.
     /// - [`ErrorKind::Decode`] if the stored state is unreadable, and the errors of an invalid id.
     /// - A store error, as in [`notify`](Self::notify).
     ///

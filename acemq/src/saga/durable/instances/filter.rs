@@ -53,7 +53,6 @@ impl SagaFilter {
     }
 
     /// Like [`halted`](Self::halted), for instances that are [retrying](crate::saga::SagaInstance::retrying).
-    /// It misses those that acemq 0.1.3 ran last.
     pub fn retrying(self) -> Self {
         self.marked(Mark::Retrying)
     }

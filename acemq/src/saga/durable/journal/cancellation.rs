@@ -1,5 +1,5 @@
 //! Cancels an instance by recording its current step as failed. Workers then compensate it as after
-//! any other failure, including those of older releases. Nothing here does I/O.
+//! any other failure. Nothing here does I/O.
 
 use std::time::{Duration, SystemTime};
 

@@ -18,7 +18,7 @@ pub(super) const LONG_DELAY: Duration = Duration::from_mins(5);
 /// The progress of one step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct StepEntry {
-    /// Empty for the failure hook. No step can have that name, and 0.1.3 keeps it when it cancels.
+    /// Empty for the failure hook. No step can have that name.
     pub(crate) name: String,
     pub(crate) stage: Stage,
     /// The step's output.

@@ -54,7 +54,7 @@ struct Text<'a> {
 #[serde(rename_all = "snake_case")]
 enum Entries<'a> {
     Steps(&'a [StepEntry]),
-    /// 0.1.3 fails to read such a journal. It would otherwise cancel an instance past its pivot.
+    /// The stored name of the steps of a saga with a pivot.
     StepsWithPivot(&'a [StepEntry]),
 }
 
