@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use acemq::{Client, ErrorKind, Publisher, Queue, codec::RawBytes};
+use acemq::{Client, Publisher, Queue, codec::RawBytes};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use sqlx::{MySqlPool, PgPool};
@@ -16,8 +16,6 @@ use crate::{
 
 /// How long a queue's depth may lag behind its confirms.
 const DEPTH_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a filling queue may go without growing.
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval between queue depth checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -134,6 +132,13 @@ pub(crate) fn queue_name() -> String {
     format!("acemq-bench-{}", uuid::Uuid::new_v4())
 }
 
+/// Checks that a subscription's queue is empty, and deletes all its queues.
+pub(crate) async fn delete_subscription(mq: &Client, queue: &str) -> Result<()> {
+    wait_for_depth(mq, queue, 0).await?;
+    mq.delete_queue(&format!("{queue}.retry.quorum.2m")).await?;
+    delete_with_dead_letters(mq, queue).await
+}
+
 pub(crate) async fn delete_with_dead_letters(mq: &Client, queue: &str) -> Result<()> {
     for suffix in ["", ".dlq", ".parked"] {
         mq.delete_queue(&format!("{queue}{suffix}")).await?;
@@ -171,27 +176,6 @@ pub(crate) async fn wait_for_depth(mq: &Client, queue: &str, messages: usize) ->
         ensure!(Instant::now() < deadline, "queue {queue} holds {found} messages, not {messages}");
         sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Waits until a queue's depth is at least `messages`. Fails if it stops growing.
-pub(crate) async fn wait_for_min_depth(mq: &Client, queue: &str, messages: usize) -> Result<()> {
-    let (mut depth, mut last_growth) = (0, Instant::now());
-    while depth < messages as u64 {
-        ensure!(
-            last_growth.elapsed() < STALL_TIMEOUT,
-            "queue {queue} stays at {depth} of {messages} messages"
-        );
-        sleep(POLL_INTERVAL).await;
-        let found = match mq.inspect_queue(queue).await {
-            // A queue that writes a large backlog to disk responds late.
-            Err(error) if error.kind() == ErrorKind::Timeout => continue,
-            found => found?.context("the queue is gone")?.messages,
-        };
-        if found > depth {
-            (depth, last_growth) = (found, Instant::now());
-        }
-    }
-    Ok(())
 }
 
 /// The body of every message: 256 bytes.

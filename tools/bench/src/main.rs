@@ -9,13 +9,11 @@ mod distance;
 mod events;
 mod figures;
 mod finding;
-mod ledger;
 mod options;
 mod orders;
 mod outbox;
 mod pairs;
 mod peers;
-mod program;
 mod raw;
 mod report;
 mod row;
@@ -70,14 +68,13 @@ fn measure(options: &Options, selected: &[&Row]) -> Result<()> {
     let origin = Runtime::new()?.block_on(Origin::current(options))?;
     let mut report = Report { origin, rows: Vec::new() };
     let mut failed = Vec::new();
-    for group in selected.chunk_by(|row, next| row.overlaps && next.overlaps) {
-        for entry in run_together(options, group)? {
-            if entry.findings.iter().any(Finding::fails_the_run) {
-                failed.push(entry.row.clone());
-            }
-            print!("{entry}");
-            report.rows.push(entry);
+    for row in selected {
+        let entry = run_on_large_stack(options, row)?;
+        if entry.findings.iter().any(Finding::fails_the_run) {
+            failed.push(entry.row.clone());
         }
+        print!("{entry}");
+        report.rows.push(entry);
         // After every row, so that an interrupted run keeps its results.
         if let Some(file) = file {
             report.write(file)?;
@@ -87,14 +84,10 @@ fn measure(options: &Options, selected: &[&Row]) -> Result<()> {
     Ok(())
 }
 
-fn run_together(options: &Options, rows: &[&Row]) -> Result<Vec<Entry>> {
+fn run_on_large_stack(options: &Options, row: &Row) -> Result<Entry> {
     thread::scope(|scope| {
-        let mut threads = Vec::new();
-        for row in rows {
-            let thread = thread::Builder::new().stack_size(STACK_BYTES);
-            threads.push(thread.spawn_scoped(scope, || run(options, row))?);
-        }
-        threads.into_iter().map(|thread| thread.join().ok().context("a row panicked")).collect()
+        let thread = thread::Builder::new().stack_size(STACK_BYTES);
+        thread.spawn_scoped(scope, || run(options, row))?.join().ok().context("a row panicked")
     })
 }
 

@@ -50,35 +50,9 @@ pub(crate) struct Options {
     /// The child process of `relay/memory`: drains a PostgreSQL table and prints its memory use.
     #[arg(long, value_name = "TABLE", hide = true)]
     pub(crate) drain: Option<String>,
-    /// The child process of `relay/ordered/memory`: drains a table in order and prints its peak
-    /// memory.
-    #[arg(long, value_name = "TABLE", hide = true)]
-    pub(crate) drain_ordered: Option<String>,
-    /// The child process of `republish/memory`: republishes a table and prints its peak memory.
-    #[arg(long, value_name = "TABLE", hide = true)]
-    pub(crate) republish: Option<String>,
-    /// The child process of `scheduler/memory`: schedules messages and prints their memory use.
-    #[arg(long, value_name = "QUEUE", hide = true)]
-    pub(crate) schedule: Option<String>,
     /// The child process of `process/consumer`: consumes a queue and prints its memory use.
     #[arg(long, value_name = "QUEUE", hide = true)]
     pub(crate) hold: Option<String>,
-    /// The child process of `process/deliveries`: reads a queue and prints its memory use.
-    #[arg(long, value_name = "QUEUE", hide = true)]
-    pub(crate) pull: Option<String>,
-    /// The child process of `process/batch`: consumes a queue in batches and prints its peak
-    /// memory.
-    #[arg(long, value_name = "QUEUE", hide = true)]
-    pub(crate) batches: Option<String>,
-    /// The child process of `process/shared`: subscribes to a queue and prints its peak memory.
-    #[arg(long, value_name = "QUEUE", hide = true)]
-    pub(crate) share: Option<String>,
-    /// The child process of `process/idle`: connects, idles and prints the cost.
-    #[arg(long, hide = true)]
-    pub(crate) idle: bool,
-    /// The child process of `program/start`: connects and waits for SIGTERM.
-    #[arg(long, hide = true)]
-    pub(crate) connect: bool,
     /// A child process of the `peers/…` rows: runs the jobs on standard input.
     #[arg(long, hide = true)]
     pub(crate) contestant: Option<BuiltIn>,
@@ -156,7 +130,7 @@ mod tests {
     #[test]
     fn exact_row_name_selects_only_that_row() {
         let rows = crate::all_rows();
-        assert_eq!(options("bench --only relay/ordered").select(&rows).unwrap().len(), 1);
-        assert_eq!(options("bench --only relay/order").select(&rows).unwrap().len(), 2);
+        assert_eq!(options("bench --only exactly-once/mariadb").select(&rows).unwrap().len(), 1);
+        assert_eq!(options("bench --only exactly-once/maria").select(&rows).unwrap().len(), 2);
     }
 }

@@ -15,8 +15,8 @@ use crate::{
     typed::{OrderPlaced, predeclared},
 };
 
-pub(crate) const BATCH: u16 = 100;
-pub(crate) const BATCH_WAIT: Duration = Duration::from_millis(10);
+const BATCH: u16 = 100;
+const BATCH_WAIT: Duration = Duration::from_millis(10);
 
 type Builder = ConsumerBuilder<Bytes, RawBytes>;
 type Transaction = HandlerTransaction<Postgres>;
@@ -31,10 +31,7 @@ pub(crate) struct Orders {
 
 impl Orders {
     pub(crate) async fn create(bench: &Bench) -> Result<Self> {
-        Self::create_in(bench.postgres_pool().await?).await
-    }
-
-    pub(crate) async fn create_in(pool: PgPool) -> Result<Self> {
+        let pool = bench.postgres_pool().await?;
         let (keys, orders) = (table_name(), table_name());
         let store = PostgresIdempotency::new(pool.clone()).table(&keys)?;
         store.create_table_if_absent().await?;
@@ -67,12 +64,8 @@ impl Orders {
 
     /// Checks that each message has a key and an order, and deletes them.
     pub(crate) async fn check_and_clear(&self, messages: usize) -> Result<()> {
-        self.check_and_clear_keys(messages).await?;
+        self.clear(&self.keys, "state = 'CONFIRMED'", messages).await?;
         self.clear(&self.orders, "true", messages).await
-    }
-
-    pub(crate) async fn check_and_clear_keys(&self, messages: usize) -> Result<()> {
-        self.clear(&self.keys, "state = 'CONFIRMED'", messages).await
     }
 
     async fn clear(&self, table: &str, condition: &str, messages: usize) -> Result<()> {

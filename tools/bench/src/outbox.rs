@@ -16,8 +16,6 @@ use crate::bench::{Bench, body, publisher, table_name};
 const ADD_CHUNK: usize = 5_000;
 /// The interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// The creation time of the `n`th generated record.
-const CREATED_AT: &str = "now() - INTERVAL '2 hours' + n * INTERVAL '1 microsecond'";
 
 /// An outbox in a private table.
 pub(crate) struct Outbox<DB: SqlDatabase> {
@@ -114,67 +112,5 @@ impl Outbox<Postgres> {
         self.store.add(&mut transaction, first).await?;
         copy.execute(&mut *transaction).await?;
         Ok(transaction.commit().await?)
-    }
-
-    /// Adds records that were published an hour ago, with bodies of `size` bytes.
-    pub(crate) async fn fill_published(&self, records: usize, size: usize) -> Result<()> {
-        let values = format!("{CREATED_AT}, now() - INTERVAL '1 hour'");
-        self.generate(records, size, "created_at, published_at", &values).await
-    }
-
-    /// Adds pending records that route to no queue.
-    pub(crate) async fn fill_pending(&self, records: usize) -> Result<()> {
-        self.generate(records, body().len(), "created_at", CREATED_AT).await
-    }
-
-    /// Adds delayed records with empty bodies, as `after(…)` stores them. They are due tomorrow.
-    pub(crate) async fn fill_scheduled(&self, records: usize) -> Result<()> {
-        let due = "now() + INTERVAL '1 day' + n * INTERVAL '1 millisecond'";
-        self.generate(records, 0, "created_at, locked_until", &format!("{due}, {due}")).await
-    }
-
-    /// Generates records on the server. Their ids span the UUID range, so later inserts land all
-    /// over the index. They ascend, which builds it faster.
-    async fn generate(
-        &self,
-        records: usize,
-        size: usize,
-        columns: &str,
-        values: &str,
-    ) -> Result<()> {
-        let sql = format!(
-            "INSERT INTO {} (id, exchange_name, routing_key, body, body_encoding, content_type, \
-             headers, {columns}) \
-             SELECT lpad(to_hex(n * (4294967295 / $1)), 8, '0') || $2, \
-             '', 'nowhere', repeat('.', {size}), 'utf-8', \
-             'text/plain', '{{}}', {values} FROM generate_series($3, $4) AS n",
-            self.table
-        );
-        let records = i64::try_from(records)?;
-        let rest_of_id = uuid::Uuid::new_v4().to_string().split_off(8);
-        let insert = |first: i64, last: i64| {
-            let insert = sqlx::query(AssertSqlSafe(sql.as_str())).bind(records).bind(&rest_of_id);
-            insert.bind(first).bind(last).execute(&self.pool)
-        };
-        // One statement uses only one core.
-        tokio::try_join!(insert(1, records / 2), insert(records / 2 + 1, records))?;
-        self.vacuum().await
-    }
-
-    /// Releases every claim, so that the next reading starts from the same state.
-    pub(crate) async fn release_claims(&self) -> Result<()> {
-        let sql = format!(
-            "UPDATE {} SET locked_by = NULL, locked_until = NULL WHERE locked_by IS NOT NULL",
-            self.table
-        );
-        sqlx::query(AssertSqlSafe(sql)).execute(&self.pool).await?;
-        self.vacuum().await
-    }
-
-    /// Puts the table in the state that autovacuum would leave.
-    pub(crate) async fn vacuum(&self) -> Result<()> {
-        let sql = format!("VACUUM ANALYZE {}", self.table);
-        sqlx::raw_sql(AssertSqlSafe(sql)).execute(&self.pool).await?;
-        Ok(())
     }
 }

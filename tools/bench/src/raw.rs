@@ -150,44 +150,6 @@ pub(crate) async fn consume_with(
     Ok(channel.close(200, "OK".into()).await?)
 }
 
-/// Moves every message through these queues with pipelined confirms. Each is acknowledged once the
-/// next queue has confirmed it, or immediately at the last queue. The broker has all acks when this
-/// returns.
-pub(crate) async fn forward_through(
-    channels: Vec<Channel>,
-    publishing: Arc<Channel>,
-    queues: Vec<String>,
-    messages: usize,
-    prefetch: u16,
-) -> Result<()> {
-    let nexts = queues.iter().skip(1).cloned().map(Some).chain([None]);
-    let loops = channels.into_iter().zip(queues.iter().cloned()).zip(nexts);
-    let loops = loops.map(|((channel, queue), next)| {
-        // A task each, as an application would have.
-        let moving = forward(channel, Arc::clone(&publishing), queue, next, messages, prefetch);
-        async { tokio::spawn(moving).await? }
-    });
-    futures_util::future::try_join_all(loops).await?;
-    Ok(())
-}
-
-async fn forward(
-    channel: Channel,
-    publishing: Arc<Channel>,
-    queue: String,
-    next: Option<String>,
-    messages: usize,
-    prefetch: u16,
-) -> Result<()> {
-    handle(channel, &queue, messages, prefetch, prefetch.into(), |delivery| async {
-        match &next {
-            Some(next) => republish(&publishing, next, delivery, "x-acemq-route-position").await,
-            None => Ok(()),
-        }
-    })
-    .await
-}
-
 /// Handles `messages` deliveries, `concurrent` at a time, and acknowledges each after its handler. The
 /// broker has all acks when this returns.
 pub(crate) async fn handle<F: Future<Output = Result<()>>>(

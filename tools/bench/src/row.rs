@@ -33,8 +33,6 @@ pub(crate) struct Row {
     /// The default number of measured rounds, and of messages per reading.
     pub(crate) rounds: u16,
     pub(crate) messages: usize,
-    /// Whether it runs at the same time as its neighbours that also overlap.
-    pub(crate) overlaps: bool,
     /// The delay of the proxies to the servers, if the row has them.
     round_trip: Option<Duration>,
     method: Box<Method>,
@@ -52,7 +50,6 @@ impl Row {
             about: about.into(),
             rounds: FEW_ROUNDS,
             messages: 0,
-            overlaps: false,
             round_trip: None,
             method: Box::new(move |bench| {
                 let method = Arc::clone(&method);
@@ -93,11 +90,6 @@ impl Row {
         Self { about, round_trip: Some(round_trip), ..self }
     }
 
-    /// Only for rows that time nothing and measure a child process.
-    pub(crate) fn overlapping(self) -> Self {
-        Self { overlaps: true, ..self }
-    }
-
     /// Measures on a new runtime, so that a failed row's tasks cannot disturb the next.
     pub(crate) fn run(&self, options: &Options) -> Result<Vec<Finding>> {
         let (rounds, messages) = options.size_of(self);
@@ -115,7 +107,7 @@ impl Row {
             closed.map(|()| findings)
         };
         let runtime = Runtime::new()?;
-        // The servers of `testkit` fail by panicking.
+        // The other rows still run.
         catch_unwind(AssertUnwindSafe(|| runtime.block_on(measure)))
             .map_err(|_| anyhow!("the row panicked"))?
     }

@@ -4,8 +4,7 @@ use acemq::{Client, ConsumerBuilder, Event, Message, consume::Router};
 use anyhow::Result;
 
 use crate::{
-    bench::{Bench, QueueKind, queue_name, wait_for_depth},
-    ledger,
+    bench::{Bench, QueueKind, delete_subscription, queue_name, wait_for_depth},
     pairs::{Reading, timed},
 };
 
@@ -60,7 +59,7 @@ where
     wait_for_depth(mq, &queue, bench.messages).await?;
 
     let took = timed(consume(mq.clone(), queue.clone())).await?;
-    ledger::delete_queues(mq, &queue).await?;
+    delete_subscription(mq, &queue).await?;
     mq.delete_exchange(OrderPlaced::EXCHANGE).await?;
     Ok(took)
 }

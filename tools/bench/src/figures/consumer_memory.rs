@@ -1,4 +1,4 @@
-//! A consumer's memory while large messages wait for its handlers or its reader.
+//! A consumer's memory while large messages wait for its handlers.
 
 use std::{
     sync::{
@@ -8,13 +8,12 @@ use std::{
     time::Duration,
 };
 
-use acemq::{Client, ConsumerBuilder, HandlerError, Message, codec::RawBytes};
-use anyhow::{Context as _, Result, ensure};
+use acemq::{HandlerError, Message, codec::RawBytes};
+use anyhow::Result;
 use bytes::Bytes;
-use futures_util::StreamExt as _;
 use tokio::{sync::Semaphore, time::sleep};
 
-use super::{Figure, Rounds, figure, in_child, memory};
+use super::{Figure, Rounds, figure, in_child, peak_memory};
 use crate::{
     Options,
     bench::{Bench, QueueKind::Classic, declare, publisher, wait_for_depth},
@@ -23,8 +22,6 @@ use crate::{
 pub(super) const ABOUT: &str = "peak memory growth after connecting, while one handler consumes 1 \
     MiB bodies with prefetch 20; the handler blocks for a second and then takes 5 ms per message; \
     the limit is twice the 20 MiB prefetched, because the allocator retains freed memory";
-pub(super) const PULLED: &str =
-    "as `process/consumer`, with a loop over `deliveries` in place of the handler";
 
 pub(super) const FIGURES: &[Figure] =
     &[figure("peak", "MB", Some(42.0)), figure("peak / (prefetch x body)", "", None)];
@@ -34,20 +31,10 @@ const BODY: usize = 1 << 20;
 /// Long enough for the whole prefetch to arrive.
 const HELD: Duration = Duration::from_secs(1);
 const WORK: Duration = Duration::from_millis(5);
-const PEAK: &str = "VmHWM";
 /// The interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
-    measure(bench, "--hold").await
-}
-
-pub(super) async fn run_pulled(bench: &Bench) -> Result<Rounds> {
-    measure(bench, "--pull").await
-}
-
-/// `option` selects the child process.
-async fn measure(bench: &Bench, option: &str) -> Result<Rounds> {
     let mut rounds = Vec::with_capacity(bench.rounds);
     for _ in 0..bench.rounds {
         let queue = declare(&bench.mq, Classic).await?;
@@ -58,7 +45,7 @@ async fn measure(bench: &Bench, option: &str) -> Result<Rounds> {
         }
         wait_for_depth(&bench.mq, &queue, bench.messages).await?;
         let messages = bench.messages.to_string();
-        let figures = in_child(bench, &[option, &queue, "--messages", &messages]).await?;
+        let figures = in_child(bench, &["--hold", &queue, "--messages", &messages]).await?;
         wait_for_depth(&bench.mq, &queue, 0).await?;
         bench.mq.delete_queue(&queue).await?;
         rounds.push(figures);
@@ -72,7 +59,7 @@ pub(super) async fn consume(options: &Options, queue: &str) -> Result<()> {
     mq.inspect_queue(queue).await?;
     let gate = Arc::new(Semaphore::new(0));
     let handled = Arc::new(AtomicUsize::new(0));
-    let before = memory(PEAK)?;
+    let before = peak_memory()?;
     let (held, counted) = (Arc::clone(&gate), Arc::clone(&handled));
     let handler = move |message: Message<Bytes>| {
         let (held, counted) = (Arc::clone(&held), Arc::clone(&counted));
@@ -83,7 +70,8 @@ pub(super) async fn consume(options: &Options, queue: &str) -> Result<()> {
             Ok::<_, HandlerError>(())
         }
     };
-    let consumer = builder(&mq, queue).start(handler).await?;
+    let consumer = mq.consumer(queue).codec(RawBytes::default()).prefetch(PREFETCH).declare(false);
+    let consumer = consumer.start(handler).await?;
     sleep(HELD).await;
     gate.add_permits(1);
     let messages = options.messages_of(0);
@@ -91,33 +79,7 @@ pub(super) async fn consume(options: &Options, queue: &str) -> Result<()> {
         sleep(POLL_INTERVAL).await;
     }
     consumer.close().await?;
-    report(&mq, before).await
-}
-
-/// Like [`consume`], with a reader.
-pub(super) async fn pull(options: &Options, queue: &str) -> Result<()> {
-    let mq = acemq::connect(&options.broker).client_name("bench").await?;
-    mq.inspect_queue(queue).await?;
-    let before = memory(PEAK)?;
-    let mut deliveries = builder(&mq, queue).deliveries().await?;
-    sleep(HELD).await;
-    for _ in 0..options.messages_of(0) {
-        let (message, acker) = deliveries.next().await.context("the stream has ended")?;
-        sleep(WORK).await;
-        ensure!(message.payload().len() == BODY, "a body of {} bytes", message.payload().len());
-        acker.ack();
-    }
-    deliveries.close().await?;
-    report(&mq, before).await
-}
-
-fn builder(mq: &Client, queue: &str) -> ConsumerBuilder<Bytes, RawBytes> {
-    mq.consumer(queue).codec(RawBytes::default()).prefetch(PREFETCH).declare(false)
-}
-
-/// Prints the growth of the peak memory since it was `before`.
-async fn report(mq: &Client, before: f64) -> Result<()> {
-    let peak = memory(PEAK)? - before;
+    let peak = peak_memory()? - before;
     mq.close().await?;
     let all = f64::from(PREFETCH) * BODY as f64 / 1e6;
     println!("{}", serde_json::to_string(&[peak, peak / all])?);

@@ -7,7 +7,7 @@ use acemq_sql::PostgresOutbox;
 use anyhow::{Result, ensure};
 use tokio::time::sleep;
 
-use super::{Figure, Rounds, figure, in_child, memory};
+use super::{Figure, Rounds, figure, in_child, peak_memory};
 use crate::{
     Options,
     bench::{Bench, QueueKind::Classic, declare, wait_for_depth},
@@ -21,8 +21,6 @@ pub(super) const FIGURES: &[Figure] =
     &[figure("peak", "MB", Some(100.0)), figure("growth", "MB", Some(10.0))];
 
 const BATCH: usize = 500;
-/// The `/proc` field for peak resident memory.
-pub(super) const PEAK: &str = "VmHWM";
 /// The interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -44,7 +42,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Rounds> {
 }
 
 /// Deletes a queue, retrying timeouts. A large queue can take longer than the operation timeout.
-pub(super) async fn delete(mq: &Client, queue: &str) -> Result<()> {
+async fn delete(mq: &Client, queue: &str) -> Result<()> {
     let mut attempts = 0;
     loop {
         attempts += 1;
@@ -66,13 +64,13 @@ pub(super) async fn drain(options: &Options, table: &str) -> Result<()> {
     while relay.published() < records {
         ensure!(relay.failed() == 0, "{} records failed", relay.failed());
         if early.is_none() && relay.published() >= records / 5 {
-            early = Some(memory(PEAK)?);
+            early = Some(peak_memory()?);
         }
         sleep(POLL_INTERVAL).await;
     }
     mq.close().await?;
     pool.close().await;
-    let peak = memory(PEAK)?;
+    let peak = peak_memory()?;
     println!("{}", serde_json::to_string(&[peak, peak - early.unwrap_or(peak)])?);
     Ok(())
 }

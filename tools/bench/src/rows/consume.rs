@@ -9,7 +9,6 @@ use acemq::{
 };
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use futures_util::StreamExt as _;
 
 use crate::{
     bench::{Bench, QueueKind},
@@ -27,10 +26,6 @@ const ABOUT: &str = "`subscribe` to a typed event with prefetch 200 and 200 coun
 const IN_ORDER: &str = "as `consume/quorum`, with one handler at a time, which keeps the order";
 const DEFAULTS: &str = "as `consume/quorum`, with default settings (prefetch 20, one handler), \
     against lapin with the same prefetch";
-const PULLED: &str = "a loop over `deliveries` that decodes a typed event and acknowledges it, with \
-    prefetch 200 on a quorum queue, against a loop over lapin's `Consumer` with serde_json, the same \
-    prefetch and merged, unawaited acks; from subscribing until the broker has every ack";
-const PULLED_DEFAULTS: &str = "as `consume/deliveries`, with the default prefetch of 20";
 
 pub(super) const DEFAULT_PREFETCH: u16 = 20;
 pub(crate) const PREFETCH: u16 = 200;
@@ -54,17 +49,7 @@ pub(super) fn rows() -> Vec<Row> {
             .messages(2_000)
             .at_distance(),
     ];
-    let pulled = [
-        ("consume/deliveries", PULLED, PREFETCH, 6_000),
-        ("consume/deliveries/defaults", PULLED_DEFAULTS, DEFAULT_PREFETCH, 3_000),
-    ];
-    let pulled = pulled.map(|(name, about, prefetch, messages)| {
-        let pairs = async move |bench: &Bench| pull(bench, prefetch).await;
-        Row::compare(name, about, Measure::throughput_at_least(0.9), pairs)
-            .rounds(33)
-            .messages(messages)
-    });
-    concurrent.into_iter().chain(pulled).chain(others).collect()
+    concurrent.into_iter().chain(others).collect()
 }
 
 async fn run(bench: &Bench, kind: QueueKind, prefetch: u16, handlers: usize) -> Result<Vec<Pair>> {
@@ -80,25 +65,6 @@ async fn run(bench: &Bench, kind: QueueKind, prefetch: u16, handlers: usize) -> 
         bench.rounds,
         async || with_lapin(bench, kind, prefetch).await,
         async || time_backlog(bench, kind, subscribe).await,
-    )
-    .await
-}
-
-async fn pull(bench: &Bench, prefetch: u16) -> Result<Vec<Pair>> {
-    let messages = bench.messages;
-    let read = |mq: Client, queue: String| async move {
-        let consumer = mq.consumer::<OrderPlaced>(queue).declare(false).prefetch(prefetch);
-        let mut orders = consumer.deliveries().await?;
-        let mut backlog = orders.by_ref().take(messages);
-        while let Some((_, acker)) = backlog.next().await {
-            acker.ack();
-        }
-        close(&orders.consumer(), messages).await
-    };
-    alternate(
-        bench.rounds,
-        async || with_lapin(bench, QueueKind::Quorum, prefetch).await,
-        async || time_backlog(bench, QueueKind::Quorum, read).await,
     )
     .await
 }

@@ -7,10 +7,9 @@ use anyhow::Result;
 
 use super::consume::{DEFAULT_PREFETCH, MANY_HANDLERS, PREFETCH, close};
 use crate::{
-    bench::{Bench, queue_name, wait_for_depth},
+    bench::{Bench, delete_subscription, queue_name, wait_for_depth},
     countdown::Countdown,
     finding::Measure,
-    ledger,
     pairs::{Pair, Reading, Side, alternate_sides, timed_with_output},
     row::Row,
     typed::{OrderPlaced, backlog, predeclared},
@@ -79,7 +78,7 @@ async fn reading(bench: &Bench, side: Side, prefetch: u16, handlers: usize) -> R
     .await?;
     // Untimed: an ordered consumer's `close` has a fixed wait, which is no cost of a message.
     close(&consumer, messages).await?;
-    ledger::delete_queues(mq, &queue).await?;
+    delete_subscription(mq, &queue).await?;
     mq.delete_exchange(Keyed::EXCHANGE).await?;
     Ok(took)
 }

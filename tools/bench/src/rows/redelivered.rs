@@ -17,27 +17,21 @@ use crate::{
 
 const DEFAULTS: &str = "a default consumer of messages that another client has returned to a quorum \
     queue once, against the same with `crash_limit(u32::MAX)`, which suspects no message";
-const PREFETCH_ONE: &str = "as `consume/redelivered`, with prefetch 1";
 
 pub(super) fn rows() -> Vec<Row> {
-    let row = |name, about, prefetch, at_most| {
-        let pairs = async move |bench: &Bench| {
-            alternate_sides(bench.rounds, async |side| reading(bench, prefetch, side).await).await
-        };
-        Row::compare(name, about, Measure::Time { at_most }, pairs).messages(1_000)
+    let pairs = async |bench: &Bench| {
+        alternate_sides(bench.rounds, async |side| reading(bench, side).await).await
     };
-    vec![
-        row("consume/redelivered", DEFAULTS, DEFAULT_PREFETCH, None).rounds(12),
-        row("consume/redelivered/prefetch-1", PREFETCH_ONE, 1, Some(1.5)),
-    ]
+    let row = Row::compare("consume/redelivered", DEFAULTS, Measure::Time { at_most: None }, pairs);
+    vec![row.rounds(12).messages(1_000)]
 }
 
-async fn reading(bench: &Bench, prefetch: u16, side: Side) -> Result<Reading> {
+async fn reading(bench: &Bench, side: Side) -> Result<Reading> {
     let mq = &bench.mq;
     let queue = declare(mq, Quorum).await?;
     send_all(mq.clone(), queue.clone(), bench.messages).await?;
     take_and_return(bench, &queue).await?;
-    let consumer = default_consumer(mq, &queue).prefetch(prefetch);
+    let consumer = default_consumer(mq, &queue).prefetch(DEFAULT_PREFETCH);
     let consumer = if side == Side::Acemq { consumer } else { consumer.crash_limit(u32::MAX) };
     let took = timed(handle_all(consumer, bench.messages, body().len())).await?;
     wait_for_depth(mq, &queue, 0).await?;

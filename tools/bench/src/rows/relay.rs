@@ -2,18 +2,14 @@
 
 pub(super) mod baseline;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use acemq::OutboxRelay;
 use anyhow::Result;
 use sqlx::Postgres;
 
 use crate::{
-    bench::{
-        Bench,
-        QueueKind::{self, Classic, Quorum},
-        body, declare, wait_for_depth,
-    },
+    bench::{Bench, QueueKind::Quorum, declare, wait_for_depth},
     finding::Measure,
     outbox::{self, Outbox, drain},
     pairs::{Pair, Reading, alternate, timed},
@@ -23,13 +19,8 @@ use crate::{
 const DEFAULTS: &str = "a relay with default settings, against our fastest handwritten lapin and sqlx \
     relay: batches of 1,000, pipelined confirms, and the next claim and previous mark overlapped with \
     publishing; PostgreSQL, a quorum queue";
-const PUBLISHED: &str = "a running relay with batches of 1,000 and 1,000,000 published \
-    records in its table, against the same with none";
 
 pub(super) const BATCH: usize = 1_000;
-/// The poll interval of the tuned relay.
-const POLL_INTERVAL: Duration = Duration::from_millis(1);
-const MANY_PUBLISHED: usize = 1_000_000;
 
 pub(super) fn rows() -> Vec<Row> {
     let at_least = Measure::throughput_at_least;
@@ -40,8 +31,6 @@ pub(super) fn rows() -> Vec<Row> {
         Row::compare("distance/relay", DEFAULTS, Measure::FOR_INFORMATION, against_baseline)
             .messages(10_000)
             .at_distance(),
-        Row::compare("relay/beside-published", PUBLISHED, at_least(0.80), with_published_rows)
-            .messages(6_000),
     ]
 }
 
@@ -54,47 +43,24 @@ async fn against_baseline(bench: &Bench) -> Result<Vec<Pair>> {
         let relay = || drain(OutboxRelay::builder(&bench.mq, outbox.store.clone()), bench.messages);
         alternate(
             bench.rounds,
-            async || reading(bench, Quorum, outbox, by_hand).await,
-            async || reading(bench, Quorum, outbox, relay).await,
+            async || reading(bench, outbox, by_hand).await,
+            async || reading(bench, outbox, relay).await,
         )
         .await
     })
     .await
 }
 
-async fn with_published_rows(bench: &Bench) -> Result<Vec<Pair>> {
-    outbox::in_postgres(bench, async |empty| {
-        outbox::in_postgres(bench, async |full| {
-            full.fill_published(MANY_PUBLISHED, body().len()).await?;
-            alternate(
-                bench.rounds,
-                async || time_tuned(bench, empty).await,
-                async || time_tuned(bench, full).await,
-            )
-            .await
-        })
-        .await
-    })
-    .await
-}
-
-async fn time_tuned(bench: &Bench, outbox: &Outbox<Postgres>) -> Result<Reading> {
-    let relay =
-        OutboxRelay::builder(&bench.mq, outbox.store.clone()).batch(BATCH).poll(POLL_INTERVAL);
-    reading(bench, Classic, outbox, || drain(relay, bench.messages)).await
-}
-
 /// Times draining an outbox, and checks that the queue holds all messages.
 async fn reading<W>(
     bench: &Bench,
-    kind: QueueKind,
     outbox: &Outbox<Postgres>,
     relay: impl FnOnce() -> W,
 ) -> Result<Reading>
 where
     W: Future<Output = Result<()>> + Send + 'static,
 {
-    let queue = declare(&bench.mq, kind).await?;
+    let queue = declare(&bench.mq, Quorum).await?;
     outbox.fill(&bench.mq, &queue, bench.messages).await?;
     let took = timed(relay()).await?;
     wait_for_depth(&bench.mq, &queue, bench.messages).await?;
