@@ -21,6 +21,7 @@ mod properties;
 mod publishing;
 mod routing;
 mod sharing;
+#[cfg(feature = "_all-tests")]
 mod soak;
 mod strategies;
 
@@ -44,7 +45,7 @@ macro_rules! conformance {
                 $crate::transport::conformance::on_memory(super::$behaviour).await;
             })+
         }
-        #[cfg(feature = "_amqp")]
+        #[cfg(all(feature = "_amqp", feature = "_all-tests"))]
         mod rabbitmq3 {
             $(#[tokio::test] #[ignore = "needs RabbitMQ"] async fn $behaviour() {
                 let url = testkit::amqp_url();

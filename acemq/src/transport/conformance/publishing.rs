@@ -20,6 +20,7 @@ conformance!(
     messages_arrive_in_publish_order,
 );
 
+#[cfg(feature = "_all-tests")]
 mod slow {
     use super::*;
 

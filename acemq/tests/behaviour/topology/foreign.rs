@@ -87,6 +87,7 @@ on_every_broker! {
     }
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
 async fn consistent_hash_spreads_keys_on_rabbitmq_3_and_4() {

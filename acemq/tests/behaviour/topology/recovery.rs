@@ -105,6 +105,7 @@ async fn own_exchanges_recover_with_bindings() {
 }
 
 // promise: BX-20
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
 async fn own_exchanges_recover_with_bindings_on_rabbitmq_3() {
@@ -120,6 +121,7 @@ async fn binding_waits_for_foreign_exchange() {
 }
 
 // promise: BX-20
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 #[ignore = "needs RabbitMQ"]
 async fn binding_waits_for_foreign_exchange_on_rabbitmq_3() {

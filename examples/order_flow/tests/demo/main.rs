@@ -6,6 +6,10 @@
     clippy::panic,
     reason = "what goes wrong here is a failure of the test"
 )]
+#![cfg_attr(
+    not(feature = "_all-tests"),
+    allow(unused_imports, reason = "some serve only slow tests and soaks")
+)]
 
 #[cfg(feature = "postgres")]
 mod servers;
@@ -76,6 +80,7 @@ fn main_job_runs_embedded_without_arguments() {
     assert!(table.contains("none was lost") && table.ends_with("tutorial.md.\n"), "{table}");
 }
 
+#[cfg(feature = "_all-tests")]
 mod slow {
     use super::*;
 

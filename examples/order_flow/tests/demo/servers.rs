@@ -71,6 +71,7 @@ mod mysql {
     tests_on!(amqp_url, MySqlDatabase);
 }
 
+#[cfg(feature = "_all-tests")]
 mod soak {
     use super::*;
 

@@ -25,6 +25,7 @@ mod tables;
 mod testing;
 mod timer_histories;
 mod timers;
+#[cfg(feature = "_all-tests")]
 mod traces;
 mod write_order;
 

@@ -306,6 +306,7 @@ async fn misused_wait_is_config_error() {
     }
 }
 
+#[cfg(feature = "_all-tests")]
 #[database::test]
 async fn worker_spans_link_to_trace_that_began_instance() {
     let hotel = Hotel::open().await;

@@ -1,6 +1,7 @@
 //! Schema registry tests that apply to every database.
 
 mod faults;
+#[cfg(feature = "_all-tests")]
 mod reading;
 mod registering;
 mod sharing;

@@ -411,6 +411,7 @@ async fn crashes_and_takeovers_leave_no_unreported_effect() {
     }
 }
 
+#[cfg(feature = "_all-tests")]
 mod soak {
     use super::*;
 

@@ -8,6 +8,7 @@ mod handshake;
 mod peer;
 mod publishing;
 mod silent;
+#[cfg(feature = "_all-tests")]
 mod slow;
 mod tls_shutdown;
 mod versions;

@@ -418,6 +418,7 @@ async fn publishes_from_one_task_keep_order() {
     }
 }
 
+#[cfg(feature = "_all-tests")]
 mod soak {
     use super::*;
 
