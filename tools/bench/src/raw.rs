@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use lapin::{
     BasicProperties, Channel, Confirmation, Connection, ConnectionProperties,
@@ -184,18 +184,4 @@ pub(crate) async fn handle<F: Future<Output = Result<()>>>(
     channel.basic_cancel(tag, BasicCancelOptions::default()).await?;
     channel.basic_qos(prefetch, BasicQosOptions::default()).await?;
     Ok(channel.close(200, "OK".into()).await?)
-}
-
-/// Republishes a delivery with the header `counter` incremented.
-pub(crate) async fn republish(
-    channel: &Channel,
-    queue: &str,
-    delivery: Delivery,
-    counter: &str,
-) -> Result<()> {
-    let mut headers = delivery.properties.headers().clone().unwrap_or_default();
-    let count = headers.inner().get(counter).and_then(AMQPValue::as_long_int);
-    let count = count.with_context(|| format!("no header {counter}"))? + 1;
-    headers.insert(counter.into(), AMQPValue::LongInt(count));
-    send(channel, queue, &delivery.data, delivery.properties.with_headers(headers)).await
 }

@@ -21,7 +21,7 @@ mod sharing;
 mod transactional;
 
 pub(crate) use self::{
-    consume::{PREFETCH, close, consumer},
+    consume::{PREFETCH, close},
     relay::baseline::in_batches as baseline_relay,
 };
 use crate::row::Row;

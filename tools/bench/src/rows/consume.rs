@@ -85,7 +85,7 @@ async fn count(left: Arc<Countdown>, _: Message<OrderPlaced>) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn consumer(
+pub(super) fn consumer(
     mq: &Client,
     queue: &str,
     handlers: usize,
