@@ -84,13 +84,17 @@ impl Template {
         match &self.many {
             #[cfg(feature = "_mysql")]
             Many::Inlined { head, timed, untimed, .. } => {
-                let text = |(position, row): (usize, &NewRow<'_>)| match row.when {
-                    super::new_row::When::Now => untimed(position),
-                    _ => timed(position),
-                };
-                let list: Vec<String> = rows.iter().enumerate().map(text).collect();
-                let sql = format!("{head}{}", numbered(&list.join(", "), "$", 1)).into();
-                with_values::<P>(Statement::new(&sql), rows)
+                let mut sql = head.clone();
+                let mut values = Vec::new();
+                for (position, row) in rows.into_iter().enumerate() {
+                    let is_untimed = matches!(row.when, super::new_row::When::Now);
+                    let text = if is_untimed { untimed(position) } else { timed(position) };
+                    let separator = if position == 0 { "" } else { ", " };
+                    // Numbered by the values, because an untimed row's text skips its last one.
+                    sql.extend([separator, &numbered(&text, "$", values.len() + 1)]);
+                    values.extend(row.into_values::<P>());
+                }
+                values.into_iter().fold(Statement::new(&sql.into()), Statement::text)
             }
             #[cfg(feature = "sqlite")]
             Many::Anonymous { head, row, tail } => {
