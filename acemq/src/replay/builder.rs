@@ -5,7 +5,9 @@ use std::{collections::HashMap, fmt, fs::File, future::IntoFuture, sync::Arc, ti
 use bytes::Bytes;
 
 use super::{
-    QueuedMessage, Replay, ReplayOutcome,
+    handle::Replay,
+    outcome::ReplayOutcome,
+    queued::QueuedMessage,
     safety::Safety,
     settings::{Filter, Observer, Settings},
 };

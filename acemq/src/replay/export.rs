@@ -9,7 +9,7 @@ use serde::{
     de::{Error as _, IgnoredAny},
 };
 
-use super::{QueuedMessage, keep::republished};
+use super::{keep::republished, queued::QueuedMessage};
 use crate::{
     connection::Client,
     envelope::{HeaderValue, Headers},

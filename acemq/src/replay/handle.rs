@@ -9,7 +9,10 @@ use tokio::{
 use tokio_util::sync::DropGuard;
 
 use super::{
-    QueuedMessage, ReplayOutcome, ReplayProgress, ReplayReason, pass, settings::Settings,
+    outcome::{ReplayOutcome, ReplayProgress, ReplayReason},
+    pass,
+    queued::QueuedMessage,
+    settings::Settings,
     state::Core,
 };
 use crate::{

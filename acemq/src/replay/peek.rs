@@ -5,9 +5,10 @@ use std::{collections::HashMap, fmt, sync::Arc};
 use tokio::sync::mpsc;
 
 use super::{
-    PeekHazard, QueuedMessage,
     handle::spawn_peek,
+    hazard::PeekHazard,
     pull::inspect,
+    queued::QueuedMessage,
     safety::{Access, Safety},
     settings::Settings,
 };

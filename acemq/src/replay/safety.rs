@@ -1,7 +1,7 @@
 //! The rule for every reader: a read changes no message's attempts, due time, order or end. A read
 //! that cannot promise this is refused, unless the caller has accepted its cost.
 
-use super::PeekHazard;
+use super::hazard::PeekHazard;
 #[cfg(feature = "_management")]
 use crate::management::Management;
 use crate::{

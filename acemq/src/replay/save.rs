@@ -9,7 +9,7 @@ use std::{
 
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::QueuedMessage;
+use super::queued::QueuedMessage;
 use crate::error::{Error, ErrorKind, Result};
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);

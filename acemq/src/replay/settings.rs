@@ -4,7 +4,7 @@ use std::{fs::File, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
-use super::{QueuedMessage, safety::Safety};
+use super::{queued::QueuedMessage, safety::Safety};
 use crate::rate_limit::RateLimit;
 
 pub(super) type Filter = Box<dyn Fn(&QueuedMessage) -> bool + Send + Sync>;

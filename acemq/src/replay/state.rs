@@ -4,7 +4,10 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::{sync::watch, time::Instant};
 
-use super::{ReplayOutcome, ReplayProgress, ReplayReason, settings::Settings};
+use super::{
+    outcome::{ReplayOutcome, ReplayProgress, ReplayReason},
+    settings::Settings,
+};
 use crate::{
     connection::Client,
     error::{Error, ErrorKind, Result},

@@ -3,7 +3,7 @@
 use super::{EarlyEnd, Pass};
 use crate::{
     error::{Error, ErrorKind, Result},
-    replay::{ReplayProgress, keep::Keep, state::Core},
+    replay::{keep::Keep, outcome::ReplayProgress, state::Core},
     util::counted,
 };
 

@@ -19,11 +19,12 @@ use tokio::{
 };
 
 use super::{
-    QueuedMessage, ReplayReason,
     copy::replayed,
     coverage::{Coverage, incomplete, other_reader},
     keep::{Keep, Mark},
+    outcome::ReplayReason,
     pull::{Pull, WINDOW, inspect},
+    queued::QueuedMessage,
     safety::{Source, reorders},
     settings::Settings,
     state::Core,
