@@ -28,47 +28,47 @@ mod slow {
         returns_match_with_thousands_in_flight,
         quorum_returns_match_with_thousands_in_flight
     );
+
+    // promise: RT-5
+    async fn returns_match_with_thousands_in_flight(fixture: Arc<Fixture>) {
+        let queue = fixture.queue().await;
+        misattribute_none(&fixture, &queue).await;
+    }
+
+    // promise: RT-5
+    async fn quorum_returns_match_with_thousands_in_flight(fixture: Arc<Fixture>) {
+        let queue = fixture.queue_with([("x-queue-type", "quorum".into())]).await;
+        misattribute_none(&fixture, &queue).await;
+    }
+
+    /// Every third message is unroutable. The ids are unique in the first run, repeated in the second
+    /// and missing in the last.
+    async fn misattribute_none(fixture: &Fixture, queue: &str) {
+        let nowhere = testkit::unique("nowhere");
+        for run in 0..20 {
+            let mut in_flight = Vec::new();
+            for number in 0..3_000 {
+                let unroutable = number % 3 == 0;
+                let mut sent = message("", if unroutable { &nowhere } else { queue }, "x");
+                match run % 3 {
+                    0 => {}
+                    1 => sent.properties.message_id = Some(format!("id-{}", number % 7).into()),
+                    _ => sent.properties.message_id = None,
+                }
+                in_flight.push((unroutable, hand_over(&fixture.link, sent)));
+            }
+            for (number, (unroutable, handed_over)) in in_flight.into_iter().enumerate() {
+                let verdict = verdict(handed_over).await;
+                assert_eq!(is_unroutable(&verdict), unroutable, "message {number} of run {run}");
+            }
+            assert_eq!(fixture.link.purge_queue(queue).await.unwrap(), 2_000, "run {run}");
+        }
+    }
 }
 
 async fn non_mandatory_unroutable_publish_is_confirmed(fixture: Arc<Fixture>) {
     let nowhere = Outgoing { mandatory: false, ..message("", &testkit::unique("nowhere"), "") };
     fixture.publish(nowhere).await.unwrap();
-}
-
-// promise: RT-5
-async fn returns_match_with_thousands_in_flight(fixture: Arc<Fixture>) {
-    let queue = fixture.queue().await;
-    misattribute_none(&fixture, &queue).await;
-}
-
-// promise: RT-5
-async fn quorum_returns_match_with_thousands_in_flight(fixture: Arc<Fixture>) {
-    let queue = fixture.queue_with([("x-queue-type", "quorum".into())]).await;
-    misattribute_none(&fixture, &queue).await;
-}
-
-/// Every third message is unroutable. The ids are unique in the first run, repeated in the second
-/// and missing in the last.
-async fn misattribute_none(fixture: &Fixture, queue: &str) {
-    let nowhere = testkit::unique("nowhere");
-    for run in 0..20 {
-        let mut in_flight = Vec::new();
-        for number in 0..3_000 {
-            let unroutable = number % 3 == 0;
-            let mut sent = message("", if unroutable { &nowhere } else { queue }, "x");
-            match run % 3 {
-                0 => {}
-                1 => sent.properties.message_id = Some(format!("id-{}", number % 7).into()),
-                _ => sent.properties.message_id = None,
-            }
-            in_flight.push((unroutable, hand_over(&fixture.link, sent)));
-        }
-        for (number, (unroutable, handed_over)) in in_flight.into_iter().enumerate() {
-            let verdict = verdict(handed_over).await;
-            assert_eq!(is_unroutable(&verdict), unroutable, "message {number} of run {run}");
-        }
-        assert_eq!(fixture.link.purge_queue(queue).await.unwrap(), 2_000, "run {run}");
-    }
 }
 
 async fn messages_arrive_in_publish_order(fixture: Arc<Fixture>) {

@@ -34,6 +34,7 @@ async fn published_message_arrives_unchanged() {
 }
 
 /// Every third of `COUNT` publishes in flight is unroutable, and only those may be returned.
+#[cfg(feature = "_all-tests")]
 async fn assert_returns_match_publishes(
     link: &Arc<dyn Link>,
     queue: &str,
