@@ -11,9 +11,7 @@ use acemq::{
     schema::{SchemaFormat, SchemaRegistry as _},
     streams::StreamCheckpointStore as _,
 };
-use acemq_sql::{
-    SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
-};
+use acemq_sql::{SqlDatabase, SqlIdempotency, SqlOutbox, SqlSchemaRegistry, SqlStreamCheckpoints};
 use anyhow::{Context as _, Result};
 use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
