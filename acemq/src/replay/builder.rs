@@ -5,9 +5,11 @@ use std::{collections::HashMap, fmt, fs::File, future::IntoFuture, sync::Arc, ti
 use bytes::Bytes;
 
 use super::{
-    QueuedMessage, Replay, ReplayOutcome,
-    handle::{Filter, Observer, Settings},
+    handle::Replay,
+    outcome::ReplayOutcome,
+    queued::QueuedMessage,
     safety::Safety,
+    settings::{Filter, Observer, Settings},
 };
 #[cfg(feature = "_management")]
 use crate::management::Management;

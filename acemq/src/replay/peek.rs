@@ -5,10 +5,12 @@ use std::{collections::HashMap, fmt, sync::Arc};
 use tokio::sync::mpsc;
 
 use super::{
-    PeekHazard, QueuedMessage,
-    handle::{Settings, spawn_peek},
+    handle::spawn_peek,
+    hazard::PeekHazard,
     pull::inspect,
+    queued::QueuedMessage,
     safety::{Access, Safety},
+    settings::Settings,
 };
 #[cfg(feature = "_management")]
 use crate::management::Management;

@@ -19,13 +19,15 @@ use tokio::{
 };
 
 use super::{
-    QueuedMessage, ReplayReason,
     copy::replayed,
     coverage::{Coverage, incomplete, other_reader},
-    handle::{Core, Settings},
     keep::{Keep, Mark},
+    outcome::ReplayReason,
     pull::{Pull, WINDOW, inspect},
+    queued::QueuedMessage,
     safety::{Source, reorders},
+    settings::Settings,
+    state::Core,
 };
 use crate::{
     connection::{PendingConfirm, WaitBudget},

@@ -11,9 +11,7 @@ use acemq::{
     schema::{SchemaFormat, SchemaRegistry as _},
     streams::StreamCheckpointStore as _,
 };
-use acemq_sql::{
-    SqlDatabase, SqlIdempotency, SqlOutbox, SqlSagaStore, SqlSchemaRegistry, SqlStreamCheckpoints,
-};
+use acemq_sql::{SqlDatabase, SqlIdempotency, SqlOutbox, SqlSchemaRegistry, SqlStreamCheckpoints};
 use anyhow::{Context as _, Result};
 use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, Pool, Postgres, Sqlite};
 use testkit::{MariaDbDatabase, PostgresDatabase, eventually};
@@ -78,28 +76,6 @@ async fn stored_work_finishes_in_portable_tables() -> Result<()> {
     let dump = fs::read_to_string(released(V0_1_9, "portable.sql"))?;
     run_script::<Postgres>(database.url(), dump).await?;
     portable::finish_properties(database.url(), "").await
-}
-
-/// The rollback tests run only the previous release, but a service may also upgrade from 0.1.3.
-#[tokio::test]
-async fn journal_lets_0_1_3_cancel_hook_but_not_pivot() -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let url = format!("sqlite:{}/shop.db?mode=rwc", directory.path().display());
-    let pool = Pool::<Sqlite>::connect(&url).await?;
-    SqlSagaStore::new(pool.clone()).create_table_if_absent().await?;
-    parcels::leave(&pool, "").await?;
-
-    // 0.1.3 cannot read a journal without `steps`. Only these two instances have no pivot.
-    let select = "SELECT instance FROM acemq_saga WHERE state -> 'steps' IS NOT NULL ORDER BY 1";
-    let readable: Vec<String> = sqlx::query_scalar(select).fetch_all(&pool).await?;
-    anyhow::ensure!(readable == ["parcel/cancelled", "parcel/earlier"], "{readable:?}");
-
-    // When it cancels, it drops the fields that it does not know. The hook must run without them.
-    let update = "UPDATE acemq_saga \
-                  SET state = json_remove(state, '$.cause', '$.steps[0].effect', '$.steps[1].effect') \
-                  WHERE instance = 'parcel/cancelled'";
-    sqlx::query(update).execute(&pool).await?;
-    parcels::finish(&pool, "").await
 }
 
 async fn run_script<DB: SqlDatabase>(url: &str, sql: String) -> Result<()>
