@@ -7,7 +7,7 @@ use testkit::{BrokerOptions, BrokerVersion, OwnBroker, VirtualHost, eventually, 
 use super::{PATIENCE, Site, finding, ordering::reported, soak::policies};
 use crate::support::Run as _;
 
-const CHANGELOG: &str = include_str!("../../../../CHANGELOG.md");
+const UPGRADING: &str = include_str!("../../../../docs/upgrading/0.1.md");
 const STATISTICS: &str = "collect_statistics_interval = 500";
 
 /// The active consumer ends while one of a higher priority waits, and then that one ends too.
@@ -62,10 +62,10 @@ async fn doctor_calls_marker_unused_only_without_its_partitions() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ"]
-async fn changelog_command_removes_only_dead_consumers() {
+async fn upgrade_command_removes_only_dead_consumers() {
     let (broker, site) = policies::start(BrokerVersion::V4, "").await;
     let consumer = start_behind_dead_consumer(&site).await;
-    broker.ctl_as_documented(CHANGELOG, "eval").await;
+    broker.ctl_as_documented(UPGRADING, "eval").await;
     until_handled(&consumer).await;
     assert_eq!(consumer.counters().losses, 0);
 }
