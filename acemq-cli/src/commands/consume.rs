@@ -152,6 +152,12 @@ impl Consume {
                     guard.probe(&self.queue).await?,
                     Some(PeekHazard::Quorum | PeekHazard::UnknownType)
                 );
+            if is_counted && !self.follow && self.count.is_none() {
+                context.output.note(
+                    "reading one message at a time, because a pipe can close early; --prefetch 256 \
+                     is faster, but counts a delivery against each unprinted message",
+                );
+            }
             return Ok(if is_counted { 1 } else { wanted });
         }
         if self.prefetch != Some(1) && self.count.is_none() {

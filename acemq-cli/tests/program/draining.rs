@@ -145,6 +145,20 @@ async fn sigint_mid_drain_removes_exactly_printed_messages() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ"]
+async fn slow_drain_into_a_pipe_names_prefetch_once() {
+    on_every_broker("slow", async |broker: Arc<Broker>| {
+        for (flags, notes) in [(&[][..], 1), (&["--prefetch=256"][..], 0)] {
+            fill(&broker, &broker.queue, 1..=3).await;
+            let mut consume = broker.acemq(["consume", &broker.queue, "--no-management"]);
+            let stderr = consume.args(flags).ended().done().stderr;
+            assert_eq!(stderr.matches("--prefetch").count(), notes, "{stderr}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs RabbitMQ"]
 async fn closed_pipe_mid_drain_keeps_unprinted_and_requeues_few() {
     on_every_broker("closed", async |broker: Arc<Broker>| {
         fill(&broker, &broker.queue, 1..=3_000).await;
