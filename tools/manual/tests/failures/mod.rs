@@ -3,7 +3,7 @@
 use acemq::testing::{Faults, MemoryBroker};
 use sqlx::{SqlitePool, sqlite::SqlitePoolOptions};
 
-manual::block!("guide_handlers", 2);
+manual::block!("guide_exactly_once", 2);
 
 const HOUR: std::time::Duration = std::time::Duration::from_secs(3_600);
 
