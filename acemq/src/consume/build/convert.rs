@@ -79,6 +79,7 @@ impl StartConsumer {
             .as_ref()
             .is_some_and(|queue| queue.spec.arguments.contains_key("x-expires"));
         let settings = Settings {
+            delays: (!options.handling.retries_in_place).then(|| retry.clone()),
             prefetch: options.prefetch(),
             routes: options.routes,
             client: options.client,

@@ -160,12 +160,14 @@ impl Discipline for Copying {
         {
             return Some(Box::pin(self.retries.wait_again(delivery, job, waiting)));
         }
-        let requeue = async move {
+        if !self.is_circuit_open() {
+            return None;
+        }
+        Some(Box::pin(async move {
             job.source.release_slot();
             requeue_by_copy(delivery, Run::NotStarted).await;
             None
-        };
-        self.is_circuit_open().then(|| requeue.boxed())
+        }))
     }
 
     fn decide<'a>(&'a self, delivery: Unsettled<'a>, ended: &'a Ended<'_>) -> Decision<'a> {
@@ -236,10 +238,6 @@ impl Discipline for Copying {
     fn requeue(&self, delivery: Unsettled<'_>) {
         self.guard.record_requeue();
         delivery.token.requeue();
-    }
-
-    fn retry_policy(&self) -> Option<&RetryPolicy> {
-        Some(&self.retries.copier.policy)
     }
 
     fn report(&self, _: &Shared, report: &mut Report) {

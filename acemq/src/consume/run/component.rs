@@ -70,7 +70,7 @@ impl Component for Shared {
     }
 
     fn retry_policy(&self) -> Option<&RetryPolicy> {
-        self.discipline.retry_policy()
+        self.settings.delays.as_ref()
     }
 
     fn queue(&self) -> Option<(Arc<str>, Consuming)> {

@@ -35,8 +35,12 @@ struct Source<'a> {
 
 pub(super) async fn run_batch(slot: &Slot<'_>, processor: &dyn BatchProcessor, tasks: Vec<Task>) {
     let consumer = slot.consumer;
-    let read = |Task { delivery, settler, admission, retry, .. }| {
-        (Arc::new(consumer.read_again(delivery, retry.as_deref())), settler, admission, retry)
+    let read = |Task { delivery, settler, admission, retry, .. }: Task| {
+        let mut received = consumer.read(delivery);
+        if let Some(retry) = &retry {
+            retry.restore(&mut received);
+        }
+        (Arc::new(received), settler, admission, retry)
     };
     let deliveries = Vec::from_iter(tasks.into_iter().map(read));
     let sources = Vec::from_iter(deliveries.iter().map(|(received, settler, admission, retry)| {

@@ -9,6 +9,7 @@ use crate::{
     error::{Error, ErrorKind},
     handler::{BatchProcessor, Handling},
     rate_limit::RateLimit,
+    retry::RetryPolicy,
 };
 
 #[derive(Clone)]
@@ -24,6 +25,8 @@ pub(crate) struct Settings {
     pub(crate) handling: Handling,
     pub(crate) prefetch: u16,
     pub(crate) concurrency: usize,
+    /// The policy that determines its delay queues, if it uses any.
+    pub(crate) delays: Option<RetryPolicy>,
     pub(crate) exclusive: bool,
     pub(crate) declares: bool,
     pub(crate) rate_limit: Option<RateLimit>,

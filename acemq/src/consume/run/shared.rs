@@ -34,7 +34,6 @@ use crate::{
         Verdict,
     },
     interceptor::Settlement,
-    retry::RetryPolicy,
     runtime::Report,
     transport::{Link, Order, Settler},
     util::{BoxFuture, sync::Mutex},
@@ -244,7 +243,7 @@ pub(crate) type Diversion<'a> = BoxFuture<'a, Option<Verdict>>;
 /// What a consumer does about failures, and all that follows from it for its subscription.
 ///
 /// The supervisor makes the first four calls, one at a time. Workers make the next ones concurrently,
-/// and the health check and the metrics the last two.
+/// and the health check the last one.
 pub(crate) trait Discipline: Send + Sync {
     /// Declares the queues that failed messages need, and returns the arguments of the subscription.
     fn prepare<'a>(&'a self, _: Opening<'a>) -> BoxFuture<'a, Result<Headers>> {
@@ -301,11 +300,6 @@ pub(crate) trait Discipline: Send + Sync {
     /// Leaves the queue to another replica if that helps, because this message cannot reach a store.
     fn hand_over<'a>(&'a self, _: Unsettled<'a>) -> BoxFuture<'a, ()> {
         Box::pin(async {})
-    }
-
-    /// `None` if it uses no delay queues.
-    fn retry_policy(&self) -> Option<&RetryPolicy> {
-        None
     }
 
     /// Adds what the discipline knows to the consumer's health.

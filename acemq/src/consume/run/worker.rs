@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     consume::failures_queue::reported_verdict,
-    handler::{Attempt, DeliverySource, InFlight, Job, NextTransaction, Received, Retry, Verdict},
+    handler::{Attempt, DeliverySource, InFlight, Job, NextTransaction, Received, Verdict},
     topology::RETRY_EXCHANGE,
     transport::{Delivery, Settler},
     util::BoxFuture,
@@ -70,15 +70,6 @@ impl Shared {
         received
     }
 
-    /// Reads a delivery that may have waited in place for a `retry`.
-    pub(super) fn read_again(&self, delivery: Delivery, retry: Option<&Retry>) -> Received {
-        let mut received = self.read(delivery);
-        if let Some(envelope) = retry.and_then(|retry| retry.envelope.as_ref()) {
-            received.envelope = envelope.clone();
-        }
-        received
-    }
-
     /// The verdict on a message that no handler is to get.
     pub(super) fn preset_verdict(
         &self,
@@ -112,11 +103,11 @@ impl Shared {
                 self.dispatcher.done(&admission);
                 continue;
             }
-            let mut received = self.read_again(delivery, retry.as_deref());
+            let mut received = self.read(delivery);
             if task.is_expired {
                 received.expires_at = Some(UNIX_EPOCH);
             }
-            let attempts = retry.map_or(1, |retry| retry.attempts);
+            let attempts = retry.map_or(1, |retry| retry.restore(&mut received));
             let received = Arc::new(received);
             let running = Running {
                 slot: Slot::new(&self),
