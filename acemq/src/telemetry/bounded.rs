@@ -1,6 +1,6 @@
 //! Bounds label cardinality, because routing keys and message types may contain ids.
 
-use std::{borrow::Cow, collections::HashMap, sync::OnceLock};
+use std::{borrow::Cow, collections::BTreeMap, sync::OnceLock};
 
 use super::generated::stem_of;
 use crate::util::sync::RwLock;
@@ -12,7 +12,7 @@ pub(super) const OTHER: &str = "other";
 const MAX_VALUE: usize = 255;
 
 /// Each value is a stem and a suffix, so that looking up a shortened name does not allocate.
-type ByValues<'a, const N: usize, M> = HashMap<[(Cow<'a, str>, &'static str); N], M>;
+type ByValues<'a, const N: usize, M> = BTreeMap<[(Cow<'a, str>, &'static str); N], M>;
 
 /// Meters by the values of `N` labels. Once it is full, new values share one meter.
 #[derive(Debug)]
