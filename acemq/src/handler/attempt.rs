@@ -139,9 +139,9 @@ impl<'a> Attempt<'a> {
 
 impl Ended<'_> {
     /// Reports the attempt, after the delivery is settled or held.
-    pub(crate) fn report(self, settlement: Settlement) {
-        let Self { mut attempt, verdict } = self;
-        let (cx, outcome) = (attempt.job.cx, outcome(settlement, &verdict));
+    pub(crate) fn report(&mut self, settlement: Settlement) {
+        let Self { attempt, verdict } = self;
+        let (cx, outcome) = (attempt.job.cx, outcome(settlement, verdict));
         cx.counters.settled(settlement);
         cx.meter.settled(
             attempt.received.envelope.message_type(),

@@ -117,7 +117,7 @@ pub(super) async fn process(reader: &Reader, deliveries: Vec<(u64, Delivery)>, g
         }
     }
     for turn in turns {
-        if let Turn::Failed(ended) = turn {
+        if let Turn::Failed(mut ended) = turn {
             ended.report(Settlement::Returned);
         }
     }

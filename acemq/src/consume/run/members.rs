@@ -139,10 +139,10 @@ impl Source<'_> {
     }
 
     /// Settles the delivery and releases its key, or holds it and returns its halt.
-    async fn settle(&self, slot: &Slot<'_>, ended: Ended<'_>) -> Option<Weak<Halt>> {
+    async fn settle(&self, slot: &Slot<'_>, mut ended: Ended<'_>) -> Option<Weak<Halt>> {
         let Shared { cx, dispatcher, .. } = &**self.consumer;
         let span = ended.attempt.span();
-        let settle = AssertUnwindSafe(slot.settle(&self.token, ended).instrument(span));
+        let settle = AssertUnwindSafe(slot.settle(&self.token, &mut ended).instrument(span));
         // The panic is from outside the handler, such as a tracing layer.
         let settled = settle.catch_unwind().await.inspect_err(|_| {
             tracing::error!(queue = %cx.queue, "a batch's settlement panicked");

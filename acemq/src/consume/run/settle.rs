@@ -54,12 +54,12 @@ impl<'a> Slot<'a> {
     }
 
     /// Settles or holds a delivery, and reports its attempt.
-    pub(super) async fn settle(&self, token: &AckToken<'_>, ended: Ended<'_>) -> Rest {
+    pub(super) async fn settle(&self, token: &AckToken<'_>, ended: &mut Ended<'_>) -> Rest {
         let (consumer, received) = (self.consumer, &*ended.attempt.received);
         let delivery = Unsettled { consumer, token, received };
         let mut rest = Rest::Nothing;
         let mut halted = None;
-        let settlement = match decide(delivery, &ended) {
+        let settlement = match decide(delivery, ended) {
             None => Settlement::Returned,
             Some(Decision::Ack) => token.ack(Settlement::Acknowledged),
             Some(Decision::Copy(copying)) => {
@@ -67,7 +67,7 @@ impl<'a> Slot<'a> {
                 copying.await
             }
             Some(Decision::Hold { retry, halt: None }) => {
-                retry.log(&ended);
+                retry.log(ended);
                 let settlement = retry.settlement;
                 rest = Rest::InSlot(retry);
                 settlement

@@ -175,8 +175,10 @@ impl Running<'_> {
         let in_flight = InFlight::new(job.cx);
         let mut retrying = None;
         let rest = loop {
-            let attempt = self.attempt(&mut job, &delivered, preset);
-            preset = match AssertUnwindSafe(attempt).catch_unwind().await {
+            let attempted = AssertUnwindSafe(pin!(self.attempt(&mut job, &delivered, preset)))
+                .catch_unwind()
+                .await;
+            preset = match attempted {
                 Ok(Rest::InSlot(retry)) => {
                     retrying.get_or_insert_with(|| job.cx.retrying.token());
                     Box::pin(retry.wait(&mut job, &mut delivered)).await
@@ -216,9 +218,9 @@ impl Running<'_> {
                 Some(verdict) => verdict,
                 None => processor.attempt(&mut attempt).await,
             };
-            self.slot.settle(&self.token, attempt.end(verdict)).await
+            self.slot.settle(&self.token, &mut attempt.end(verdict)).await
         };
-        run.instrument(span).await
+        pin!(run).instrument(span).await
     }
 
     /// The stages catch a handler's panic, so this one is from elsewhere, such as a tracing layer. Neither
