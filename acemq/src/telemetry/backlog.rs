@@ -50,6 +50,7 @@ pub(crate) struct BacklogGauges(HashMap<Key, SharedGauge>);
 
 impl BacklogGauges {
     /// Replaces the previous sample. Queues that share a label add up their known counts.
+    #[expect(clippy::mutable_key_type, reason = "a key only caches its own hash")]
     pub(crate) fn set(&mut self, meters: &Meters, backlogs: Vec<Backlog>) {
         let [in_queue, prefetch] = ["queue", "prefetch"].map(|it| label("location", it));
         let mut totals = HashMap::<Key, Option<u64>>::new();

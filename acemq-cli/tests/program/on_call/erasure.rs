@@ -17,6 +17,7 @@ fn lines_with(start: &str) -> impl Iterator<Item = &str> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ and PostgreSQL"]
+#[expect(clippy::panic_in_result_fn, reason = "an assertion fails the test")]
 async fn runbook_erases_one_person_and_keeps_the_other() -> Result<(), Box<dyn Error>> {
     let (host, database) =
         (VirtualHost::create(BrokerVersion::V4).await, Database::postgres().await);

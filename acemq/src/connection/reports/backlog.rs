@@ -122,7 +122,7 @@ async fn find_delay_queues(client: &Client, queue: &str) -> Vec<String> {
         component
             .queue()
             .filter(|(name, _)| **name == *queue)
-            .and(component.retry_policy())
+            .and_then(|_| component.retry_policy())
             .cloned()
     });
     let mut found = Vec::new();

@@ -55,7 +55,7 @@ impl<'a> Holding<'a> {
             is_ordered: self.is_ordered,
             message_id: received.envelope.id().to_owned(),
             attempts: attempt.job.attempts,
-            reason: snooze.or(verdict.reason()).unwrap_or_default().to_owned(),
+            reason: snooze.or_else(|| verdict.reason()).unwrap_or_default().to_owned(),
             hold,
             requeues: requeues.and_then(HeaderValue::as_i64).unwrap_or(0),
             _gauged: snooze.is_none().then(|| consumer.cx.meter.halted()),

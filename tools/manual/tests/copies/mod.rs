@@ -73,6 +73,7 @@ async fn overwrite(pool: PgPool, changed: Message<Value>) -> sqlx::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs RabbitMQ and PostgreSQL"]
+#[expect(clippy::panic_in_result_fn, reason = "an assertion fails the test")]
 async fn backfill_under_traffic_keeps_an_ordered_copy_exact() -> anyhow::Result<()> {
     const PRODUCTS: i64 = 500;
     let (host, database) =

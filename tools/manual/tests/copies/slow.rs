@@ -30,6 +30,7 @@ async fn replica(broker: &str, database: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; needs RabbitMQ and PostgreSQL"]
+#[expect(clippy::panic_in_result_fn, reason = "an assertion fails the test")]
 async fn backfill_through_deploy_and_kill_leaves_index_equal_to_source() -> Result<()> {
     if let (Ok(broker), Ok(database)) = (env::var("COPY_BROKER"), env::var("COPY_DATABASE")) {
         return replica(&broker, &database).await;

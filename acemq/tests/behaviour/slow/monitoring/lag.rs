@@ -63,7 +63,10 @@ async fn alerts_fire_for_stalls_and_not_for_healthy_waits() {
     let throttled = |queue: &str| mq.subscribe(queue, Router::new().on(queue, throttle));
     let acquire = async |limit: RateLimit, _: Message<u64>| limit.acquire_within(SECOND).await;
     let fail = async |_: Message<u64>| Err::<(), _>(HandlerError::from("the endpoint is down"));
-    let work = async |_: Message<u64>| anyhow::Ok(sleep(DAY).await);
+    let work = async |_: Message<u64>| {
+        sleep(DAY).await;
+        anyhow::Ok(())
+    };
     let paused_call = Router::with_state(limit.clone()).on("paused-call", acquire);
     let long_retries = mq.subscribe("long-retries", Router::new().on("long-retries", fail));
     let long_jobs = mq.subscribe("long-jobs", Router::new().on("long-jobs", work));
