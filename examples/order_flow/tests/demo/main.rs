@@ -8,7 +8,7 @@
 )]
 #![cfg_attr(
     not(feature = "_all-tests"),
-    allow(unused_imports, reason = "some serve only slow tests and soaks")
+    allow(dead_code, unused_imports, reason = "some serve only slow tests and soaks")
 )]
 
 #[cfg(feature = "postgres")]
