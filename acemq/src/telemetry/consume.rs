@@ -1,6 +1,9 @@
 //! Consumer metrics.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
 
 use metrics::{Key, Label};
 
@@ -11,7 +14,7 @@ use super::{
     names,
     recorder::{OutcomeMeter, count, is_recording, label, lower, observe, raise},
 };
-use crate::{topology::names::delay_of, util::sync::Mutex};
+use crate::util::sync::Mutex;
 
 /// Publishers choose the message types. Beyond this many per queue, they share a series.
 const MAX_MESSAGE_TYPES: usize = 100;
@@ -22,8 +25,9 @@ pub(crate) struct ConsumeMeter {
     pub(super) queue: Label,
     transport: &'static str,
     by_type: Bounded<1, OutcomeMeter<ConsumeOutcome>>,
-    /// The delay queues that have got a message since their last sample.
-    used: Mutex<BTreeSet<String>>,
+    /// The delay queues that have got a message since their last sample, by their queue. Several queues can
+    /// share a meter.
+    used: Mutex<HashMap<String, BTreeSet<String>>>,
     attempts: Key,
     age: Key,
     returned: Key,
@@ -97,14 +101,13 @@ impl ConsumeMeter {
         if is_recording() {
             let labels = vec![self.queue.clone(), location(queue, delay_queue)];
             count(&Key::from_parts(names::DELAYED_TOTAL, labels));
-            self.used.lock().insert(delay_queue.to_owned());
+            self.used.lock().entry(queue.to_owned()).or_default().insert(delay_queue.to_owned());
         }
     }
 
-    /// Takes the delay queues that `queue` has used since the last call. Several queues can share a meter.
+    /// Takes the delay queues that `queue` has used since the last call.
     pub(crate) fn take_used(&self, queue: &str) -> Vec<String> {
-        let is_own = |name: &String| delay_of(name).is_some_and(|(home, _)| home == queue);
-        self.used.lock().extract_if(.., is_own).collect()
+        self.used.lock().remove(queue).into_iter().flatten().collect()
     }
 
     pub(crate) fn returned(&self) {
