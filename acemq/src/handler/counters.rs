@@ -39,7 +39,7 @@ pub struct ConsumerCounters {
     pub copies_failed: u64,
     /// Times the consumer lost its channel or connection and had to resubscribe.
     pub losses: u64,
-    /// Deliveries received and not yet settled.
+    /// Deliveries whose attempt is running. Those that wait in the prefetch do not count.
     pub in_flight: u64,
     /// In-flight deliveries waiting for an unavailable store or schema registry.
     pub waiting_for_store: u64,

@@ -221,8 +221,8 @@ impl<T: Send + 'static, C: Decode<T>, S: Clone + Send + Sync + 'static, Q>
 
 impl<T: Send + 'static, C: Decode<T>, Q> ConsumerBuilder<T, C, Batches, Q> {
     /// Starts the consumer with an `async fn(Vec<Message<T>>) -> Result<(), HandlerError>`. Success
-    /// acknowledges every message. An error, panic, timeout or any [`Ack`] but `accept` fails the
-    /// batch.
+    /// acknowledges every message. A panic, a timeout, any [`Ack`] but `accept`, and any error but
+    /// [`failed_items`](crate::failed_items) or a wait fail the batch.
     ///
     /// The messages of a failed batch are handled again, even with
     /// [`idempotent`](ConsumerBuilder::idempotent). The handler must therefore take effect

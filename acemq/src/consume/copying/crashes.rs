@@ -75,7 +75,7 @@ pub(super) fn suspect_from(limit: Option<u32>) -> u32 {
     if limit.is_some() { SUSPECT } else { NEAR_DELIVERY_LIMIT }
 }
 
-/// What has happened to a message before this delivery.
+/// A message's delivery counts, and what tells its redeliveries from crashes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct History {
     /// The count that an earlier copy has recorded.

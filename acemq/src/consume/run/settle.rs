@@ -21,7 +21,7 @@ use crate::{
     telemetry::SpanEvent,
 };
 
-/// What is left to do for a delivery after an attempt.
+/// The state of a delivery after an attempt: settled, or held for a retry.
 pub(super) enum Rest {
     /// It has left the consumer, so the next delivery of its key may run.
     Nothing,
