@@ -144,11 +144,6 @@ impl Database {
         Some(pool)
     }
 
-    /// Gives a pool from `pool_with_clock_skew` the host's time again.
-    pub(crate) async fn end_clock_skew(&self, pool: &Pool) {
-        sqlx::raw_sql("SET timestamp = DEFAULT").execute(pool).await.unwrap();
-    }
-
     /// A table's columns and indexes, as the database reports them.
     pub(crate) async fn describe(&self, table: &str) -> String {
         let show = sqlx::AssertSqlSafe(format!("SHOW CREATE TABLE {table}"));

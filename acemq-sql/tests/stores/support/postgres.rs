@@ -126,12 +126,6 @@ impl Database {
         Some(pool(4, options).await)
     }
 
-    /// Gives a pool from `pool_with_clock_skew` the host's time again.
-    pub(crate) async fn end_clock_skew(&self, pool: &Pool) {
-        let drop = "DROP FUNCTION clock_timestamp, statement_timestamp, now";
-        sqlx::raw_sql(drop).execute(pool).await.unwrap();
-    }
-
     /// A table's columns and indexes, as the database reports them.
     pub(crate) async fn describe(&self, table: &str) -> String {
         let columns = format!("FROM information_schema.columns WHERE table_name = '{table}'");

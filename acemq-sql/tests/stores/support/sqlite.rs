@@ -118,9 +118,6 @@ impl Database {
         None
     }
 
-    /// There is no skew to end.
-    pub(crate) async fn end_clock_skew(&self, _: &Pool) {}
-
     /// A table's columns and indexes, as the database reports them.
     pub(crate) async fn describe(&self, table: &str) -> String {
         let rows = format!(
