@@ -81,7 +81,7 @@ on_every_rabbitmq! {
         let checkpoints = MemoryStreamCheckpoints::new();
         checkpoints.save(&log.stream, "late", 3).await.unwrap();
         let late = || log.reader().reader("late").checkpoint(checkpoints.clone());
-        let (record, mut seen) = recorder::<String>();
+        let (record, _seen) = recorder::<String>();
         let retrying = OnFailure::retry_in_place(3, Duration::from_secs(1));
         let starts = [
             late().start(record.clone()),
@@ -98,9 +98,13 @@ on_every_rabbitmq! {
             assert_eq!(checkpoints.load(&log.stream, "late").await.unwrap(), Some(3));
         }
 
-        let skipping = late().on_failure(OnFailure::skip()).start(record).await.unwrap();
-        let first = next(&mut seen).await.stream_offset();
-        assert_eq!(skipping.gap().map(|gap| gap.oldest), first);
+        for (reader, expected) in [(log.reader().from(StreamOffset::Offset(1)), 1), (late(), 3)] {
+            let (record, mut seen) = recorder::<String>();
+            let skipping = reader.on_failure(OnFailure::skip()).start(record).await.unwrap();
+            let first = next(&mut seen).await.stream_offset().unwrap();
+            let gap = skipping.gap().unwrap();
+            assert_eq!((gap.expected, gap.oldest), (expected, first));
+        }
         log.mq.close().await.unwrap();
     }
 

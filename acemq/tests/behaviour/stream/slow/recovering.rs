@@ -1,4 +1,4 @@
-//! Lost connections, deleted streams and retention gaps.
+//! Lost connections and deleted streams.
 
 use std::{
     assert_matches,
@@ -8,12 +8,10 @@ use std::{
 
 use acemq::{
     HandlerError, Message,
-    consume::{ConsumerState, OnFailure},
+    consume::ConsumerState,
     streams::{
-        MemoryStreamCheckpoints, StreamCheckpointStore, StreamConsumer, StreamGap, StreamOffset,
-        StreamStop,
+        MemoryStreamCheckpoints, StreamCheckpointStore, StreamConsumer, StreamOffset, StreamStop,
     },
-    topology::Stream,
 };
 use testkit::{BrokerOptions, BrokerVersion, OwnBroker, eventually};
 use tokio::sync::Semaphore;
@@ -251,50 +249,6 @@ on_every_rabbitmq! {
         consumer.close().await.unwrap();
         assert_eq!(checkpoints.load(&log.stream, "billing").await.unwrap(), None);
         log.mq.close().await.unwrap();
-    }
-
-    async fn skipped_retention_gap_is_reported(broker: Broker) {
-        let (mq, stream) = (broker.client().await, broker.name("log"));
-        let small = Stream::new(&*stream).max_length_bytes(20_000).segment_bytes(10_000);
-        mq.declare_stream(&small).await.unwrap();
-        let body = "x".repeat(1_000);
-        let checkpoints = MemoryStreamCheckpoints::new();
-        checkpoints.save(&stream, "late", 3).await.unwrap();
-        let mut written = 0;
-        let mut gaps = Vec::new();
-        // The broker removes segments asynchronously.
-        eventually("the beginning is gone", SOON, async || {
-            for _ in 0..20 {
-                mq.send_to_queue(&stream, &body).await.unwrap();
-                written += 1;
-            }
-            gaps.clear();
-            for checkpoint in [false, true] {
-                let (record, mut seen) = recorder::<String>();
-                let reader = mq.stream_consumer::<String>(&*stream).from(StreamOffset::Offset(1));
-                let reader = reader.on_failure(OnFailure::skip());
-                let reader = match checkpoint {
-                    true => reader.reader("late").checkpoint(checkpoints.clone()),
-                    false => reader,
-                };
-                let consumer = reader.start(record).await.unwrap();
-                let first = tokio::time::timeout(SOON, seen.recv()).await.unwrap().unwrap();
-                gaps.push((consumer.gap(), first.stream_offset().unwrap()));
-                // Dropped without saving a checkpoint, so that the next case starts the same way.
-                drop(consumer);
-            }
-            gaps.iter().all(|(gap, _)| gap.is_some())
-        })
-        .await;
-        let [(Some(by_offset), first), (Some(by_checkpoint), again)] = gaps[..] else {
-            panic!("{gaps:?}")
-        };
-        let StreamGap { expected: 1, oldest, .. } = by_offset else { panic!("{by_offset:?}") };
-        assert_eq!(oldest, first);
-        let StreamGap { expected: 3, oldest, .. } = by_checkpoint else { panic!("{by_checkpoint:?}") };
-        assert_eq!(oldest, again);
-        assert!(oldest < written);
-        mq.close().await.unwrap();
     }
 }
 
