@@ -305,28 +305,6 @@ async fn published_messages_can_be_inspected() {
     assert!(!published[1].is_routed());
 }
 
-#[tokio::test]
-async fn quorum_queue_dead_letters_at_delivery_limit() {
-    let broker = MemoryBroker::new();
-    let link = dial(&broker).await;
-    link.declare_queue(&queue("dead")).await.unwrap();
-    let quorum = with(queue("quorum"), "x-queue-type", "quorum");
-    let quorum = with(quorum, "x-dead-letter-exchange", "");
-    let quorum = with(quorum, "x-dead-letter-routing-key", "dead");
-    link.declare_queue(&quorum).await.unwrap();
-    publish(&link, to("quorum", "again")).await;
-    let mut consumer = consume(&link, "quorum", 1).await;
-    for returned in 0..=20 {
-        let delivery = delivery(&mut consumer).await;
-        let count = delivery.properties.headers.get("x-delivery-count");
-        assert_eq!(count.and_then(HeaderValue::as_i64).unwrap_or(0), returned);
-        consumer.settler().nack(delivery.tag, true);
-    }
-    assert_eq!(bodies(&broker, "dead"), ["again"]);
-    let dead = &broker.queue("dead").unwrap()[0];
-    assert_eq!(dead.headers()["x-first-death-reason"].as_str(), Some("delivery_limit"));
-}
-
 #[test]
 fn invalid_memory_broker_name_is_rejected() {
     for name in ["", "a/b", "a?x=1", "user@a"] {

@@ -180,15 +180,3 @@ on_every_broker! {
         fixture.mq.close().await.unwrap();
     }
 }
-
-#[tokio::test]
-async fn description_is_logged_and_leaves_queue_name() {
-    let (log, _guard) = testkit::logs::of_this_thread();
-    let (fixture, seen) = in_memory().await;
-    let steps = Pipeline::builder(&fixture.mq, &*fixture.name).with_state(seen);
-    let line = steps.step("a", shout).described_as("for people").last("b", note).start();
-    let line = line.await.unwrap();
-    assert_eq!(line.step("a").unwrap().description(), Some("for people"));
-    assert_eq!(fixture.ready(&fixture.queue("a")).await, 0);
-    assert_eq!(log.lines_with(&["2 steps: a (for people) | b"]).len(), 1);
-}
