@@ -1,6 +1,6 @@
 # The acemq CLI. From the repository's root:
 #
-#     docker build --file deploy/Dockerfile --tag acemq:0.3.0 .
+#     docker build --file deploy/Dockerfile --tag acemq:0.4.0 .
 FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .

@@ -32,7 +32,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: console
-          image: registry.example/acemq:0.3.0
+          image: registry.example/acemq:0.4.0
           args:
             - console
             - --url-file=/etc/acemq/broker-url

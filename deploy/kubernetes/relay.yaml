@@ -35,7 +35,7 @@ spec:
               app.kubernetes.io/name: acemq-relay
       containers:
         - name: relay
-          image: registry.example/acemq:0.3.0
+          image: registry.example/acemq:0.4.0
           args:
             - relay
             - --url-file=/etc/acemq/broker-url
