@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _, future::select_all, stream::FuturesUnordered};
 use sqlx::{Pool, pool::PoolConnection};
 use tokio::{
     runtime::Handle,
@@ -56,17 +56,24 @@ impl<DB: SqlDatabase> Pooled<DB> {
         let suspect_at = Instant::now() + PING_TIMEOUT;
         let mut has_pinged = false;
         // The first attempt keeps running, because it may only be waiting for its turn.
-        let mut attempts = FuturesUnordered::from_iter([patient()]);
+        let mut attempts = vec![patient()];
         let connection = loop {
-            match timeout(IDLE_CHECK, attempts.next()).await {
-                Ok(Some(Some(acquired))) => break acquired?,
+            // `FuturesUnordered` would wake this task, and another thread, once more for each poll.
+            let first = select_all(&mut attempts).map(|(acquired, index, _)| (acquired, index));
+            match timeout(IDLE_CHECK, first).await {
+                Ok((acquired, index)) => {
+                    drop(attempts.remove(index));
+                    if let Some(acquired) = acquired {
+                        break acquired?;
+                    }
+                }
                 Err(_) if !has_pinged && Instant::now() >= suspect_at => {
                     has_pinged = true;
                     Self::ping_idle(pool);
                     attempts.push(patient());
                 }
                 Err(_) if pool.num_idle() > 0 => attempts.push(brief()),
-                _ => {}
+                Err(_) => {}
             }
         };
         if !attempts.is_empty() {
@@ -74,6 +81,7 @@ impl<DB: SqlDatabase> Pooled<DB> {
             let (pool, overtaken) = (pool.clone(), Arc::clone(&state.overtaken));
             tokio::spawn(timeout_at(suspect_at, async move {
                 let _overtaken = overtaken;
+                let mut attempts = FuturesUnordered::from_iter(attempts);
                 while let Some(acquired) = attempts.next().await {
                     drop(acquired.and_then(Result::ok).map(|late| Self::new(&pool, late)));
                 }
