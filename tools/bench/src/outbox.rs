@@ -8,7 +8,7 @@ use acemq::{
 };
 use acemq_sql::{SqlDatabase, SqlOutbox};
 use anyhow::{Result, ensure};
-use sqlx::{AssertSqlSafe, Pool, Postgres};
+use sqlx::{AssertSqlSafe, Executor, Pool, Postgres};
 
 use crate::bench::{Bench, body, publisher, table_name};
 
@@ -39,7 +39,17 @@ pub(crate) async fn in_postgres<T>(
     bench: &Bench,
     measure: impl AsyncFnOnce(&Outbox<Postgres>) -> Result<T>,
 ) -> Result<T> {
-    let pool = bench.postgres_pool().await?;
+    in_database(bench.postgres_pool().await?, measure).await
+}
+
+/// Measures on an outbox in the pool's database, and closes the pool.
+pub(crate) async fn in_database<DB: SqlDatabase, T>(
+    pool: Pool<DB>,
+    measure: impl AsyncFnOnce(&Outbox<DB>) -> Result<T>,
+) -> Result<T>
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+{
     let outbox = Outbox::create(pool).await?;
     let measured = measure(&outbox).await;
     sqlx::raw_sql(outbox.drop_table()).execute(&outbox.pool).await?;
@@ -53,6 +63,11 @@ impl<DB: SqlDatabase> Outbox<DB> {
         let store = SqlOutbox::new(pool.clone()).table(&table)?;
         store.create_table_if_absent().await?;
         Ok(Self { pool, table, store })
+    }
+
+    /// Opens the same table without sharing the wake signal, as another process would.
+    pub(crate) fn reopen(&self) -> Result<SqlOutbox<DB>> {
+        Ok(SqlOutbox::new(self.pool.clone()).table(&self.table)?)
     }
 
     pub(crate) fn drop_table(&self) -> AssertSqlSafe<String> {
@@ -89,11 +104,6 @@ impl Outbox<Postgres> {
     /// Adds `records` records for a queue, in one transaction.
     pub(crate) async fn fill(&self, mq: &Client, queue: &str, records: usize) -> Result<()> {
         self.fill_copies(&publisher(mq, queue.to_owned()).record(&body()).await?, records).await
-    }
-
-    /// Opens the same table without sharing the wake signal, as another process would.
-    pub(crate) fn reopen(&self) -> Result<SqlOutbox<Postgres>> {
-        Ok(SqlOutbox::new(self.pool.clone()).table(&self.table)?)
     }
 
     /// Adds `first`, and has the server copy it under random ids until there are `records`.

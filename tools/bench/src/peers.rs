@@ -39,7 +39,8 @@ const REQUEST: &str = "serial requests by direct reply-to (persistent, mandatory
     responder on another connection, which acknowledges after its reply is confirmed; a request \
     ends with its reply, even before its confirm";
 const RETRY: &str = "consuming with prefetch 200; each message fails once and waits 10 ms in a \
-    delay queue; its copy is mandatory, and confirmed before the original is acknowledged";
+    delay queue; its copy is mandatory, and confirmed before the original is acknowledged; the delay \
+    queue is a quorum queue, which returns the copy at least once";
 const ADD: &str = "serial PostgreSQL transactions, each with an order and an outbox record";
 const RELAY: &str = "draining an outbox in PostgreSQL in batches of 1,000; a record is settled when \
     its message, persistent and mandatory, is confirmed";

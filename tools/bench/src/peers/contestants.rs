@@ -79,6 +79,8 @@ const EVERY_JOB: &[Capability] = &[
     supports(Add),
     supports(Relay),
 ];
+const SAFE_RETURN: &str = "at-least-once return";
+const SAFE_COPY_AND_RETURN: &str = "confirm and mandatory for the copy; at-least-once return";
 const CHANNEL_EACH: &str = "opens a channel and declares the queue for each message; encodes JSON";
 const RIVER_DEFAULTS: &str =
     "needs no broker; 200 workers, fetch cooldown 100 ms, poll interval 1 s";
@@ -101,7 +103,7 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
         name: "raw without headers",
         program: Program::BuiltIn(BuiltIn::Bare),
         packages: &["lapin"],
-        capabilities: &[supports(Publish), supports(Request), supports(Retry)],
+        capabilities: &[supports(Publish), supports(Request), supports(Retry).lacks(SAFE_RETURN)],
     },
     Contestant {
         name: "deadpool-lapin",
@@ -122,7 +124,7 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
             supports(Request)
                 .lacks("confirm and mandatory for the request")
                 .remark("the responder decodes and encodes JSON"),
-            supports(Retry).lacks("confirm and mandatory for the copy"),
+            supports(Retry).lacks(SAFE_COPY_AND_RETURN),
             supports(Add).remark("a record is a number and a body, in a table with one index"),
             supports(Relay)
                 .lacks("mandatory")
@@ -139,7 +141,7 @@ pub(super) const CONTESTANTS: &[Contestant] = &[
                 .remark(CHANNEL_EACH),
             supports(Consume).remark("decodes JSON"),
             supports(Retry)
-                .lacks("confirm and mandatory for the copy")
+                .lacks(SAFE_COPY_AND_RETURN)
                 .remark("declares the delay queue for each message"),
         ],
     },

@@ -16,7 +16,8 @@ use crate::{
 
 const RETRY_MILLIS: u64 = 10;
 /// The suffixes of the libraries' delay and dead-letter queues.
-const SIDE_QUEUES: [&str; 6] = ["retry", "retry.1", "retry.2", "retry.10ms", "dlq", "parked"];
+const SIDE_QUEUES: [&str; 6] =
+    ["retry", "retry.1", "retry.2", "retry.quorum.10ms", "dlq", "parked"];
 /// The number of confirms in flight while a queue is filled.
 const FILL_WINDOW: u16 = 1_000;
 /// The polling interval, and how long a count may go without progress.

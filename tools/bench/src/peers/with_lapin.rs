@@ -28,7 +28,7 @@ pub(super) async fn work(job: Job, content: Content) -> Result<()> {
         Kind::Publish => measured(publish_all(&raw.publishing, &job, content)).await?,
         Kind::Consume => consume(&raw, &job, job.messages).await?,
         Kind::Retry => {
-            declare_delay_queue(&raw.publishing, &job).await?;
+            declare_delay_queue(&raw.publishing, &job, content).await?;
             consume(&raw, &job, 2 * job.messages).await?;
         }
         Kind::Request => {
@@ -53,12 +53,18 @@ fn delay_queue(job: &Job) -> String {
     format!("{}.retry", job.queue)
 }
 
-async fn declare_delay_queue(channel: &Channel, job: &Job) -> Result<()> {
+/// The baseline of acemq has its quorum queue, and the baseline of the peers their classic one.
+async fn declare_delay_queue(channel: &Channel, job: &Job, content: Content) -> Result<()> {
     let text = |text: &str| AMQPValue::LongString(text.into());
     let mut arguments = FieldTable::default();
     arguments.insert("x-message-ttl".into(), AMQPValue::LongInt(job.retry_millis.try_into()?));
     arguments.insert("x-dead-letter-exchange".into(), text(""));
     arguments.insert("x-dead-letter-routing-key".into(), text(&job.queue));
+    if matches!(content, Content::SameAsAcemq) {
+        arguments.insert("x-queue-type".into(), text("quorum"));
+        arguments.insert("x-dead-letter-strategy".into(), text("at-least-once"));
+        arguments.insert("x-overflow".into(), text("reject-publish"));
+    }
     let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
     channel.queue_declare(delay_queue(job).into(), options, arguments).await?;
     Ok(())

@@ -8,8 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use acemq::{OutboxRelay, Publisher, codec::RawBytes};
-use acemq_sql::PostgresOutbox;
+use acemq::{OutboxRelay, Publisher, codec::RawBytes, outbox::RelayOrder};
+use acemq_sql::{SqlDatabase, SqlOutbox};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -18,7 +18,7 @@ use lapin::{
     options::{BasicCancelOptions, BasicConsumeOptions},
     types::FieldTable,
 };
-use sqlx::{PgPool, Postgres, postgres::PgListener};
+use sqlx::{Executor, PgPool, Pool, Postgres, postgres::PgListener};
 use tokio::{
     sync::Notify,
     task::JoinSet,
@@ -40,7 +40,10 @@ const NOTIFY: &str = "median latency from a record's commit to its delivery, at 
     way; CPU time includes the writer and the consumer";
 const WAKE: &str =
     "as `relay/notify`, with relays that the writer wakes inside the process after its commit";
+const POLL: &str = "latency from a record's commit to its delivery, at 200 records a second, with a \
+    default relay that gets no signal, as in a process of its own";
 
+const POLL_MEDIAN: Figure = figure("p50", "ms", Some(50.0));
 const QUANTILES: [(f64, Figure); 2] =
     [(0.50, figure("p50", "ms", Some(5.0))), (0.99, figure("p99", "ms", Some(20.0)))];
 
@@ -71,7 +74,33 @@ pub(super) fn rows() -> Vec<Row> {
         Row::new("relay/wake", WAKE, async |bench| run(bench, Signal::Wake).await)
             .rounds(17)
             .messages(250),
+        Row::new("relay/poll/postgres", POLL, async |bench| {
+            polling(bench, bench.postgres_pool().await?).await
+        })
+        .messages(250),
+        Row::new("relay/poll/mariadb", POLL, async |bench| {
+            polling(bench, bench.mariadb_pool().await?).await
+        })
+        .messages(250),
     ]
+}
+
+async fn polling<DB: SqlDatabase>(bench: &Bench, pool: Pool<DB>) -> Result<Vec<Finding>>
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+{
+    outbox::in_database(pool, async |outbox| {
+        let relay = OutboxRelay::builder(&bench.mq, outbox.reopen()?).start();
+        let mut medians = Vec::new();
+        for _ in 0..bench.rounds {
+            let (_, took) =
+                reading(bench, outbox.pool.clone(), outbox.store.clone(), || ()).await?;
+            medians.push(took.quantile(0.5) * 1e3);
+        }
+        relay.close().await?;
+        Ok(vec![POLL_MEDIAN.of(medians)?])
+    })
+    .await
 }
 
 async fn run(bench: &Bench, signal: Signal) -> Result<Vec<Finding>> {
@@ -152,14 +181,14 @@ async fn baseline_relay(
             Some(listener) => drop(listener.recv().await?),
             None => woken.notified().await,
         }
-        baseline::drain(&channel, &pool, &table).await?;
+        baseline::drain(&channel, &pool, &table, RelayOrder::Relaxed).await?;
     }
 }
 
-async fn reading(
+async fn reading<DB: SqlDatabase>(
     bench: &Bench,
-    pool: PgPool,
-    added: PostgresOutbox,
+    pool: Pool<DB>,
+    added: SqlOutbox<DB>,
     wake: impl Fn() + Send + Sync + 'static,
 ) -> Result<(Reading, Latencies)> {
     let queue = declare(&bench.mq, Classic).await?;
@@ -210,14 +239,14 @@ async fn reading(
 }
 
 /// The application's side.
-struct Writer<W> {
+struct Writer<DB: SqlDatabase, W> {
     publisher: Publisher<Bytes, RawBytes>,
-    pool: PgPool,
-    added: PostgresOutbox,
+    pool: Pool<DB>,
+    added: SqlOutbox<DB>,
     wake: W,
 }
 
-impl<W: Fn()> Writer<W> {
+impl<DB: SqlDatabase, W: Fn()> Writer<DB, W> {
     /// Commits a record and returns its id and commit time.
     async fn commit(&self) -> Result<(String, Instant)> {
         let record = self.publisher.record(&body()).await?;

@@ -19,15 +19,21 @@ use crate::{
 
 const BY_HAND: &str = "`run` of a saga with three transactional steps that each insert a row, against \
     a handwritten sqlx saga that inserts a leased instance and records its progress in each step's \
-    transaction; one instance at a time, PostgreSQL";
+    transaction; that transaction limits its idle time, detects a dead client, and is checked to be \
+    open; one instance at a time, PostgreSQL";
+const UNGUARDED: &str = "as `saga/by-hand`, against a reference without those three guards";
 const STEPS: usize = 3;
 
 pub(super) fn rows() -> Vec<Row> {
-    vec![
-        Row::compare("saga/by-hand", BY_HAND, Measure::FOR_INFORMATION, run)
+    let row = |name, about, measure, is_guarded| {
+        Row::compare(name, about, measure, async move |bench| run(bench, is_guarded).await)
             .rounds(41)
-            .messages(100),
-        Row::compare("distance/saga/by-hand", BY_HAND, Measure::throughput_at_least(0.9), run)
+            .messages(100)
+    };
+    vec![
+        row("saga/by-hand", BY_HAND, Measure::FOR_INFORMATION, true),
+        row("saga/unguarded", UNGUARDED, Measure::FOR_INFORMATION, false),
+        row("distance/saga/by-hand", BY_HAND, Measure::throughput_at_least(0.9), true)
             .rounds(17)
             .messages(20)
             .at_distance(),
@@ -39,10 +45,10 @@ async fn insert((): (), step: StepContext<SqlStr>, tx: &mut PostgresTx) -> Resul
     Ok(())
 }
 
-async fn run(bench: &Bench) -> Result<Vec<Pair>> {
+async fn run(bench: &Bench, is_guarded: bool) -> Result<Vec<Pair>> {
     let pool = bench.postgres_pool().await?;
     let [sagas, progress, effects] = [table_name(), table_name(), table_name()];
-    let handwritten = HandwrittenSaga::create(&pool, &progress).await?;
+    let handwritten = HandwrittenSaga::create(&pool, &progress, is_guarded).await?;
     let store = PostgresSagaStore::new(pool.clone()).table(&sagas)?;
     store.create_table_if_absent().await?;
     pool.execute(AssertSqlSafe(format!("CREATE TABLE {effects} (id TEXT)"))).await?;

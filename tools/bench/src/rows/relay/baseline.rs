@@ -1,7 +1,11 @@
 //! The reference relay on lapin and sqlx, for the same table.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
+use acemq::outbox::RelayOrder;
 use anyhow::{Context as _, Result, ensure};
 use futures_util::{TryStreamExt as _, stream::FuturesUnordered};
 use lapin::{
@@ -43,6 +47,24 @@ async fn publish(
     Ok(id)
 }
 
+/// Publishes the records of each ordering key one at a time, and the keys concurrently.
+async fn publish_by_key(channel: &Channel, batch: Vec<Record>) -> Result<Vec<String>> {
+    let mut sequences = HashMap::<Value, Vec<Record>>::new();
+    for record in batch {
+        let mut headers: Value = serde_json::from_str(&record.4)?;
+        sequences.entry(headers["x-acemq-ordering-key"].take()).or_default().push(record);
+    }
+    let in_order = |records: Vec<Record>| async move {
+        let mut ids = Vec::with_capacity(records.len());
+        for record in records {
+            ids.push(publish(channel, record).await?);
+        }
+        Ok(ids)
+    };
+    let sequences: FuturesUnordered<_> = sequences.into_values().map(in_order).collect();
+    sequences.try_concat().await
+}
+
 /// The fastest relay that we found for PostgreSQL: batches with pipelined confirms, overlapped with
 /// the next claim and the previous mark.
 pub(crate) async fn in_batches(
@@ -51,13 +73,18 @@ pub(crate) async fn in_batches(
     table: String,
     records: usize,
 ) -> Result<()> {
-    let marked = drain(&channel, &pool, &table).await?;
+    let marked = drain(&channel, &pool, &table, RelayOrder::Relaxed).await?;
     ensure!(marked == records, "{marked} of {records} records were published");
     Ok(())
 }
 
 /// Publishes batches until none is left, and returns the number of records.
-pub(crate) async fn drain(channel: &Channel, pool: &PgPool, table: &str) -> Result<usize> {
+pub(crate) async fn drain(
+    channel: &Channel,
+    pool: &PgPool,
+    table: &str,
+    order: RelayOrder,
+) -> Result<usize> {
     // Otherwise PostgreSQL eventually picks a bitmap scan over all published rows.
     let by_index = "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_seqscan = off; \
         SET LOCAL enable_sort = off; SET LOCAL jit = off; ";
@@ -85,12 +112,13 @@ pub(crate) async fn drain(channel: &Channel, pool: &PgPool, table: &str) -> Resu
         pool.execute(sqlx::raw_sql(AssertSqlSafe(mark))).await?;
         Ok(())
     };
-    pipelined(channel, claim_batch, mark_batch).await
+    pipelined(channel, order, claim_batch, mark_batch).await
 }
 
 /// Publishes a batch while it claims the next and marks the previous one. Counts the marked records.
 async fn pipelined<C, M>(
     channel: &Channel,
+    order: RelayOrder,
     claim_batch: impl Fn() -> C,
     mark: impl Fn(Vec<String>) -> M,
 ) -> Result<usize>
@@ -106,6 +134,9 @@ where
         Ok(count)
     };
     let publish_batch = async |batch: Vec<Record>| -> Result<Vec<String>> {
+        if order == RelayOrder::PerOrderingKey {
+            return publish_by_key(channel, batch).await;
+        }
         let published = batch.into_iter().map(|record| publish(channel, record));
         published.collect::<FuturesUnordered<_>>().try_collect().await
     };
