@@ -53,9 +53,13 @@ fn summary(page: &mut Page, report: &Report) {
     let verdicts = report.findings(Finding::verdict);
     let counts = [Verdict::Kept, Verdict::Unclear, Verdict::Broken].map(|verdict| {
         let rows = verdicts.iter().filter(|(_, found)| **found == verdict);
-        let mut rows: Vec<_> = rows.map(|&(row, _)| row).collect();
+        let rows: Vec<_> = rows.map(|&(row, _)| row).collect();
         let count = format!("**{} {verdict}**", rows.len());
-        rows.dedup();
+        let named = |same: &[&str]| match same.len() {
+            1 => same[0].to_owned(),
+            limits => format!("{limits} of {}", same[0]),
+        };
+        let rows: Vec<_> = rows.chunk_by(PartialEq::eq).map(named).collect();
         match verdict == Verdict::Kept || rows.is_empty() {
             true => count,
             false => format!("{count} ({})", rows.join(", ")),
