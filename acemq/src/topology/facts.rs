@@ -4,7 +4,7 @@
 //! | Source | Reveals | Needs |
 //! |---|---|---|
 //! | This client's own declaration | the declaration | |
-//! | A lookup | the declaration | RabbitMQ 4 |
+//! | A lookup | the declaration | RabbitMQ 4, without an alarm |
 //! | Otherwise, a refused consumer | the type | the read permission |
 //! | Otherwise, refused declarations | the declaration | the configure permission, and a name that leaves room in the reply |
 //! | The management API | the declaration and the policy | |
@@ -47,9 +47,11 @@ impl QueueFacts {
         Self::new(declared_type(&spec), Some(spec), version)
     }
 
-    /// Those of a queue that is yet to be declared.
+    /// Those of a queue that is yet to be declared. An untyped one counts as classic, so ask the broker
+    /// afterwards.
     pub(crate) fn planned(queue: &Queue) -> Self {
-        Self::of_declaration(with_dead_letters(queue), None)
+        let spec = with_dead_letters(queue);
+        Self::new(declared_type(&spec).or(Some(QueueType::Classic)), Some(spec), None)
     }
 
     /// Asks the broker, unless this client's own declaration tells. `None` if the queue does not exist.

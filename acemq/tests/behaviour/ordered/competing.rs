@@ -51,6 +51,13 @@ on_every_broker! {
         }
     }
 
+    async fn subscription_to_untyped_classic_queue_needs_no_dead_letter_exchange(broker: Broker) {
+        let (mq, name) = (broker.client().await, broker.name("orders"));
+        let shared = Queue::new(&name).untyped().single_active_consumer();
+        let subscribe = mq.subscribe(&name, Router::new().on("order.placed", accept));
+        subscribe.ordered().queue(|_| shared).await.unwrap().close().await.unwrap();
+    }
+
     async fn exclusive_consumer_is_refused_only_where_the_broker_ignores_it(broker: Broker) {
         let (owner, other) = (broker.client().await, broker.client().await);
         let (classic, quorum) = (broker.name("classic"), broker.name("quorum"));
