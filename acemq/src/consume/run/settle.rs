@@ -114,8 +114,10 @@ impl<'a> Slot<'a> {
             return consumer.spawn(consumer.dispatcher.end_backoffs(halts()));
         }
         // A pause requeues the held messages. It has missed these if their handler was still running.
+        // An ordering key stays halted until its channel closes, or its next delivery could overtake.
         for (token, halt) in held {
-            if halt.upgrade().is_some_and(|halt| consumer.dispatcher.withdraw(&halt)) {
+            let halt = halt.upgrade().filter(|halt| !halt.is_ordered);
+            if halt.is_some_and(|halt| consumer.dispatcher.withdraw(&halt)) {
                 Unsettled { consumer, token, received: token.delivered }.requeue();
             }
         }
