@@ -131,6 +131,7 @@ mod slow {
         let error = connect("hush:wrong").await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Authentication);
         assert!(!error.to_string().contains("hush"), "{error}");
+        assert!(error.to_string().contains("remove the user from the URL"), "{error}");
     }
 
     #[tokio::test]
