@@ -276,9 +276,9 @@ impl ReplayBuilder {
     /// then handled after the later messages with its ordering key. By default such a replay, and its
     /// dry run, fail with [`ErrorKind::Config`].
     ///
-    /// A target counts as ordered if it has a single active consumer. Before RabbitMQ 4, or at a connection
-    /// limit, seeing that takes the configure permission and an ASCII name, or the management API. Without
-    /// them, the replay fails at the first message that has an ordering key.
+    /// A target counts as ordered if it has a single active consumer. Before RabbitMQ 4, during an alarm
+    /// or at a connection limit, seeing that takes the configure permission and an ASCII name, or the
+    /// management API. Without them, the replay fails at the first message that has an ordering key.
     ///
     /// For the source queue, this is [`Peek::allow_reorder`](super::Peek::allow_reorder).
     pub fn allow_reorder(mut self) -> Self {

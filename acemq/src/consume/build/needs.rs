@@ -11,7 +11,8 @@ const COMPETES: &str = "its queue has no single active consumer, so a second rep
     `assume_single_consumer()` to the consumer if two never run at once";
 const MAY_COMPETE: &str = "the broker does not tell this user whether its queue has a single active \
     consumer, without which two replicas would handle a key's messages out of order; if it has one, \
-    add `assume_single_consumer()` to the consumer";
+    add `assume_single_consumer()` to the consumer, or on RabbitMQ 4 end the alarm or connection limit \
+    that hides it";
 const DELAYS_REQUEUES: &str = "its queue has the argument `x-delayed-retry-type`, so later messages \
     would overtake those that a replica returns; declare a new queue without it";
 const SKIPS_HELD_MESSAGES: &str = "its queue has a delivery limit, so a few restarts would skip a \
@@ -31,7 +32,8 @@ const CONFIRMS_DEAD_LETTERS: &str = "`on_dead_letter` cannot be combined with \
     its dead-letter queue; remove one";
 const MAY_DROP: &str = "the broker does not tell this user where its queue sends dead letters; if the \
     queue has a dead-letter exchange, by argument or by policy, and no delivery limit if it is ordered, \
-    add `assume_dead_letter_policy()` to the consumer";
+    add `assume_dead_letter_policy()` to the consumer, or on RabbitMQ 4 end the alarm or connection \
+    limit that hides it";
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct QueueNeeds {

@@ -100,9 +100,10 @@ impl<T, C, F, Q> ConsumerBuilder<T, C, F, Q> {
     /// share a key's messages among the replicas. An [`exclusive`](Self::exclusive) consumer of a classic
     /// queue needs neither. Starting also fails if this is set on a consumer that is not ordered.
     ///
-    /// RabbitMQ 4 tells any user a queue's arguments, on a further connection. Before that, or at a
-    /// connection limit, acemq reads them from declarations that the broker refuses and logs. That needs
-    /// the configure permission and an ASCII name. Without those, a correct queue needs this option too.
+    /// RabbitMQ 4 tells any user a queue's arguments, on a further connection. Before that, during an
+    /// alarm or at a connection limit, acemq reads them from declarations that the broker refuses and logs.
+    /// That needs the configure permission and an ASCII name. Without those, a correct queue needs this
+    /// option too.
     pub fn assume_single_consumer(mut self) -> Self {
         self.options.assumes_single_consumer = true;
         self

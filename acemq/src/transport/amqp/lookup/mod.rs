@@ -78,7 +78,7 @@ impl Lookups {
             *slot = Some(session);
             io::Result::Ok(found)
         };
-        // A proxy may lack AMQP 1.0, and the user may be at its connection limit.
+        // A proxy may lack AMQP 1.0, the user may be at its connection limit, and an alarm bars requests.
         Ok(found.await.unwrap_or_else(|error| {
             tracing::debug!(queue = name, %error, "cannot look up the queue over AMQP 1.0");
             Lookup::Unavailable

@@ -15,7 +15,7 @@ use acemq::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use testkit::{BrokerOptions, BrokerVersion, Node, eventually, logs, unique};
+use testkit::{BrokerOptions, BrokerVersion, Node, OwnBroker, eventually, logs, unique};
 
 use self::site::{FAILED, FAILURES, Site};
 use crate::consumer::fixture::SOON;
@@ -240,6 +240,32 @@ async fn real_type_counts_on_broker_with_relaxed_checks() {
     let error = mq.consumer(&*name).reject_failures(FOREVER).start(accept).await.unwrap_err();
     assert!(error.to_string().contains("quorum queue has a delivery limit"), "{error}");
     mq.close().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs RabbitMQ"]
+async fn alarm_refuses_only_a_consumer_that_cannot_check_its_queue() {
+    let options = BrokerOptions { version: BrokerVersion::V4, ..BrokerOptions::default() };
+    let broker = OwnBroker::start_with(options).await;
+    let owner = acemq::connect(broker.url()).await.unwrap();
+    owner.subscribe("mail", router()).await.unwrap().close().await.unwrap();
+    owner.subscribe("billing", router()).ordered().await.unwrap().close().await.unwrap();
+    let user = broker.add_user().await;
+    broker.ctl(&["set_permissions", &user, "^$", ".*", ".*"]).await;
+    let alarm = "rabbit_alarm:set_alarm({{resource_limit, memory, node()}, []}).";
+    broker.ctl(&["eval", alarm]).await;
+
+    let url = broker.url().replace("guest:guest", &format!("{user}:secret"));
+    let mq = acemq::connect(url).await.unwrap();
+    let _unordered = mq.subscribe("mail", router()).await.unwrap();
+    let ordered = || mq.subscribe("billing", router()).ordered();
+    let stated = ordered().consumer(|it| it.assume_single_consumer().assume_dead_letter_policy());
+    let _stated = stated.await.unwrap();
+    let may_configure = acemq::connect(broker.url()).await.unwrap();
+    let _checked = may_configure.consumer("billing").ordered_by_key().start(accept).await.unwrap();
+    let error = ordered().await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config, "{error}");
+    assert!(error.to_string().contains("alarm"), "{error}");
 }
 
 #[tokio::test]
