@@ -153,10 +153,13 @@ pub(super) fn of_handshake(address: &Address, tls: Option<&Tls>, error: Handshak
         true => {
             "check that rabbitmq_auth_mechanism_ssl is enabled, auth_mechanisms includes EXTERNAL, and the certificate names a user"
         }
-        false => line_break_advice(&address.password).unwrap_or(match address.password.contains(':') {
-            true => "check the user and the password; if a file holds both, remove the user from the URL",
-            false => "check the user and the password",
-        }),
+        false => match line_break_advice(&address.password) {
+            Some(advice) => advice,
+            None if address.password.contains(':') => {
+                "check the user and the password; if a file holds both, remove the user from the URL"
+            }
+            None => "check the user and the password",
+        },
     };
     match error {
         HandshakeError::Closed { code, text } => {
